@@ -25,10 +25,13 @@ mod api;
 mod bindings;
 mod caller;
 mod check_ins;
+mod connections;
 mod database;
 mod ephemeral;
 mod error;
 mod http;
+#[doc(hidden)]
+pub mod internals;
 mod invites;
 mod issue;
 mod lists;

@@ -13,8 +13,9 @@ use ifrit_core::{
     params::{NetworkParams, ParamsChange},
     records::Revocations,
 };
+use ifrit_driver::enrol::protocol::LINEAGE_MAX;
 use ifrit_node::{
-    internals::{LINEAGE_MAX, ROOT_VALIDITY, backdated},
+    internals::{ROOT_VALIDITY, backdated},
     pki::{Authority, AuthorityError, RingVerifier, generate_key},
 };
 use redb::WriteTransaction;

@@ -6,15 +6,17 @@
 use super::{
     Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::server_config, tokens::Trust,
 };
+use crate::connections::{ConnectionLimiter, ConnectionPermit};
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
 use ifrit_driver::{
     enrol::{http::TimedStream, protocol::CHECK_IN_PATH},
+    internals::dialable,
     store::check_trusted,
 };
 use ifrit_node::{
     CONTACTS_MAX,
-    internals::{ConnectionLimiter, ConnectionPermit, LogThrottle, backdated, dialable},
+    internals::{LogThrottle, backdated},
     pki::Authority,
 };
 use rustls::{ServerConfig, ServerConnection};

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
 //! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
+//! | [`service`] | the signed values that describe a service's instances | none |
 //! | `Client`, `driver` (feature `driver`) | the async API and its event loop, for any runtime | UDP, files, DNS |
 //!
 //! The feature `metrics` adds Prometheus metrics.
@@ -24,8 +25,11 @@ mod clock;
 #[cfg(feature = "driver")]
 pub mod driver;
 pub mod enrol;
+#[doc(hidden)]
+pub mod internals;
 #[cfg(feature = "metrics")]
 mod metrics;
+pub mod service;
 pub mod store;
 
 #[cfg(feature = "driver")]

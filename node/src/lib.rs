@@ -85,10 +85,6 @@ pub use self::{
         name::{Name, NameTooLong},
         problem::Problem,
         problems::{OpenProblem, Problems},
-        service::{
-            Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, SERVICES_MAX,
-            ServiceDefinition, ServiceReader,
-        },
         summary::Summary,
         tags::{TagError, Tags},
     },

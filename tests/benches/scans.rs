@@ -19,7 +19,9 @@ use crate::{
     victim::{DialOutcome, FIRST_EPOCH, TestPeer, Victim, id},
 };
 use ifrit_core::{MemberId, Mono, Now, PersistedState, Wall, internals::Rings, view::State};
-use ifrit_node::{Health, Input, Instance, Node, NodeConfig, Output, pki::Identity};
+// The included catalog needs `crate::service`.
+use ifrit_driver::service::{self, Health, Instance};
+use ifrit_node::{Input, Node, NodeConfig, Output, pki::Identity};
 use ifrit_sim::wire::{Bundle, records};
 use std::time::{Duration, Instant};
 

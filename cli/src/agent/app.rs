@@ -10,10 +10,7 @@ use axum::http::{
     header::{CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use ifrit_node::{
-    REQUEST_MAX,
-    internals::{HANDLER_TIMEOUT, LogThrottle},
-};
+use ifrit_node::{REQUEST_MAX, internals::LogThrottle};
 use ifrit_tokio::{Broadcast, Bytes, Context, Failure, Grant, Handlers, MemberId, WeakClient};
 use std::{
     sync::{
@@ -121,7 +118,8 @@ impl App {
             sleep(RETRY).await;
         };
 
-        match timeout(HANDLER_TIMEOUT, self.post(stream, headers, body)).await {
+        let limit = ifrit_tokio::Limits::default().handler_timeout;
+        match timeout(limit, self.post(stream, headers, body)).await {
             Ok(Ok((status, _))) if status.is_success() => {}
             Ok(Ok((status, _))) => self.warn("broadcast", &anyhow::anyhow!("{status}")),
             Ok(Err(error)) => self.warn("broadcast", &error),

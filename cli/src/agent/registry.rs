@@ -18,10 +18,8 @@ use crate::{
 };
 use axum::http::StatusCode;
 use ifrit_core::Refused;
-use ifrit_node::{
-    SERVICES_MAX,
-    internals::{LOG_INTERVAL, LogThrottle},
-};
+use ifrit_driver::service::SERVICES_MAX;
+use ifrit_node::internals::{LOG_INTERVAL, LogThrottle};
 use ifrit_tokio::{Client, ClientError, Health, MemberId, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -78,7 +78,7 @@ impl From<Stopped> for ApiError {
 
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
-        use ifrit_node::RegistrationError::{MissingRole, RoutingTag};
+        use ifrit_tokio::RegistrationError::{MissingRole, RoutingTag};
 
         match error {
             ClientError::Stopped(stopped) => stopped.into(),

@@ -20,7 +20,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use ifrit_node::internals::{ConnectionLimiter, ConnectionPermit};
+use ifrit_ca::internals::{ConnectionLimiter, ConnectionPermit};
 use std::{
     convert::Infallible,
     io,

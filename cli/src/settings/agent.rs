@@ -18,10 +18,11 @@ use clap::{ArgAction, Args};
 use ifrit_core::ADDRS_MAX;
 use ifrit_driver::{
     driver::is_unrelated_file,
+    service::SERVICES_MAX,
     store::{CERTIFICATE_FILE, read_trusted},
 };
 use ifrit_node::{
-    SERVICES_MAX, Tags,
+    Tags,
     pki::{Invite, PlatformToken},
 };
 use ifrit_tokio::StartError;

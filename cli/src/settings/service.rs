@@ -2,7 +2,7 @@
 
 use super::values::{Span, port_of};
 use axum::http::{Method, Uri};
-use ifrit_node::ServiceDefinition;
+use ifrit_driver::service::ServiceDefinition;
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error, MapAccess, Visitor, value::MapAccessDeserializer},

@@ -1,8 +1,8 @@
 //! Snapshots of all services, and their incremental maintenance.
 
 use super::timers::Timers;
+use crate::service::{Health, Instance};
 use ifrit_core::{MemberId, Mono, Now};
-use ifrit_node::{Health, Instance};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

@@ -3,10 +3,11 @@
 use crate::{
     driver::inbox::HandlerError,
     enrol::{EnrolError, OpenError},
+    service::RegistrationError,
     store::StoreError,
 };
 use ifrit_core::{Refused, SendError};
-use ifrit_node::{NodeError, RegistrationError, TagError, Unfinished, pki::IdentityError};
+use ifrit_node::{NodeError, TagError, Unfinished, pki::IdentityError};
 use std::{io, net::SocketAddr, path::PathBuf};
 
 /// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or

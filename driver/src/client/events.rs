@@ -11,7 +11,7 @@ use std::{
 /// A subscription to a member's events, created by [`Client::events`](super::Client::events).
 ///
 /// Buffers at most 4096 events, unless configured otherwise in
-/// [`Limits`](ifrit_node::Limits). The subscription implements
+/// [`Limits`](crate::Limits). The subscription implements
 /// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
 pub struct Events(pub(super) Subscription<Event>);
@@ -21,7 +21,7 @@ pub struct Events(pub(super) Subscription<Event>);
 ///
 /// Buffers at most 4096 broadcasts and
 /// 16 MiB, unless configured otherwise in
-/// [`Limits`](ifrit_node::Limits). Authors take turns, and the one with the most buffered loses its
+/// [`Limits`](crate::Limits). Authors take turns, and the one with the most buffered loses its
 /// oldest. The subscription implements
 /// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]

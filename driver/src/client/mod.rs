@@ -41,9 +41,13 @@ pub use self::{
 // Re-export everything else that applications need, so that a driver crate can expose the whole API
 // in one line.
 pub(crate) use crate::driver::{DRAIN_TIMEOUT, STOP_TIMEOUT};
-pub use crate::driver::{
-    Runtime,
-    inbox::{CALLS_MAX, HandlerError},
+pub use crate::{
+    driver::{
+        Runtime,
+        inbox::{CALLS_MAX, HandlerError},
+        limits::Limits,
+    },
+    service::{Health, Instance, RegistrationError, ServiceDefinition},
 };
 pub use bytes::Bytes;
 pub use ifrit_core::{
@@ -56,9 +60,8 @@ pub use ifrit_core::{
 pub use ifrit_node::{
     Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
     CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, DownReason, Event, Evidence,
-    Failure, Health, Instance, Limits, Member, Name, NameTooLong, OpenProblem, Problem,
-    RegistrationError, RequestError, ServiceDefinition, StreamError, Summary, TagError, Tags,
-    Unfinished, Verdict,
+    Failure, Member, Name, NameTooLong, OpenProblem, Problem, RequestError, StreamError, Summary,
+    TagError, Tags, Unfinished, Verdict,
     pki::{Identity, PlatformToken},
 };
 
@@ -70,6 +73,7 @@ use crate::{
         events::Publisher,
         inbox::{Call, Ticket},
     },
+    internals::dialable,
     store::Warning,
 };
 use address::AutoAddress;
@@ -80,10 +84,7 @@ use ifrit_core::{
     Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, Wall, crypto::Hash,
     params::NetworkParams,
 };
-use ifrit_node::{
-    Input, Node, Target,
-    internals::{AppSigner, dialable},
-};
+use ifrit_node::{Input, Node, Target, internals::AppSigner};
 use std::{
     fmt,
     net::SocketAddr,

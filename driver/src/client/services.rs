@@ -5,16 +5,19 @@ use super::{
     catalog::{Catalog, Completeness, Indexer, Local, Presence},
     timers::Timers,
 };
-use crate::{clock::Clock, driver::events::Subscription};
+use crate::{
+    clock::Clock,
+    driver::events::Subscription,
+    service::{
+        Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, ServiceDefinition, ServiceReader,
+    },
+};
 use futures_util::future::{Either, pending, select};
 use ifrit_core::{
     Command, MemberId, Mono, SetValue,
     view::{MemberView, State, View},
 };
-use ifrit_node::{
-    Event, Health, Input, Instance, Member, Node, RESERVED_KEY_PREFIX, RegistrationError,
-    ServiceDefinition, ServiceReader, internals::own_addrs,
-};
+use ifrit_node::{Event, Input, Member, Node, internals::own_addrs};
 use std::{collections::BTreeSet, fmt, pin::pin};
 
 impl Client {

@@ -1,11 +1,9 @@
 //! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is
 //! notified of how many events it missed. The sources of the items share that queue fairly.
 
+use super::limits::{EVENT_BYTES_MAX, EVENTS_MAX, Limits};
 use ifrit_core::MemberId;
-use ifrit_node::{
-    Broadcast, Event, Limits, Name,
-    internals::{EVENT_BYTES_MAX, EVENTS_MAX},
-};
+use ifrit_node::{Broadcast, Event, Name};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,

@@ -6,10 +6,11 @@ use super::{
     tasks::{Report, Tasks},
     workers::call_caught,
 };
+use crate::driver::limits::Limits;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::MemberId;
-use ifrit_node::{CODE_BUSY, CODE_PANIC, CODE_TIMEOUT, Failure, Limits, internals::fair_share};
+use ifrit_node::{CODE_BUSY, CODE_PANIC, CODE_TIMEOUT, Failure, internals::fair_share};
 use std::collections::BTreeMap;
 
 /// A call to a handler.

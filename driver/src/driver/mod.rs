@@ -17,6 +17,7 @@ mod datagrams;
 pub(crate) mod events;
 mod handler;
 pub(crate) mod inbox;
+pub(crate) mod limits;
 mod log;
 mod overflow;
 mod pause;
@@ -61,15 +62,20 @@ use self::{
     trace::TraceWriter,
     waits::{Conditions, PendingBroadcasts, PendingMessages, PendingRequests},
 };
-use crate::{clock::Clock, enrol, store::Store};
+use crate::{
+    clock::Clock,
+    driver::limits::{Limits, STARTUP_EVENTS_RETENTION},
+    enrol,
+    store::Store,
+};
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
-    Broadcast, CODE_NO_HANDLER, CaRequest, CaResponse, Event, Failure, Input, Limits, Name, Node,
-    NodeEvent, Output, Problem, Unfinished, internals::STARTUP_EVENTS_RETENTION,
+    Broadcast, CODE_NO_HANDLER, CaRequest, CaResponse, Event, Failure, Input, Name, Node,
+    NodeEvent, Output, Problem, Unfinished,
 };
 use std::{
     pin::Pin,

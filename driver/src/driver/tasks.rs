@@ -4,9 +4,10 @@ use super::{
     inbox::TaskResult,
     runtime::{Runtime, Task},
 };
+use crate::internals::dialable;
 use async_channel::{Receiver, Sender};
 use ifrit_core::MemberId;
-use ifrit_node::internals::{canonical, dialable};
+use ifrit_node::internals::canonical;
 use std::{
     cell::Cell,
     collections::BTreeMap,

@@ -4,10 +4,10 @@ use super::{
     datagrams::{Datagrams, ReadBuffer},
     runtime::{Runtime, Socket},
 };
+use crate::driver::limits::Limits;
 use futures_util::FutureExt;
 use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer};
 use ifrit_node::{
-    Limits,
     internals::ROOT_VALIDITY,
     pki::{Authority, Identity, generate_key},
 };

@@ -4,13 +4,11 @@
 use super::{
     error::EnrolError,
     http::{HEADERS_MAX, TimedStream, content_length, read_body, read_head},
+    protocol::LINEAGE_MAX,
     proxy::{self, Proxy},
 };
 use ifrit_core::{Wall, certificate::Root, crypto::Hash};
-use ifrit_node::{
-    internals::{CA_REQUEST_TIMEOUT, LINEAGE_MAX, SERVICE_NAME},
-    pki::RingVerifier,
-};
+use ifrit_node::{internals::SERVICE_NAME, pki::RingVerifier};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore,
     SignatureScheme, StreamOwned,
@@ -28,6 +26,9 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
+
+/// Timeout for an entire exchange with the CA, including the DNS lookup.
+const CA_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for connecting, which the addresses of a host share.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

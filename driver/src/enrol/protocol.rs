@@ -18,6 +18,10 @@ pub const CHECK_IN_PATH: &str = "/v1/call";
 /// Path for returning a revocation list to a restored CA (`POST`).
 pub const RETURN_PATH: &str = "/v1/revocations";
 
+/// Number of root rotations, besides the last one, across which the CA proves its descent. A member
+/// that has missed more needs an invite.
+pub const LINEAGE_MAX: usize = 16;
+
 /// A revocation list that the CA no longer has.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReturnRequest {

@@ -116,7 +116,7 @@ pub const CODE_BUSY: u32 = 0xffff_ff01;
 /// The handler panicked. Used as a [`Failure::code`] and as a [`Reset`](StreamError::Reset) code.
 pub const CODE_PANIC: u32 = 0xffff_ff02;
 /// The [`Failure::code`] used when the handler exceeds
-/// [`HANDLER_TIMEOUT`](crate::limits::HANDLER_TIMEOUT).
+/// the recipient's timeout, which is 30 s by default in the drivers.
 pub const CODE_TIMEOUT: u32 = 0xffff_ff03;
 /// The [`Reset`](StreamError::Reset) code used when the other end is dropped before it has
 /// finished.

@@ -1,13 +1,9 @@
 //! Resource limits for links, requests and streams, each with its rationale.
 
-pub(crate) mod connections;
 pub(crate) mod log_throttle;
 pub(crate) mod rate;
 
-pub use self::{
-    connections::{BusyGuard, ConnectionLimiter, ConnectionPermit},
-    log_throttle::LogThrottle,
-};
+pub use self::log_throttle::LogThrottle;
 
 use std::time::Duration;
 
@@ -68,25 +64,6 @@ pub(crate) const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of transitions in the history: enough for an hour of severe disruption in a
 /// network of 1000 members.
 pub(crate) const HISTORY_MAX: usize = 4096;
-
-/// Maximum number of requests handled concurrently. Further requests are rejected as busy. A
-/// waiting task costs about 1 kB.
-pub(crate) const HANDLERS_MAX: usize = 8192;
-/// Maximum number of requests from one member handled concurrently, which matches the sender's
-/// limit. A member is also limited to half of the remaining capacity, so that a few members with
-/// slow requests cannot lock out all others.
-pub const HANDLERS_PER_MEMBER: usize = REQUESTS_PER_PEER;
-/// Timeout for handling a request. On expiry, the caller receives an error and the handler's future
-/// is dropped.
-pub const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of events buffered per subscriber, sized for a thousand members coming up at
-/// once. Beyond this, the oldest events are dropped.
-pub const EVENTS_MAX: usize = 4_096;
-/// Period for which startup events and broadcasts are retained for the first subscriber. It
-/// outlasts a join, but is finite so that programs that never subscribe get the memory back.
-pub const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
-/// Maximum bytes of broadcasts buffered per subscriber: eight times [`BROADCAST_BURST`].
-pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Maximum size of an application gossip message or its response. By default, gossip is sent twice
 /// per Δ.
@@ -331,12 +308,6 @@ pub(crate) const REFUSED_RETRY: Duration = Duration::from_millis(5);
 /// is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
 
-/// Timeout for an entire exchange with the CA, including the DNS lookup.
-pub const CA_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Number of root rotations, besides the last one, across which the CA proves its descent. A member
-/// that has missed more needs an invite.
-pub const LINEAGE_MAX: usize = 16;
 /// Maximum delay before a new member's first check-in with the CA.
 pub const FIRST_CHECK_IN_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Time after which a node warns that the result of an output has not been reported. It exceeds
@@ -362,9 +333,6 @@ pub(crate) const OFFENDERS_MAX: usize = 32;
 /// under full load. Exceeding it leaves a gap in the trace.
 pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 
-/// Maximum disk space for the traces of all runs. One run may use half of it.
-pub(crate) const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
-
 /// Returns one peer's share of a common resource: its own limit, capped at a fraction of the
 /// remaining capacity. This prevents a few peers at their limits from exhausting the resource.
 pub fn fair_share(per_peer: usize, remaining: usize, parts: usize) -> usize {
@@ -382,21 +350,6 @@ pub struct Limits {
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests handled concurrently; 0 disables request handling. Defaults to
-    /// 8192.
-    pub handlers: usize,
-    /// Maximum number of requests from one member handled concurrently. Defaults to
-    /// [`HANDLERS_PER_MEMBER`].
-    pub handlers_per_member: usize,
-    /// Timeout for handling a request. Defaults to [`HANDLER_TIMEOUT`].
-    pub handler_timeout: Duration,
-    /// Maximum number of events, and of broadcasts, buffered per subscriber (at least one).
-    /// Defaults to [`EVENTS_MAX`].
-    pub events: usize,
-    /// Maximum bytes of broadcasts buffered per subscriber. Defaults to [`EVENT_BYTES_MAX`].
-    pub event_bytes: usize,
-    /// Maximum disk space for recordings, in bytes. Defaults to 1 GiB.
-    pub record_bytes: u64,
 }
 
 impl Default for Limits {
@@ -405,12 +358,6 @@ impl Default for Limits {
             requests: REQUESTS_OUT_MAX,
             history: HISTORY_MAX,
             broadcast_bytes: BROADCAST_STORED_BYTES,
-            handlers: HANDLERS_MAX,
-            handlers_per_member: HANDLERS_PER_MEMBER,
-            handler_timeout: HANDLER_TIMEOUT,
-            events: EVENTS_MAX,
-            event_bytes: EVENT_BYTES_MAX,
-            record_bytes: RECORD_BYTES,
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     limits::{CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS},
     renewal::CaResponse,
     transport::{DialToken, Frame, LinkEvent},
-    types::service::own_addrs,
+    types::addr::own_addrs,
 };
 use bytes::Bytes;
 use ifrit_core::{

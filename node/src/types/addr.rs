@@ -1,10 +1,11 @@
 //! IP address helpers.
 
 use ifrit_core::ADDRS_MAX;
+use ifrit_core::view::View;
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr},
 };
 
 /// The addresses of one member: from one to [`ADDRS_MAX`], distinct, and none IPv4-mapped. Displays
@@ -82,15 +83,9 @@ pub fn host_of(ip: IpAddr) -> IpAddr {
     }
 }
 
-/// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with
-/// the loopback address.
-pub fn dialable(mut addr: SocketAddr) -> SocketAddr {
-    match addr.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => addr.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(ip) if ip.is_unspecified() => addr.set_ip(Ipv6Addr::LOCALHOST.into()),
-        IpAddr::V4(_) | IpAddr::V6(_) => {}
-    }
-    addr
+/// Returns the local member's advertised addresses.
+pub fn own_addrs(view: &View<'_>) -> Vec<SocketAddr> {
+    view.member(&view.me()).map(|me| me.addrs).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -113,14 +108,5 @@ mod tests {
         let list = r#"["[::1]:7", "10.0.0.1:7", "[::ffff:10.0.0.1]:7"]"#;
         assert_eq!(parse(list).as_deref(), Some("[::1]:7,10.0.0.1:7"));
         assert_eq!(parse("[]"), None);
-    }
-
-    #[test]
-    fn unspecified_address_maps_to_loopback() {
-        let target = |text: &str| dialable(text.parse().expect("invalid address")).to_string();
-        assert_eq!(
-            [target("0.0.0.0:7"), target("[::]:7"), target("192.0.2.1:7")],
-            ["127.0.0.1:7", "[::1]:7", "192.0.2.1:7"]
-        );
     }
 }

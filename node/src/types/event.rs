@@ -105,7 +105,7 @@ pub enum Event {
         member: Member,
     },
     /// A live member's latest values have not arrived within the detection bound. Its instances count as
-    /// [unknown](crate::Health::Unknown) until they do.
+    /// `unknown` until they do.
     ValuesMissing {
         /// The member.
         member: Member,

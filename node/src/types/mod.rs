@@ -6,7 +6,6 @@ pub(crate) mod member;
 pub(crate) mod name;
 pub(crate) mod problem;
 pub(crate) mod problems;
-pub(crate) mod service;
 pub(crate) mod summary;
 pub(crate) mod tags;
 pub(crate) mod text;

@@ -3,7 +3,8 @@
 //! The first byte selects the peer's roles. Each following line is a key, a space and a value.
 
 use ifrit_core::{MemberId, view::State};
-use ifrit_node::{Instance, Member, SERVICES_MAX, ServiceReader};
+use ifrit_driver::service::{Instance, SERVICES_MAX, ServiceReader};
+use ifrit_node::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn run(bytes: &[u8]) {

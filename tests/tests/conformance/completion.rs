@@ -13,7 +13,7 @@ use futures_util::{
 use ifrit_driver::{
     Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError, State,
 };
-use ifrit_node::{REQUEST_MAX, internals::HANDLERS_PER_MEMBER};
+use ifrit_node::REQUEST_MAX;
 use std::{future::pending, pin::pin, time::Duration};
 
 pub(crate) async fn broadcast_followed_by_leave_or_stop_is_delivered<D: Driver>() {
@@ -144,7 +144,7 @@ pub(crate) async fn cancellation_drops_handler_and_frees_quota<D: Driver>() {
     cluster.add::<D>(|builder| builder.limits(limits)).await;
     cluster.converge::<D>().await;
     let (client, server) = (&cluster.members[0], &cluster.members[1]);
-    let count = HANDLERS_PER_MEMBER;
+    let count = Limits::default().handlers_per_member;
     let ((started, has_started), (dropped, was_dropped)) = (bounded(count), bounded(count));
     let handlers = Handlers::new().on_request(move |_, _| {
         let signal = DropSignal(dropped.clone());

@@ -10,9 +10,9 @@ use ifrit_core::{
     view::{State, View},
 };
 use ifrit_driver::{
-    Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers,
+    Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers, Limits,
 };
-use ifrit_node::{Limits, Node, RequestError, internals::REQUESTS_PER_PEER};
+use ifrit_node::{Node, RequestError, internals::REQUESTS_PER_PEER};
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
 
 /// Number of members; enough for each to have several neighbours on five rings.

@@ -48,10 +48,10 @@ pub(crate) async fn services_are_registered_looked_up_and_watched<D: Driver>() {
     server.services().deregister("web", 80).await.expect("member is running");
     until::<D>(&mut watch, |catalog| catalog.names().count() == 0).await;
 
-    for n in 0..=ifrit_node::SERVICES_MAX {
+    for n in 0..=ifrit_driver::service::SERVICES_MAX {
         let service = ServiceDefinition::new(format!("s{n}"), 80);
         let result = server.services().register(&service, Health::Passing).await;
-        assert_eq!(result.is_ok(), n < ifrit_node::SERVICES_MAX, "{result:?}");
+        assert_eq!(result.is_ok(), n < ifrit_driver::service::SERVICES_MAX, "{result:?}");
     }
     until::<D>(&mut watch, |catalog| catalog.names().count() > 0).await;
     server.leave().await.expect("member was running");

@@ -16,7 +16,7 @@ use crate::{
 use axum::{Json, extract::State, http::StatusCode, response::IntoResponse};
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 use ifrit_core::{Refused, VALUE_KEY_MAX, VALUES_MAX};
-use ifrit_node::RESERVED_KEY_PREFIX;
+use ifrit_driver::service::RESERVED_KEY_PREFIX;
 use ifrit_tokio::{BroadcastError, ClientError, Completeness, MemberId, Signature, Value, Verdict};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

@@ -4,8 +4,11 @@ mod startup;
 
 use self::startup::{JoinMethod, StateSource};
 use super::{Client, Handlers, ValueUpdate, error::StartError};
-use crate::driver::Runtime;
-use ifrit_node::{Health, Limits, ServiceDefinition, Tags, pki::Identity};
+use crate::{
+    driver::{Runtime, limits::Limits},
+    service::{Health, ServiceDefinition},
+};
+use ifrit_node::{Tags, pki::Identity};
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
 

@@ -18,11 +18,12 @@ use crate::{
         trace::TraceWriter,
     },
     enrol,
+    service::{Health, ServiceDefinition},
     store::{self, SavedState, Store, StoreError, load_identity},
 };
 use ifrit_core::{Command, RngSeed};
 use ifrit_node::{
-    Health, Input, Node, NodeConfig, ServiceDefinition,
+    Input, Node, NodeConfig,
     internals::AppSigner,
     pki::{Identity, Invite, PlatformToken},
 };
@@ -135,7 +136,7 @@ impl<R: Runtime> Builder<R> {
             seed: fresh_seed(&provider)?,
             gossip_interval: self.gossip_interval,
             broadcast_history: self.broadcast_history,
-            limits,
+            limits: limits.of_node(),
             ..state.into_config(identity)
         };
 

@@ -9,13 +9,13 @@
 //!
 //! The second key is withdrawable (R21), so a failure never waits for the member's budget.
 
-use super::member::Member;
 use ifrit_core::{
     MemberId, SetValue,
     certificate::is_role,
     internals::VALUES_WITHDRAWABLE_MAX,
     view::{State, View},
 };
+use ifrit_node::{Member, internals::own_addrs};
 use serde::{Deserialize, Serialize};
 use std::{
     cmp::Reverse,
@@ -43,7 +43,7 @@ pub const ROUTES_ROLE: &str = "routes";
 /// readers list only the newest that passes, so that no member attracts more than its share of the traffic.
 ///
 /// ```
-/// let web = ifrit_node::ServiceDefinition::new("web", 8080).with_tag("v2");
+/// let web = ifrit_driver::service::ServiceDefinition::new("web", 8080).with_tag("v2");
 /// assert!(web.validate().is_ok());
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -328,11 +328,6 @@ fn changes(name: &str, port: u16, record: Option<Vec<u8>>, is_passing: bool) -> 
         change(format!("{DEFINITION_PREFIX}{name}:{port}"), record, false),
         change(passing_key(name, port), is_passing.then(|| b"1".to_vec()), true),
     ]
-}
-
-/// Returns the local member's advertised addresses.
-pub fn own_addrs(view: &View<'_>) -> Vec<SocketAddr> {
-    view.member(&view.me()).map(|me| me.addrs).unwrap_or_default()
 }
 
 fn passing_key(name: &str, port: u16) -> String {

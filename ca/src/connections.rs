@@ -4,7 +4,7 @@
 //! connection from the host with the most connections, but only one that is waiting for its peer:
 //! work in progress always completes. A host never displaces a host with fewer connections.
 
-use crate::types::addr::host_of;
+use ifrit_node::internals::host_of;
 use std::{
     cmp::Reverse,
     collections::BTreeMap,

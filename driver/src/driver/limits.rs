@@ -1,0 +1,80 @@
+//! Resource limits of the event loop, each with its rationale.
+
+use ifrit_node::internals::REQUESTS_PER_PEER;
+use std::time::Duration;
+
+/// Maximum number of requests handled concurrently. Further requests are rejected as busy. A
+/// waiting task costs about 1 kB.
+const HANDLERS_MAX: usize = 8192;
+/// Maximum number of requests from one member handled concurrently, which matches the sender's
+/// limit. A member is also limited to half of the remaining capacity, so that a few members with
+/// slow requests cannot lock out all others.
+const HANDLERS_PER_MEMBER: usize = REQUESTS_PER_PEER;
+/// Timeout for handling a request. On expiry, the caller receives an error and the handler's future
+/// is dropped.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of events buffered per subscriber, sized for a thousand members coming up at
+/// once. Beyond this, the oldest events are dropped.
+pub(super) const EVENTS_MAX: usize = 4_096;
+/// Period for which startup events and broadcasts are retained for the first subscriber. It
+/// outlasts a join, but is finite so that programs that never subscribe get the memory back.
+pub(crate) const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
+/// Maximum bytes of broadcasts buffered per subscriber: eight times the burst that a member accepts from one author.
+pub(super) const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Maximum disk space for the traces of all runs. One run may use half of it.
+const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
+
+/// Limits that each member can configure independently, because no other member relies on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Maximum number of outstanding outgoing requests. Further requests fail with
+    /// [`Busy`](ifrit_node::RequestError::Busy). Defaults to 16,384.
+    pub requests: usize,
+    /// Maximum number of transitions in the history. Defaults to 4096.
+    pub history: usize,
+    /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
+    pub broadcast_bytes: usize,
+    /// Maximum number of requests handled concurrently; 0 disables request handling. Defaults to
+    /// 8192.
+    pub handlers: usize,
+    /// Maximum number of requests from one member handled concurrently. Defaults to 1024.
+    pub handlers_per_member: usize,
+    /// Timeout for handling a request. Defaults to 30 s.
+    pub handler_timeout: Duration,
+    /// Maximum number of events, and of broadcasts, buffered per subscriber (at least one).
+    /// Defaults to 4096.
+    pub events: usize,
+    /// Maximum bytes of broadcasts buffered per subscriber. Defaults to 16 MiB.
+    pub event_bytes: usize,
+    /// Maximum disk space for recordings, in bytes. Defaults to 1 GiB.
+    pub record_bytes: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        let ifrit_node::Limits { requests, history, broadcast_bytes, .. } = Default::default();
+        Self {
+            requests,
+            history,
+            broadcast_bytes,
+            handlers: HANDLERS_MAX,
+            handlers_per_member: HANDLERS_PER_MEMBER,
+            handler_timeout: HANDLER_TIMEOUT,
+            events: EVENTS_MAX,
+            event_bytes: EVENT_BYTES_MAX,
+            record_bytes: RECORD_BYTES,
+        }
+    }
+}
+
+impl Limits {
+    /// Returns the limits that the node enforces.
+    pub(crate) fn of_node(&self) -> ifrit_node::Limits {
+        let mut node = ifrit_node::Limits::default();
+        node.requests = self.requests;
+        node.history = self.history;
+        node.broadcast_bytes = self.broadcast_bytes;
+        node
+    }
+}
