@@ -87,7 +87,7 @@
 //!
 //! # Test your service
 //! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they
-//! do with `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.
+//! do with `ifrit-tokio`. The repository's `tests/examples/shards.rs` uses it to find a bug in a sharded service.
 //!
 //! # Test the protocol
 //! Use a [`World`] directly:

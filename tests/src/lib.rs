@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   conformance   each scenario runs over real sockets on both ifrit-tokio and ifrit-smol
-//!   worlds        the protocol's rules and the simulator; the sources are in sim/tests
+//!   worlds        the protocol's rules and the simulator
 //!   golden        a transcript of a small network for each rule; see tests/golden/*.txt
 //!   vectors       byte-exact test vectors for CA-issued certificates
 //!   attacks       hostile input to one core

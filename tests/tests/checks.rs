@@ -29,7 +29,7 @@ fn items_referenced_by_flaws_exist() {
     let planted = read("sim/tests/bugs/names.rs");
     let (bugs, marks) = planted.split_once("    Mark {").expect("names.rs lists bugs before marks");
     let (core, rules, invariants) =
-        (sources("core/src"), sources("sim/tests/rules"), sources("sim/src/invariant"));
+        (sources("core/src"), sources("tests/tests/worlds/rules"), sources("sim/src/invariant"));
     let is_listed = |list: &str, name: &str| list.contains(&format!("        {name}: \""));
     let is_test = |text: &str, name: &str| text.contains(&format!("fn {name}("));
     for (flaw, coverage) in table() {

@@ -1,7 +1,7 @@
 //! Golden transcripts: a line-by-line log of one small network per rule.
 //!
 //! R11 and R17 have no transcript: fairness between links (R11) only matters under loads that would
-//! make a transcript unreadable, and the guarantee (R17) is probabilistic. `sim/tests/rules` and
+//! make a transcript unreadable, and the guarantee (R17) is probabilistic. `tests/tests/worlds/rules` and
 //! the scenarios cover them.
 //!
 //! `UPDATE=1 cargo test --test repository golden::` regenerates the transcripts. Review the diff

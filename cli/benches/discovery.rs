@@ -5,7 +5,7 @@
 //! server, which spares it an RPC per query and any replication. Both get the same requests.
 #![expect(clippy::unwrap_used, reason = "a benchmark should panic on failure")]
 
-#[path = "../../cli/tests/common/mod.rs"]
+#[path = "../tests/common/mod.rs"]
 mod common;
 
 use common::{Ca, Process, World, consul, dns, free_port, http, ifrit, pause};

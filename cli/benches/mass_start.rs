@@ -2,7 +2,7 @@
 //! mass_start -- [MEMBERS] [serf]`. Fails if the views stay incomplete or a member is reported down.
 //! With `serf`, it starts Serf's agents instead, with encryption.
 
-#[path = "../../cli/tests/common/mod.rs"]
+#[path = "../tests/common/mod.rs"]
 mod common;
 
 use common::{Ca, Process, World, free_port, pause, wait_for};

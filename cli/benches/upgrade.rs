@@ -8,7 +8,7 @@
 //! and this is a rolling restart.
 #![expect(clippy::unwrap_used, reason = "a benchmark should panic on failure")]
 
-#[path = "../../cli/tests/common/mod.rs"]
+#[path = "../tests/common/mod.rs"]
 mod common;
 mod proxy;
 

@@ -58,7 +58,7 @@ fn summary_matches_golden_file() {
     assert!(!text.contains('\u{1b}'), "escape sequences from the trace should be removed");
     let long: Vec<_> = text.lines().filter(|line| line.chars().count() > 80).collect();
     assert!(long.is_empty(), "longer than 80 columns: {long:#?}");
-    let path = ifrit_tests::root().join("sim/tests/report/summary.txt");
+    let path = ifrit_tests::root().join("tests/tests/worlds/report/summary.txt");
     if std::env::var_os("UPDATE").is_some() {
         fs::write(&path, &text).unwrap();
     }

@@ -40,7 +40,7 @@ fn count(world: &World, matches: impl Fn(&Notification) -> bool) -> usize {
 
 #[test]
 fn r26_messages_are_delivered_in_order_under_loss() {
-    let text = include_str!("../../scenarios/messages.toml");
+    let text = include_str!("../../../../sim/scenarios/messages.toml");
     let scenario = Scenario::parse("messages", text, Some(30)).unwrap();
     let outcome = run(&scenario, 1, Options::default());
 

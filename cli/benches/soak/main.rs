@@ -16,14 +16,14 @@
 mod alerts;
 mod cgroup;
 mod child;
-#[path = "../../../cli/tests/common/mod.rs"]
+#[path = "../../tests/common/mod.rs"]
 mod common;
 mod environment;
-#[path = "../../../cli/tests/namespaces/hosts.rs"]
+#[path = "../../tests/namespaces/hosts.rs"]
 #[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
 mod machine;
-#[path = "../../../cli/tests/namespaces/site.rs"]
+#[path = "../../tests/namespaces/site.rs"]
 #[expect(
     dead_code,
     clippy::unwrap_used,

@@ -10,6 +10,7 @@ mod full;
 mod gossip;
 mod hostile;
 mod promises;
+#[path = "../../../sim/tests/recorded/mod.rs"]
 mod recorded;
 mod replay;
 mod report;

@@ -5,7 +5,7 @@
 //! instance. Consul restarts without leaving, and has a separate server.
 #![expect(clippy::unwrap_used, reason = "a benchmark should panic on failure")]
 
-#[path = "../../cli/tests/common/mod.rs"]
+#[path = "../tests/common/mod.rs"]
 mod common;
 mod proxy;
 

@@ -1,7 +1,7 @@
 //! Measurements for `tests/BENCHMARKS.md`, using real processes on this machine: `cargo bench
 //! --bench measure`.
 
-#[path = "../../cli/tests/common/mod.rs"]
+#[path = "../tests/common/mod.rs"]
 mod common;
 
 use common::{Agent, Ca, Process, World, json_lines, pause, wait_with_context};
