@@ -3,11 +3,13 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, Process, World, free_port, json_lines, wait_for};
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, sync::LazyLock};
+
+static GUIDE: LazyLock<String> = LazyLock::new(|| crate::common::document("OPERATING.md"));
 
 /// Returns the title and the shell script of each procedure.
 fn procedures() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let (_, section) = include_str!("../OPERATING.md").split_once("\n## Recovery\n").unwrap();
+    let (_, section) = GUIDE.split_once("\n## Recovery\n").unwrap();
     section.split("\n### ").skip(1).map(|text| {
         let blocks: Vec<_> = text.split("```").collect();
         assert_eq!(blocks.len(), 3, "a procedure has exactly one script: {text}");

@@ -124,7 +124,7 @@ fn consuls_keys_work_or_get_advice() {
         fs::write(world.path("a.toml"), text).unwrap();
         world.run(&["config", "show", "--config", world.path("a.toml").to_str().unwrap()])
     };
-    let guide = include_str!("../MIGRATING.md");
+    let guide = crate::common::document("MIGRATING.md");
     let block = |kind| guide.split(kind).nth(1).unwrap().split("```").next().unwrap();
     load(block("```json")).expect_code(2).expect_stderr(&["MIGRATING.md"]);
     load(block("```toml")).expect_code(0);

@@ -2,7 +2,7 @@
 //! exist, and that the numbers quoted there are correct.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::common::{World, ifrit, json_lines};
+use crate::common::{World, document, ifrit, json_lines};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -15,14 +15,14 @@ fn crate_dir() -> &'static Path {
 }
 
 fn guide() -> String {
-    fs::read_to_string(crate_dir().join("OPERATING.md")).unwrap()
+    document("OPERATING.md")
 }
 
 /// The guides and deployment files that name commands, variables or metrics.
 const PAGES: &[&str] = &[
-    "MIGRATING.md",
-    "OPERATING.md",
-    "SERVICES.md",
+    "../docs/MIGRATING.md",
+    "../docs/OPERATING.md",
+    "../docs/SERVICES.md",
     "deploy/discovery/dnsmasq.conf",
     "deploy/discovery/haproxy.cfg",
     "deploy/discovery/nginx.conf",
@@ -149,7 +149,7 @@ fn every_documented_variable_and_metric_exists() {
     let agent = helps.get(&["agent".to_owned()]).to_owned();
     let ca = helps.get(&["ca".to_owned(), "serve".to_owned()]).to_owned();
     let known: BTreeSet<&str> = words(&agent, "IFRIT_").chain(words(&ca, "IFRIT_")).collect();
-    let metrics = fs::read_to_string(crate_dir().join("METRICS.md")).unwrap();
+    let metrics = document("METRICS.md");
     let metrics: BTreeSet<&str> = words(&metrics, "ifrit_").collect();
     let mut seen = 0;
     for (name, text) in pages() {

@@ -41,7 +41,7 @@ fn configure(site: &Site, name: &str, listen: u16) -> PathBuf {
 
 #[test]
 fn guide_shows_the_tested_files() {
-    let guide = fs::read_to_string(shipped("SERVICES.md")).unwrap();
+    let guide = crate::common::document("SERVICES.md");
     for name in [
         "dnsmasq.conf",
         "haproxy.cfg",

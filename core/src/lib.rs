@@ -22,7 +22,7 @@
 //! }
 //! ```
 //!
-//! `PROTOCOL.md` in this crate's directory describes the protocol, its terminology, its rules, and
+//! The repository's `docs/PROTOCOL.md` describes the protocol, its terminology, its rules, and
 //! the attack that each rule prevents. [`recorder`] records a run and replays it bit for bit.
 //! [`limits`] bounds the resources that a peer can consume, and all periods and quotas are derived
 //! from [`params`].
@@ -138,7 +138,7 @@
 //! or announces the change. Each member obtains it, verifies the hash of the whole set,
 //! re-announces it, and emits [`Notification::ValuesChanged`].
 //!
-//! `RULES.md` in this crate's directory lists the module and the tests of each rule. `cargo doc
+//! The repository's `docs/RULES.md` lists the module and the tests of each rule. `cargo doc
 //! --document-private-items` documents the private modules too. The `planted!` and `mark!` macros
 //! are test hooks that are compiled out of normal builds.
 #![no_std]

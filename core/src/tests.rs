@@ -30,8 +30,13 @@ use crate::{
 };
 use alloc::{boxed::Box, collections::BTreeMap, format, string::String, vec, vec::Vec};
 use data_encoding::HEXLOWER;
+use std::sync::LazyLock;
 
-const WIRE_SPEC: &str = include_str!("../WIRE.md");
+/// Read at run time, because the published crate does not contain the document.
+static WIRE_SPEC: LazyLock<String> = LazyLock::new(|| {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/WIRE.md");
+    std::fs::read_to_string(path).expect("the test runs in the repository")
+});
 
 const NETWORK: NetworkId = NetworkId([3; 32]);
 const ME: MemberId = MemberId([1; 32]);

@@ -26,7 +26,7 @@
 //! | [`wire`] | frame encoding, for attackers and tests |
 //!
 //! # Write a scenario
-//! A scenario is a TOML file. The crate's README documents all keys, and `sim/scenarios/` contains
+//! A scenario is a TOML file. The repository's `docs/SIMULATOR.md` documents all keys, and `sim/scenarios/` contains
 //! examples. Here is a minimal scenario:
 //!
 //! ```

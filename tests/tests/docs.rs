@@ -1,6 +1,6 @@
 //! Checks that the documentation matches the repository.
 
-use ifrit_tests::{read, root, sources};
+use ifrit_tests::{files, read, root, sources};
 use std::{path::Path, process::Command};
 
 /// Returns the first Rust code block in a Markdown document.
@@ -21,31 +21,16 @@ fn readme_example_matches_first_rs() {
 
 #[test]
 fn documentation_links_resolve() {
+    let crates = ["core", "node", "driver", "driver-tokio", "driver-smol", "ca", "cli", "sim"];
+    let mut pages = Vec::from(["README.md", "CHANGELOG.md"].map(|name| root().join(name)));
+    pages.extend(crates.map(|name| root().join(name).join("README.md")));
+    pages.extend(["docs", ".github"].into_iter().flat_map(|dir| files(dir, "md")));
+
     let mut seen = 0;
-    for page in [
-        "README.md",
-        "CHANGELOG.md",
-        "COMPATIBILITY.md",
-        "CONTRIBUTING.md",
-        "SECURITY.md",
-        "cli/MIGRATING.md",
-        "cli/OPERATING.md",
-        "cli/README.md",
-        "cli/SERVICES.md",
-        "core/PROTOCOL.md",
-        "core/README.md",
-        "core/WIRE.md",
-        "driver-smol/README.md",
-        "driver-tokio/README.md",
-        "node/README.md",
-        "ca/README.md",
-        "driver/README.md",
-        "sim/README.md",
-        "tests/BENCHMARKS.md",
-        "tests/PROMISES.md",
-    ] {
-        let text = read(page);
-        let dir = Path::new(page).parent().expect("file has a parent directory");
+    for path in &pages {
+        let page = path.display();
+        let text = read(path);
+        let dir = path.parent().expect("file has a parent directory");
         for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if target.contains("://") {
                 continue;
@@ -53,8 +38,7 @@ fn documentation_links_resolve() {
             seen += 1;
             let (file, anchor) =
                 target.split_once('#').map_or((target, None), |(file, at)| (file, Some(at)));
-            let file =
-                if file.is_empty() { root().join(page) } else { root().join(dir).join(file) };
+            let file = if file.is_empty() { path.clone() } else { dir.join(file) };
             assert!(file.exists(), "{page}: {target} does not exist");
             if let Some(anchor) = anchor {
                 assert!(
@@ -67,7 +51,7 @@ fn documentation_links_resolve() {
     assert!(seen > 10, "too few links found");
 }
 
-/// Parses the examples in core/WIRE.md or in the decoder's output into their names and
+/// Parses the examples in docs/WIRE.md or in the decoder's output into their names and
 /// whitespace-separated fields.
 fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks = page
@@ -83,7 +67,7 @@ fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
 
 #[test]
 fn every_wire_tag_has_tested_example() {
-    let page = read("core/WIRE.md");
+    let page = read("docs/WIRE.md");
     let examples = examples(&page);
     let sources = sources("core/src") + &sources("node/src");
     for (name, _) in &examples {
@@ -118,17 +102,17 @@ fn every_wire_tag_has_tested_example() {
             let has_tag = |(of, lines): &(&str, Vec<Vec<&str>>)| {
                 of.starts_with(&format!("{kind} ")) && lines[at][0] == format!("{tag:02x}")
             };
-            assert!(examples.iter().any(has_tag), "core/WIRE.md has no example of {name}");
+            assert!(examples.iter().any(has_tag), "docs/WIRE.md has no example of {name}");
         }
     }
 }
 
 /// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in
-/// core/WIRE.md.
+/// docs/WIRE.md.
 #[test]
 #[ignore = "needs python3"]
 fn independent_decoder_reads_wire_format() {
-    let page = root().join("core/WIRE.md");
+    let page = root().join("docs/WIRE.md");
     let output = Command::new("python3")
         .arg(root().join("tests/wire/decode.py"))
         .arg(&page)
@@ -148,7 +132,7 @@ fn is_heading(line: &str, anchor: &str) -> bool {
 
 #[test]
 fn rule_table_references_existing_modules_and_tests() {
-    let core = read("core/RULES.md");
+    let core = read("docs/RULES.md");
     let tests = sources("core/src") + &sources("sim/tests") + &sources("tests/tests");
     let rows: Vec<Vec<&str>> = core
         .lines()
@@ -176,14 +160,14 @@ fn rule_table_references_existing_modules_and_tests() {
 
 #[test]
 fn every_promise_names_an_existing_check() {
-    let page = read("tests/PROMISES.md");
+    let page = read("docs/PROMISES.md");
     for row in page.lines().filter(|line| line.starts_with("| ") && *line != "| promise | check |")
     {
         let checks = row.rsplit(" | ").next().expect("row has two cells");
         assert!(checks.contains("]("), "no check: {row}");
         for link in checks.split("[`").skip(1) {
             let (name, rest) = link.split_once("`](").expect("test name is a link");
-            let source = read(Path::new("tests").join(&rest[..rest.find(')').expect("link ends")]));
+            let source = read(Path::new("docs").join(&rest[..rest.find(')').expect("link ends")]));
             assert!(
                 ["(", "<"].iter().any(|it| source.contains(&format!("fn {name}{it}"))),
                 "{name} not found"
@@ -194,7 +178,7 @@ fn every_promise_names_an_existing_check() {
 
 #[test]
 fn readme_comparison_matches_the_benchmarks() {
-    let (readme, benchmarks) = (read("README.md"), read("tests/BENCHMARKS.md"));
+    let (readme, benchmarks) = (read("README.md"), read("docs/BENCHMARKS.md"));
     let row = |page: &str, name: &str| -> Vec<f64> {
         let row = page.lines().find(|line| line.starts_with(&format!("| {name}"))).expect(name);
         row.split('|')

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Decodes the examples in core/WIRE.md and prints them field by field. Written from that document; shares no code with Ifrit.
+"""Decodes the examples in docs/WIRE.md and prints them field by field. Written from that document; shares no code with Ifrit.
 
-    python3 tests/wire/decode.py core/WIRE.md                  decode all examples in the document
-    python3 tests/wire/decode.py core/WIRE.md 'frame x' 09     decode the given bytes, to add an example
+    python3 tests/wire/decode.py docs/WIRE.md                  decode all examples in the document
+    python3 tests/wire/decode.py docs/WIRE.md 'frame x' 09     decode the given bytes, to add an example
 """
 
 import re

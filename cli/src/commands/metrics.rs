@@ -65,7 +65,7 @@ mod tests {
 opening a port. `/healthz` reports whether the agent is responsive, and `/readyz` whether it is ready and answers lookups. Programs that embed a member export
 the same metrics: see `Client::metrics`.
 
-[alerts.yml](deploy/prometheus/alerts.yml) has alerting rules for them. A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
+[alerts.yml](../cli/deploy/prometheus/alerts.yml) has alerting rules for them. A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
 
 | name | type | unit | labels | |
 |---|---|---|---|---|
@@ -99,7 +99,7 @@ the same metrics: see `Client::metrics`.
 
     #[test]
     fn metrics_page_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/METRICS.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/METRICS.md");
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(path, page()).expect("failed to write METRICS.md");
         }

@@ -199,6 +199,12 @@ pub(crate) fn ifrit() -> Command {
     Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_ifrit").into()))
 }
 
+/// Returns a page of `docs/`. It is read at run time, because the published crate does not contain it.
+pub(crate) fn document(name: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
+    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
 /// Returns a file of `deploy/discovery`, with each of its `ports` replaced by another.
 pub(crate) fn recipe(name: &str, ports: &[(u16, u16)]) -> String {
     let mut text = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/discovery").join(name));

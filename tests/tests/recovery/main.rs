@@ -1,4 +1,4 @@
-//! The recovery guarantee of `core/PROTOCOL.md`: once the faults of a random history have stopped, the
+//! The recovery guarantee of `docs/PROTOCOL.md`: once the faults of a random history have stopped, the
 //! cluster works as if they had never happened.
 //!
 //! `SEEDS=0..2000 cargo test --test recovery NAME -- --nocapture` checks other histories, and prints

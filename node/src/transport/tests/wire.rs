@@ -12,7 +12,7 @@ use std::{fs, path::Path};
 /// Asserts that the test vector `name` in WIRE.md equals `bytes`. Each line of a vector starts with
 /// a hex string.
 pub(crate) fn assert_wire_vector(name: &str, bytes: &[u8]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/WIRE.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/WIRE.md");
     let page = fs::read_to_string(path).expect("test must be run from a repository checkout");
     let example = page
         .split_once(&format!("\n```vector {name}\n"))

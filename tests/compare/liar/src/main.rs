@@ -14,7 +14,7 @@ const MEMBERS: usize = 100;
 const LIE: Range<usize> = 30..90;
 /// Duration of a run, in seconds.
 const END: usize = 390;
-const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../.github/liar.svg");
+const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/images/liar.svg");
 
 /// Number of live members in each correct member's view (including itself), sampled once per
 /// second.
