@@ -18,7 +18,7 @@ fn bans(path: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_clippy_toml_includes_root_bans() {
-    let shared = bans("clippy.toml");
+    let shared = bans(".clippy.toml");
     for path in ["core/clippy.toml", "node/clippy.toml", "sim/clippy.toml"] {
         let own = bans(path);
         let missing: Vec<_> = shared.difference(&own).collect();

@@ -1,5 +1,5 @@
 //! Checks which crates each package links. Licences, bans and sources are checked by cargo-deny
-//! (`deny.toml`).
+//! (`.deny.toml`).
 
 use std::{collections::BTreeSet, process::Command};
 
