@@ -42,7 +42,8 @@ pub struct NodeConfig {
     /// Interval between rounds of application gossip. Defaults to the network's Δ, and is at least
     /// 10 ms.
     pub gossip_interval: Option<Duration>,
-    /// Fresh random seed for this run. Not used for secrets.
+    /// Fresh, secret random seed for this run. Whoever knows it can predict this member's probes, and
+    /// so hide a crash from it.
     pub seed: RngSeed,
     /// Resource limits, which each member chooses independently.
     pub limits: Limits,
