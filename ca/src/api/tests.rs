@@ -45,7 +45,7 @@ fn invite_is_exchanged_for_certificate() {
     let (status, response) = post(&service, ENROL_PATH, &body(&invite(&service, 1), "10.0.0.1:1"));
     assert_eq!(status, 200, "{response}");
     let (_, response) = post(&service, ENROL_PATH, &body(&invite(&service, 1), "10.0.0.2:1"));
-    assert_eq!(response["contacts"], serde_json::json!(["10.0.0.1:1"]));
+    assert_eq!(response["contacts"], serde_json::json!([["10.0.0.1:1"]]));
     assert_eq!(response["now_ms"], NOW.wall.0);
 }
 

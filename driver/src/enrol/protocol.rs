@@ -173,7 +173,7 @@ mod tests {
             [ENROL_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH],
             ["/v1/enrol", "/v1/renew", "/v1/call", "/v1/revocations"]
         );
-        let (bytes, addr) = ("+/8=", "192.0.2.1:8301");
+        let (bytes, addr) = ("+/8=", ["192.0.2.1:8301"]);
         assert_compatible::<EnrolRequest>(&json!({
             "secret": "aa", "csr": bytes, "addr": addr, "previous": bytes,
         }));

@@ -1,7 +1,6 @@
 //! IP address helpers.
 
-use ifrit_core::ADDRS_MAX;
-use ifrit_core::view::View;
+use ifrit_core::{ADDRS_MAX, view::View};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
@@ -9,9 +8,9 @@ use std::{
 };
 
 /// The addresses of one member: from one to [`ADDRS_MAX`], distinct, and none IPv4-mapped. Displays
-/// as a comma-separated list. In JSON, it is an array, or a string if there is only one address.
+/// as a comma-separated list. In JSON, it is an array.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "OneOrMany", into = "OneOrMany")]
+#[serde(try_from = "Vec<SocketAddr>")]
 pub struct Contact(Vec<SocketAddr>);
 
 impl Contact {
@@ -44,27 +43,11 @@ impl fmt::Display for Contact {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(untagged, expecting = "expected an address or a list of addresses")]
-enum OneOrMany {
-    One(SocketAddr),
-    Many(Vec<SocketAddr>),
-}
-
-impl TryFrom<OneOrMany> for Contact {
+impl TryFrom<Vec<SocketAddr>> for Contact {
     type Error = &'static str;
 
-    fn try_from(addrs: OneOrMany) -> Result<Self, Self::Error> {
-        match addrs {
-            OneOrMany::One(addr) => Ok(addr.into()),
-            OneOrMany::Many(addrs) => Self::new(addrs).ok_or("the list of addresses is empty"),
-        }
-    }
-}
-
-impl From<Contact> for OneOrMany {
-    fn from(Contact(addrs): Contact) -> Self {
-        if let [addr] = addrs[..] { Self::One(addr) } else { Self::Many(addrs) }
+    fn try_from(addrs: Vec<SocketAddr>) -> Result<Self, Self::Error> {
+        Self::new(addrs).ok_or("the list of addresses is empty")
     }
 }
 
@@ -104,7 +87,7 @@ mod tests {
     #[test]
     fn contact_is_canonical_and_never_empty() {
         let parse = |json| serde_json::from_str::<Contact>(json).map(|it| it.to_string()).ok();
-        assert_eq!(parse(r#""[::ffff:10.0.0.1]:7""#).as_deref(), Some("10.0.0.1:7"));
+        assert_eq!(parse(r#"["[::ffff:10.0.0.1]:7"]"#).as_deref(), Some("10.0.0.1:7"));
         let list = r#"["[::1]:7", "10.0.0.1:7", "[::ffff:10.0.0.1]:7"]"#;
         assert_eq!(parse(list).as_deref(), Some("[::1]:7,10.0.0.1:7"));
         assert_eq!(parse("[]"), None);
