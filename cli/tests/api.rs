@@ -225,6 +225,7 @@ fn tags_values_and_signatures_reach_other_members() {
     });
     let row = json!([{ "member": a.id, "key": "job/42", "text": "running" }]);
     eventually("GET values?prefix=job/", &|rows| *rows == row);
+    a.api("PUT agent/tags/zone", "").expect(204);
     a.api("DELETE agent/tags/zone", "").expect(204);
     a.api("DELETE agent/values/job/42", "").expect(200);
     for call in ["GET members?tag=zone", "GET values"] {

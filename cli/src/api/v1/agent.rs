@@ -64,11 +64,11 @@ pub(super) async fn page(agent: Agent, _: NoParams) -> Result<Json<PageRow>, Api
     Ok(Json(PageRow { url: agent.page.clone().ok_or_else(no_page)? }))
 }
 
-/// Set a tag to the body, one printable word.
+/// Set a tag to the body, which is one printable word or empty.
 ///
 /// It lasts until the agent restarts, or reloads a changed name or tags from its settings.
 #[utoipa::path(put, path = "/v1/agent/tags/{key}", params(("key" = String, Path)),
-    request_body(content = String, content_type = "text/plain"), responses((status = 204)))]
+    request_body(content = Option<String>, content_type = "text/plain"), responses((status = 204)))]
 pub(super) async fn set_tag(
     agent: Agent,
     _: NoParams,
@@ -77,12 +77,6 @@ pub(super) async fn set_tag(
 ) -> Result<StatusCode, ApiError> {
     let value =
         str::from_utf8(&value).map_err(|_| ApiError::bad_request("a tag's value must be UTF-8"))?;
-    if value.is_empty() {
-        return Err(ApiError::bad_request(
-            "the body is missing; set a tag without a value with --tags",
-        ));
-    }
-
     agent.client.set_tag(key, value).await?;
     Ok(StatusCode::NO_CONTENT)
 }
