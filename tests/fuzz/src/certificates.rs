@@ -60,3 +60,17 @@ fn check_successor(bytes: &[u8], root: &Root) {
         );
     }
 }
+
+/// A new format of the root would otherwise leave the corpus with nothing but rejected inputs.
+#[test]
+fn corpus_reaches_a_rotated_root() {
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/corpus/certificates");
+    let entries = std::fs::read_dir(dir).expect("corpus exists").flatten();
+    let mut inputs = entries.filter_map(|entry| std::fs::read(entry.path()).ok());
+
+    let is_rotated_root = |input: Vec<u8>| {
+        let root = Root::from_bundle(input.get(1..).unwrap_or_default(), &FakeVerifier);
+        root.is_ok_and(|root| root.former().is_some())
+    };
+    assert!(inputs.any(is_rotated_root));
+}
