@@ -76,6 +76,11 @@ pub(crate) struct Quorum {
 /// Size of a saved position: the author, its floor, the run, the next sequence number and the name.
 const POSITION_LEN: usize = 64;
 
+fn encode(Position { run_id, floor, next }: Position) -> Vec<u8> {
+    let numbers = [floor, run_id.run, next].map(u64::to_be_bytes);
+    [&run_id.author.0[..], numbers.as_flattened(), &run_id.name].concat()
+}
+
 impl BroadcastState {
     /// Exempts from confirmation the broadcasts that a neighbour took over at least a detection
     /// bound ago. Pings have since announced them to the connected neighbours, and a silent one
@@ -152,12 +157,15 @@ impl BroadcastState {
     /// delivered.
     pub(crate) fn positions(&self) -> Vec<u8> {
         let mut out = self.first_start.0.to_be_bytes().to_vec();
-        for Position { run_id, floor, next } in self.store.positions() {
-            out.extend(run_id.author.0);
-            out.extend([floor, run_id.run, next].map(u64::to_be_bytes).as_flattened());
-            out.extend(run_id.name);
-        }
+        out.extend(self.store.positions().flat_map(encode));
         out
+    }
+
+    /// Encodes the positions of the broadcasts that this process has sent. Appended to earlier
+    /// [`Self::positions`], they replace those of the same run and name.
+    pub(crate) fn own_positions(&self) -> impl Iterator<Item = u8> {
+        let is_own = |position: &Position| self.published.contains_key(&position.run_id);
+        self.store.positions().filter(is_own).flat_map(encode)
     }
 
     /// Skips the broadcasts that an earlier run has delivered, given its [`Self::positions`].

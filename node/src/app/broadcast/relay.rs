@@ -143,7 +143,10 @@ impl Relay {
     /// Returns the encoded positions up to which broadcasts have been delivered.
     pub(crate) fn delivered(&self) -> Vec<u8> {
         match &self.draining {
-            Some(draining) => draining.delivered.clone(),
+            // The member may still broadcast while it drains, and must not receive that in its next run.
+            Some(draining) => {
+                draining.delivered.iter().copied().chain(self.broadcasts.own_positions()).collect()
+            }
             None => self.broadcasts.positions(),
         }
     }

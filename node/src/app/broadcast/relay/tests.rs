@@ -72,6 +72,24 @@ fn broadcasts_traverse_ring_once_and_in_order() {
 }
 
 #[test]
+fn next_run_skips_own_broadcasts_that_were_sent_while_draining() {
+    let mut world = ring(3);
+    publish(&mut world, 1, b"before");
+    world.session(1).drain();
+    publish(&mut world, 1, b"while draining");
+    publish(&mut world, 2, b"for the next run");
+    world.run(Duration::from_secs(5));
+
+    let now = world.at();
+    let relay = &world.end(1).app.parts.relay;
+    let mut next_run = Relay::new(relay.signer.clone(), relay.capacity()).broadcasts;
+    next_run.restore(now, &relay.delivered(), false);
+
+    let skipped = next_run.store.positions().map(|at| (at.run_id.author, at.next));
+    assert_eq!(Vec::from_iter(skipped), [(id(1), 2)]);
+}
+
+#[test]
 fn broadcast_size_limit_is_enforced() {
     let mut world = ring(3);
     publish(&mut world, 1, &[]);
