@@ -289,6 +289,10 @@ fn directory_of_another_version_is_not_modified() {
         fs::write(&version, format).unwrap();
         let before = contents(&dir);
         world.agent("node", &[]).process.expect_failure(2, message);
+        world
+            .run(&["config", "show", "--dir", dir.to_str().unwrap()])
+            .expect_code(2)
+            .expect_stderr(message);
         assert_eq!(contents(&dir), before);
     }
 
@@ -310,6 +314,30 @@ fn restored_identity_of_an_older_version_is_not_replaced() {
     let mut agent = world.agent("node", &["--join", &ca.invite(&world, &[])]);
     agent.process.expect_failure(2, &["written by an older version of Ifrit"]);
     assert_eq!(contents(&dir), before);
+}
+
+#[test]
+fn running_ca_of_an_older_version_gets_no_command() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    fs::write(world.path("ca").join("root.pem"), OLDER_ROOT).unwrap();
+
+    for command in [&["rotate"][..], &["invite"], &["init"], &["serve", "--check"]] {
+        let output = world.run(&[&["ca"], command, &["--dir", &ca.dir]].concat());
+        output.expect_code(2).expect_stderr(&["created by an older version of Ifrit"]);
+    }
+}
+
+#[test]
+fn open_network_is_not_created_beside_a_restored_database() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    let root = world.path("ca").join("root.pem");
+    fs::remove_file(&root).unwrap();
+
+    let output = world.run(&["ca", "init", "--open", "--dir", &ca.dir]);
+    output.expect_code(2).expect_stderr(&["ca.redb already exists"]);
+    assert!(!root.exists());
 }
 
 /// A root whose parameters have format 2.

@@ -267,6 +267,10 @@ impl Settings for AgentSettings {
 
 impl AgentSettings {
     fn validate_identity(&self) -> anyhow::Result<()> {
+        if let Some(dir) = &self.dir {
+            ifrit_driver::store::check_version(dir)
+                .map_err(|error| bad_input(error.to_string()))?;
+        }
         self.token()?;
         self.open_root()?;
 

@@ -75,6 +75,10 @@ impl Settings for CaSettings {
     }
 
     fn validate(&self) -> anyhow::Result<()> {
+        if let Some(dir) = self.directory() {
+            super::directory::check_root_version(dir)?;
+        }
+
         if self.contacts > CONTACTS_MAX {
             return Err(bad_input(format!(
                 "contacts must be at most {CONTACTS_MAX}, got {}",

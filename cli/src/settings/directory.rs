@@ -4,6 +4,9 @@
 use crate::output::error::bad_input;
 use anyhow::Context;
 use ifrit_ca::DATABASE_FILE;
+use ifrit_core::certificate::CertificateError;
+use ifrit_driver::store::{ROOT_FILE, load_root};
+use ifrit_node::pki::IdentityError;
 use nix::unistd::Group;
 use std::{
     fs::{File, Permissions},
@@ -48,6 +51,17 @@ pub(crate) fn check_no_ca(dir: &Path) -> anyhow::Result<()> {
         )));
     }
     Ok(())
+}
+
+/// Fails if `dir` has the root of an older version. Unlike the database, the root can be read while
+/// that version's CA is still running.
+pub(crate) fn check_root_version(dir: &Path) -> anyhow::Result<()> {
+    match load_root(&dir.join(ROOT_FILE)) {
+        Err(IdentityError::Certificate(error @ CertificateError::OlderVersion)) => {
+            Err(bad_input(format!("{}: {error}", dir.display())))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Removes temporary directories left by agents that were killed while creating their socket.

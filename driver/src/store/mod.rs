@@ -127,8 +127,12 @@ pub enum Warning {
     },
 }
 
-/// Rejects a directory that is in another format, or belongs to a network of an older version.
-fn check_version(dir: &Path) -> Result<(), StoreError> {
+/// Checks that this version can use the data directory `dir`, without changing it. The directory
+/// need not exist.
+///
+/// # Errors
+/// Returns [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported.
+pub fn check_version(dir: &Path) -> Result<(), StoreError> {
     // An unusable file is rewritten later.
     let path = dir.join(VERSION_FILE);
     let bytes = file::read_regular(&path).unwrap_or_default();

@@ -11,7 +11,7 @@ use crate::{
         server::{self, Policy},
     },
     output::{error::bad_input, format_duration},
-    settings::directory::connect_socket,
+    settings::directory::{check_root_version, connect_socket},
 };
 use anyhow::bail;
 use axum::{Json, Router, http::Method, routing::post};
@@ -141,6 +141,8 @@ pub(super) fn socket_path(dir: &Path) -> PathBuf {
 
 /// Sends a request to the CA in `dir`, whether or not its service is running.
 pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
+    check_root_version(dir)?;
+
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
         // Try the service first: only it knows the trust rules. An unlocked database does not mean

@@ -4,11 +4,11 @@ use super::admin::to_cli_error;
 use crate::{
     commands::args::{Ppm, Preset, parse_fraction},
     output::{BOLD, DIM, Out, error::bad_input, format_duration, hex, paint, parameters},
-    settings::values::parse_duration,
+    settings::{directory::check_root_version, values::parse_duration},
 };
 use anyhow::Context;
 use clap::Args;
-use ifrit_ca::{Ca, CaError, wall};
+use ifrit_ca::{Ca, CaError, DATABASE_FILE, wall};
 use ifrit_core::{
     certificate::Root,
     params::{NetworkParams, NetworkSpec, Params},
@@ -97,6 +97,7 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         values_rate: args.values_rate,
     };
 
+    check_root_version(&args.dir)?;
     if args.if_missing {
         match Ca::open(&args.dir) {
             Ok(ca) => return keep(&ca.root(), &spec, out),
@@ -182,10 +183,10 @@ fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
 /// Creates an open network, which has a root certificate but no CA.
 fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
     let file = dir.join(ROOT_FILE);
-    if file.exists() {
+    if let Some(taken) = [&file, &dir.join(DATABASE_FILE)].into_iter().find(|path| path.exists()) {
         return Err(bad_input(format!(
             "{} already exists: choose a different directory",
-            file.display()
+            taken.display()
         )));
     }
 
