@@ -19,7 +19,8 @@ pub(super) const EVENTS_MAX: usize = 4_096;
 /// Period for which startup events and broadcasts are retained for the first subscriber. It
 /// outlasts a join, but is finite so that programs that never subscribe get the memory back.
 pub(crate) const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
-/// Maximum bytes of broadcasts buffered per subscriber: eight times the burst that a member accepts from one author.
+/// Maximum bytes of broadcasts buffered per subscriber: eight times the burst that a member accepts
+/// from one author.
 pub(super) const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Maximum disk space for the traces of all runs. One run may use half of it.
 const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
@@ -28,15 +29,15 @@ const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Maximum number of outstanding outgoing requests. Further requests fail with
+    /// Maximum number of outstanding requests to other members. Further ones fail with
     /// [`Busy`](ifrit_node::RequestError::Busy). Defaults to 16,384.
     pub requests: usize,
     /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests handled concurrently; 0 disables request handling. Defaults to
-    /// 8192.
+    /// Maximum number of requests handled concurrently. Further ones are refused as busy, so 0 refuses
+    /// all. A single sender gets about a third, which leaves capacity for others. Defaults to 8192.
     pub handlers: usize,
     /// Maximum number of requests from one member handled concurrently. Defaults to 1024.
     pub handlers_per_member: usize,

@@ -282,7 +282,7 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Replaces the default limits on queues, handlers and connections.
+    /// Replaces the default limits on requests, handlers, queues and recordings.
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
         self
