@@ -2,8 +2,8 @@
 
 use crate::common::{self, Ca, World, free_port, wait_with_context};
 use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer, params::NetworkSpec};
-use ifrit_driver::store::save_identity;
-use ifrit_node::pki::{Authority, Identity, generate_key};
+use ifrit_driver::store::{load_root, save_identity};
+use ifrit_node::pki::{Authority, Identity, generate_key, pem};
 use std::{
     collections::BTreeMap,
     ffi::OsString,
@@ -302,18 +302,29 @@ fn directory_of_another_version_is_not_modified() {
 
 /// An invite would otherwise replace the identity, as if it were damaged.
 #[test]
-fn restored_identity_of_an_older_version_is_not_replaced() {
+fn restored_identity_of_another_version_is_not_replaced() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);
     ca.issue(&world, "node");
     let dir = world.path("node");
     fs::remove_file(dir.join("version")).unwrap();
-    fs::write(dir.join("root.pem"), OLDER_ROOT).unwrap();
 
-    let before = contents(&dir);
-    let mut agent = world.agent("node", &["--join", &ca.invite(&world, &[])]);
-    agent.process.expect_failure(2, &["written by an older version of Ifrit"]);
-    assert_eq!(contents(&dir), before);
+    // The parameters are an OCTET STRING of 63 bytes, which begin with their format.
+    let path = dir.join("root.pem");
+    let mut der = load_root(&path).unwrap().der().to_vec();
+    let start = der.windows(3).position(|bytes| bytes == [4, 63, 3]).unwrap();
+    der[start + 2] += 1;
+    let newer_root = pem("CERTIFICATE", &der);
+
+    let invite = ca.invite(&world, &[]);
+    for (root, message) in
+        [(OLDER_ROOT, "older version of Ifrit"), (&newer_root, "newer version of Ifrit")]
+    {
+        fs::write(&path, root).unwrap();
+        let before = contents(&dir);
+        world.agent("node", &["--join", &invite]).process.expect_failure(2, &[message]);
+        assert_eq!(contents(&dir), before);
+    }
 }
 
 #[test]

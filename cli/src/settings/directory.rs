@@ -53,13 +53,13 @@ pub(crate) fn check_no_ca(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fails if `dir` has the root of an older version. Unlike the database, the root can be read while
+/// Fails if `dir` has the root of an unsupported version. Unlike the database, the root can be read while
 /// that version's CA is still running.
 pub(crate) fn check_root_version(dir: &Path) -> anyhow::Result<()> {
     match load_root(&dir.join(ROOT_FILE)) {
-        Err(IdentityError::Certificate(error @ CertificateError::OlderVersion)) => {
-            Err(bad_input(format!("{}: {error}", dir.display())))
-        }
+        Err(IdentityError::Certificate(
+            error @ (CertificateError::OlderVersion | CertificateError::NewerVersion),
+        )) => Err(bad_input(format!("{}: {error}", dir.display()))),
         _ => Ok(()),
     }
 }

@@ -101,7 +101,8 @@ pub enum CertificateError {
     /// The certificate violates the profile.
     #[error("not a valid Ifrit certificate: {0}")]
     Profile(&'static str),
-    /// The certificate has a critical extension that this version does not support.
+    /// The certificate has a critical extension, or a format of parameters, that this version does not
+    /// support.
     #[error("certificate requires a newer version of Ifrit")]
     NewerVersion,
     /// The root's parameters are in a format that this version no longer supports.

@@ -1,6 +1,6 @@
 //! Field-by-field validation of the certificate profile.
 
-use super::{CertificateError, GRANT_OID, PARAMS_OID, Root};
+use super::{CertificateError, GRANT_OID, PARAMS_OID, Root, params};
 use crate::{
     MemberId, Wall,
     crypto::{PublicKey, Signature},
@@ -303,11 +303,13 @@ fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
 /// Decodes the parameters from the extension's OCTET STRING.
 fn network_params(value: &[u8]) -> Result<NetworkParams, CertificateError> {
     let octets = <&OctetStringRef>::from_der(value).map_err(|_| Malformed)?;
-    if octets.as_bytes().first().is_some_and(|version| *version < super::params::VERSION) {
-        return Err(CertificateError::OlderVersion);
-    }
+    let bytes = octets.as_bytes();
 
-    NetworkParams::decode(octets.as_bytes()).ok_or(Profile("invalid network parameters"))
+    match bytes.first() {
+        Some(&version) if version < params::VERSION => Err(CertificateError::OlderVersion),
+        Some(&version) if version > params::VERSION => Err(NewerVersion),
+        _ => NetworkParams::decode(bytes).ok_or(Profile("invalid network parameters")),
+    }
 }
 
 /// Rejects an unknown extension if it is critical. Later versions mark an extension as critical if

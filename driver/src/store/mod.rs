@@ -131,7 +131,8 @@ pub enum Warning {
 /// need not exist.
 ///
 /// # Errors
-/// Returns [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported.
+/// Returns [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported, or
+/// [`StoreError::Identity`] if its root requires a newer version.
 pub fn check_version(dir: &Path) -> Result<(), StoreError> {
     // An unusable file is rewritten later.
     let path = dir.join(VERSION_FILE);
@@ -140,16 +141,20 @@ pub fn check_version(dir: &Path) -> Result<(), StoreError> {
     if version > DIRECTORY_VERSION {
         return Err(StoreError::Newer { path, version, expected: DIRECTORY_VERSION });
     }
-
-    // A directory that was restored from a backup has a root, but no version file.
-    let has_older_root = matches!(
-        load_root(&dir.join(ROOT_FILE)),
-        Err(IdentityError::Certificate(CertificateError::OlderVersion))
-    );
-    if version < DIRECTORY_VERSION || has_older_root {
+    if version < DIRECTORY_VERSION {
         return Err(StoreError::Older { dir: dir.into() });
     }
-    Ok(())
+
+    // A directory that was restored from a backup has a root, but no version file.
+    match load_root(&dir.join(ROOT_FILE)) {
+        Err(IdentityError::Certificate(CertificateError::OlderVersion)) => {
+            Err(StoreError::Older { dir: dir.into() })
+        }
+        Err(error @ IdentityError::Certificate(CertificateError::NewerVersion)) => {
+            Err(error.into())
+        }
+        _ => Ok(()),
+    }
 }
 
 fn write_version(dir: &Path) -> io::Result<()> {
