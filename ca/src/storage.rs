@@ -58,8 +58,8 @@ pub(super) fn inspect(path: &Path) -> Result<Box<dyn ReadableDatabase>, CaError>
 }
 
 fn copy_to_memory(path: &Path) -> Result<InMemoryBackend, CaError> {
-    // The lock keeps another process from repairing the file while it is read. Like redb, this does
-    // without one if the file system has none.
+    // The lock keeps another process from repairing the file while it is read. As in redb, a file
+    // system that does not support locks is not an error.
     let mut file = File::open(path).map_err(CaError::io(path))?;
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
         return Err(open_error(path, DatabaseError::DatabaseAlreadyOpen));

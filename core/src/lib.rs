@@ -80,7 +80,8 @@
 //! and it pauses for at most the patience.
 //!
 //! **A crashed member is down in every correct view, whatever the number of attackers**, if its key and
-//! the observer's seed are secret; a [recording](recorder#secrets) contains the seed. That takes at most [`Params::detection`](params::Params::detection) if it has a correct
+//! the observer's seed are secret; a [recording](recorder#secrets) contains the seed. That takes at
+//! most [`Params::detection`](params::Params::detection) if it has a correct
 //! monitor, and otherwise at most [`Params::audit_bound`](params::Params::audit_bound).
 //!
 //! **Once faults have stopped, the cluster recovers** within a bound that does not depend on its history.

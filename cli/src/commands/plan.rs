@@ -277,9 +277,10 @@ impl Plan {
             parts.push(self.tolerance_table(&smaller_sizes));
         }
 
-        let accuracy = "No number of Byzantine members can hide a crash (completeness), or get a correct member reported down \
-                        (accuracy) if round trips stay within the ping timeout and loss within 20 %. More than \
-                        the limits above can delay a detection, and force members to keep rebutting.";
+        let accuracy = "No number of Byzantine members can hide a crash (completeness) while keys and recordings stay \
+                        secret, or get a correct member reported down (accuracy) while round trips stay within the ping \
+                        timeout and loss within 20 %. More than the limits above can delay a detection, and force \
+                        members to keep rebutting.";
         parts.push(accuracy.to_owned());
         parts.push(paint(
             DIM,
