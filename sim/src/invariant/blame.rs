@@ -1,5 +1,8 @@
 //! A correct member never reports another correct member for misbehaviour (R10) or for a
 //! self-inflicted note flood (R12).
+//!
+//! A revoked member's reports do not count. Nobody tells it about a later root, so to it, the
+//! certificates under that root are foreign.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -23,7 +26,8 @@ impl Invariant for Blame {
         let Some(peer) = snapshot.world.find(peer) else { return };
 
         let observer = observation.observer;
-        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[observer].correct {
+        let facts = &snapshot.truth.facts;
+        if facts[peer].correct && facts[observer].correct && facts[observer].revoked.is_none() {
             let detail = format!("{observer} blames correct member {peer}: {fault}");
             findings.violation(Some(peer), detail);
         }

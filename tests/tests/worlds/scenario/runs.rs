@@ -300,3 +300,13 @@ fn workload_is_not_a_disturbance() {
     assert!(!quiet.passed() && !busy.passed());
     assert!(busy.not_exercised.contains(&"equal-views".to_owned()), "{:?}", busy.not_exercised);
 }
+
+#[test]
+fn revoked_member_may_blame_those_under_a_later_root() {
+    let steps = [("2s", "revoke = { members = { ids = [0] } }"), ("10s", "rotate = { ids = [1] }")];
+    let mut scenario = timeline(&steps, "20s", "");
+    scenario.stack = ifrit_sim::world::Stack::Node;
+
+    let outcome = run(&scenario, 1, Options::default()).unwrap();
+    assert!(outcome.passed(), "{:?}", outcome.violations);
+}
