@@ -298,8 +298,10 @@ impl Scenario {
         world.net.conditions.loss_ppm = ppm(self.links.loss);
         world.net.conditions.duplicate_ppm = ppm(self.links.duplicate);
         world.net.conditions.reorder_ppm = ppm(self.links.reorder);
-        world.net.conditions.bandwidth = self.links.bandwidth;
 
+        if let Some(bandwidth) = self.links.bandwidth {
+            world.limit_bandwidth(bandwidth);
+        }
         if let Some(cpu) = self.cpu {
             world.limit_cpu(cpu);
         }

@@ -278,6 +278,12 @@ impl World {
         self.net.conditions.partition(&groups, oneway);
     }
 
+    /// Limits the bytes per second that each member can send from now on.
+    pub fn limit_bandwidth(&mut self, bytes_per_second: u64) {
+        // Each direction may take half of the longest round trip that the guarantees allow.
+        self.net.limit_bandwidth(bytes_per_second, self.params().ping_timeout / 2);
+    }
+
     /// Ends all partitions.
     pub fn heal(&mut self) {
         self.net.conditions.heal();

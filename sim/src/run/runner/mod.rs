@@ -294,9 +294,25 @@ impl<'a> Runner<'a> {
         }
     }
 
+    /// Tells the ground truth which uplinks have been saturated.
+    fn record_saturation(&mut self) {
+        if self.scenario.links.bandwidth.is_none() {
+            return;
+        }
+
+        let RunState { world, truth, .. } = &mut self.state;
+        for member in 0..world.len() {
+            let at = world.net.saturated_at(member);
+            truth.history.record_saturation(member, at);
+            // Records may have to pass through this member.
+            truth.slow_until = truth.slow_until.max(at.unwrap_or_default());
+        }
+    }
+
     /// Processes the notifications that applications have received.
     fn take_notices(&mut self) {
         self.take_crashed_adversaries();
+        self.record_saturation();
 
         for observed in self.state.world.take_observations() {
             self.record(&observed);
@@ -366,6 +382,7 @@ impl<'a> Runner<'a> {
     fn every_second(&mut self) {
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
+        self.record_saturation();
 
         let RunState { world, truth, .. } = &mut self.state;
         truth.slowdown = (0..world.len())

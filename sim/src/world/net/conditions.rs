@@ -1,8 +1,7 @@
-//! Network conditions: latency, loss, partitions and bandwidth.
+//! Network conditions: latency, loss and partitions.
 
 use crate::rng::{CounterRng, Decision, below, exponential};
 use core::time::Duration;
-use ifrit_core::Mono;
 use std::collections::BTreeSet;
 
 /// Maximum time for which QUIC may delay an acknowledgement.
@@ -11,10 +10,6 @@ pub(super) const ACK_DELAY: Duration = Duration::from_millis(25);
 /// Maximum number of consecutive losses considered. With exponential backoff, more would exceed any
 /// Δ.
 const LOSSES_MAX: u32 = 16;
-
-/// Maximum queueing delay on a member's uplink. Packets that would wait longer are dropped, as by a
-/// router with a full buffer.
-const UPLINK_QUEUE: Duration = Duration::from_millis(200);
 
 /// A distribution of one-way packet latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,12 +124,8 @@ pub struct Conditions {
     pub duplicate_ppm: u32,
     /// Fraction of packets delayed so that later packets overtake them, in ppm.
     pub reorder_ppm: u32,
-    /// Bytes per second that each member can send, or `None` for no limit.
-    pub bandwidth: Option<u64>,
     /// Local delay before each dial starts.
     pub dial_delay: Duration,
-    /// Per member, the time at which its uplink becomes free.
-    busy_until: Vec<Mono>,
     /// Per member, its partition group. Packets only pass within a group.
     groups: Vec<u32>,
     /// Whether packets also pass from earlier groups to later groups.
@@ -156,9 +147,7 @@ impl Conditions {
             member_delay: vec![Duration::ZERO; members],
             duplicate_ppm: 0,
             reorder_ppm: 0,
-            bandwidth: None,
             dial_delay: Duration::ZERO,
-            busy_until: vec![Mono(0); members],
             groups: vec![0; members],
             oneway: false,
             cuts: BTreeSet::new(),
@@ -239,22 +228,6 @@ impl Conditions {
         draw(n) + extra + self.member_delay[source] + self.member_delay[destination]
     }
 
-    /// Queues `bytes` on the uplink of `source`. Returns the time until they have been sent,
-    /// including queueing delay, or `None` if they are dropped.
-    pub(super) fn uplink(&mut self, source: usize, bytes: u64, now: Mono) -> Option<Duration> {
-        let Some(rate) = self.bandwidth else { return Some(Duration::ZERO) };
-
-        let send_time = Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate.max(1));
-        let done = self.busy_until[source].max(now) + send_time;
-        let delay = done.since(now);
-        if delay > send_time.max(UPLINK_QUEUE) {
-            return None;
-        }
-
-        self.busy_until[source] = done;
-        Some(delay)
-    }
-
     /// Returns QUIC's probe timeout.
     pub fn probe_timeout(&self) -> Duration {
         self.latency.probe_timeout()
@@ -296,18 +269,6 @@ mod tests {
         conditions.adversary_loss_ppm[0] = 500_000;
         let lost = (0..10_000).filter(|n| conditions.loses(0, 1, *n)).count();
         assert!((8_950..9_250).contains(&lost), "{lost}");
-    }
-
-    #[test]
-    fn uplink_limits_rate_and_drops_on_queue_overflow() {
-        let mut conditions =
-            Conditions::new(CounterRng::new(1), 1, Latency::Fixed(Duration::ZERO), 0);
-        assert_eq!(conditions.uplink(0, 1_000_000, Mono(0)), Some(Duration::ZERO), "no limit");
-        conditions.bandwidth = Some(10_000);
-        let ms = Duration::from_millis;
-        let waits: Vec<_> = (0..3).map(|_| conditions.uplink(0, 1000, Mono(0))).collect();
-        assert_eq!(waits, [Some(ms(100)), Some(ms(200)), None]);
-        assert_eq!(conditions.uplink(0, 1000, Mono(0) + ms(150)), Some(ms(150)));
     }
 
     #[test]

@@ -109,7 +109,7 @@ impl Net {
 
     fn loses_full_packet(&mut self, node: usize, link: Link, now: Mono) -> bool {
         let Some(count) = self.end(node, link).map(LinkEnd::next_count) else { return true };
-        let uplink = self.conditions.uplink(node, PACKET_CAPACITY + PACKET_OVERHEAD, now);
+        let uplink = self.uplink(node, PACKET_CAPACITY + PACKET_OVERHEAD, now);
         uplink.is_none() || self.conditions.loses(node, link.peer, count)
     }
 

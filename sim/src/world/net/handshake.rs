@@ -114,7 +114,10 @@ impl Net {
                 self.send_dial_probe(schedule, node, dial);
                 return None;
             }
-            self.endpoints[node].sent += INITIAL;
+            if self.emit(node, INITIAL, now).is_none() {
+                Self::schedule_retry(schedule, node, dial);
+                return None;
+            }
         }
 
         if let Some(target) = dial.target.filter(|target| schedule.is_running(*target)) {
@@ -163,7 +166,7 @@ impl Net {
             return;
         }
 
-        self.endpoints[node].sent += PROBE_BYTES;
+        let is_sent = self.emit(node, PROBE_BYTES, now).is_some();
         let count = (dial.count << 8) | (u64::from(dial.probes) << 4) | 8;
         let timeout = DIAL_PROBE_TIMEOUT * (1 << dial.probes);
         dial.probes += 1;
@@ -173,10 +176,11 @@ impl Net {
             dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
         let mut at = now + timeout;
         if let Some(target) = listener
+            && is_sent
             && !self.conditions.loses(node, target, count)
         {
-            self.endpoints[target].sent += PROBE_RESPONSE_BYTES;
-            if !self.conditions.loses(target, node, count) {
+            let is_answered = self.emit(target, PROBE_RESPONSE_BYTES, now).is_some();
+            if is_answered && !self.conditions.loses(target, node, count) {
                 self.endpoints[node].unreachable.remove(&target);
                 let transit = |from, to| self.conditions.transit_time(from, to, count);
                 at = now + transit(node, target) + transit(target, node);
@@ -212,7 +216,8 @@ impl Net {
         target: usize,
         dial: Dial,
     ) {
-        self.endpoints[node].sent += DIALER_BYTES - INITIAL;
+        // The flights have already arrived, so these bytes only take up the uplink, if they fit.
+        self.emit(node, DIALER_BYTES - INITIAL, schedule.now());
 
         let transit =
             |from, to, flight| self.conditions.transit_time(from, to, (dial.count << 8) | flight);
@@ -232,7 +237,7 @@ impl Net {
         from: usize,
         dial: Dial,
     ) -> Option<Mono> {
-        self.endpoints[node].sent += ACCEPTOR_BYTES;
+        self.emit(node, ACCEPTOR_BYTES, schedule.now());
         schedule.charge(cpu::HANDSHAKE);
         if schedule.is_stopped(from) || !self.is_wanted(from, &dial) {
             return None;

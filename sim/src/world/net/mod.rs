@@ -5,12 +5,14 @@ mod frames;
 mod handshake;
 mod link;
 mod tamper;
+mod uplink;
 
 pub use conditions::{Conditions, Latency};
 
 use self::{
     conditions::ACK_DELAY,
     link::{Endpoint, LinkEnd},
+    uplink::Uplink,
 };
 use super::{
     cpu,
@@ -74,7 +76,7 @@ const PROBES: u32 = 6;
 ///   A dial from a process that has lost its old link replaces that link: `LinkDown`, then
 ///   `LinkUp`.
 /// - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they
-///   would wait longer than 200 ms. ACK-only packets, probes and handshakes are exempt.
+///   would wait longer than 200 ms.
 ///
 /// `tests/tests/worlds/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer
 /// bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and
@@ -88,6 +90,8 @@ pub struct Net {
     pub conditions: Conditions,
     pub(super) tamperer: tamper::Tamperer,
     endpoints: Vec<Endpoint>,
+    /// Per member, its uplink. Empty unless the bandwidth is limited.
+    uplinks: Vec<Uplink>,
     /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
     /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
@@ -105,6 +109,7 @@ impl Net {
             conditions,
             tamperer: tamper::Tamperer::default(),
             endpoints,
+            uplinks: Vec::new(),
             generations: BTreeMap::new(),
             dials: BTreeMap::new(),
             severed: BTreeSet::new(),
@@ -137,7 +142,34 @@ impl Net {
 
     /// Returns the number of bytes that `node` has sent, including headers.
     pub(super) fn sent(&self, node: usize) -> u64 {
-        self.endpoints[node].sent
+        self.uplinks.get(node).map_or(self.endpoints[node].sent, Uplink::carried)
+    }
+
+    /// Limits what each member can send. An uplink is saturated when it drops a packet, or delays
+    /// one for longer than `tolerated_delay`.
+    pub(super) fn limit_bandwidth(&mut self, bytes_per_second: u64, tolerated_delay: Duration) {
+        let uplink = |node| Uplink::new(bytes_per_second, tolerated_delay, self.sent(node));
+        self.uplinks = (0..self.endpoints.len()).map(uplink).collect();
+    }
+
+    /// Returns the last time at which the uplink of `node` was saturated.
+    pub(crate) fn saturated_at(&self, node: usize) -> Option<Mono> {
+        self.uplinks.get(node)?.saturated_at()
+    }
+
+    /// Queues a packet on the uplink of `node`. Returns the time until it has been sent, or `None`
+    /// if it is dropped.
+    fn uplink(&mut self, node: usize, bytes: u64, now: Mono) -> Option<Duration> {
+        match self.uplinks.get_mut(node) {
+            Some(uplink) => uplink.send(bytes, now),
+            None => Some(Duration::ZERO),
+        }
+    }
+
+    /// Counts a packet, and queues it on the [uplink](Self::uplink).
+    fn emit(&mut self, node: usize, bytes: u64, now: Mono) -> Option<Duration> {
+        self.endpoints[node].sent += bytes;
+        self.uplink(node, bytes, now)
     }
 
     /// Drops all links and dials of a terminated process without notifying its peers.
@@ -203,7 +235,7 @@ impl Net {
     }
 
     fn send_close(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
-        self.endpoints[node].sent += CLOSE;
+        let Some(queued) = self.emit(node, CLOSE, schedule.now()) else { return };
 
         // The link's packet counter was dropped with this end, so use a separate RNG counter.
         let count = self.dials.entry((node, link.peer)).or_default();
@@ -213,7 +245,7 @@ impl Net {
             return;
         }
 
-        let at = schedule.now() + self.conditions.transit_time(node, link.peer, count);
+        let at = schedule.now() + queued + self.conditions.transit_time(node, link.peer, count);
         let packet = Packet { sent: schedule.now(), acks: Mono(0), payload: Payload::Close };
         deliver(schedule, link.peer, at, other_end(node, link), packet);
     }
@@ -253,7 +285,7 @@ impl Net {
             if is_ping {
                 self.schedule_probe(schedule, node, link);
             } else {
-                self.count_probe(node, peer);
+                self.count_probe(node, peer, schedule.now());
             }
         }
         true
@@ -261,9 +293,10 @@ impl Net {
 
     /// Accounts for the probes that QUIC sends for any unacknowledged packet. If nothing is waiting
     /// for the acknowledgement, only the bytes are counted.
-    fn count_probe(&mut self, node: usize, peer: usize) {
-        self.endpoints[node].sent += 2 * PROBE;
-        self.endpoints[peer].sent += ACK_ONLY;
+    fn count_probe(&mut self, node: usize, peer: usize, now: Mono) {
+        if self.emit(node, 2 * PROBE, now).is_some() {
+            self.emit(peer, ACK_ONLY, now);
+        }
     }
 
     /// Transmits one packet. Returns `true` if it will arrive.
@@ -279,7 +312,7 @@ impl Net {
         let count = end.next_count();
         let acks = end.acks;
 
-        let uplink = self.conditions.uplink(node, wire_size(&payload), sent);
+        let uplink = self.uplink(node, wire_size(&payload), sent);
         let Some(uplink) = uplink.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
             // The lost packet would have acknowledged the peer's ping.
             self.schedule_probe(schedule, link.peer, other_end(node, link));
@@ -362,11 +395,11 @@ impl Net {
         if self.end(node, link).is_none() {
             return;
         }
-        self.endpoints[node].sent += ACK_ONLY;
+        let now = schedule.now();
+        let queued = self.emit(node, ACK_ONLY, now);
 
         let back = other_end(node, link);
-        let passes = self.conditions.passes(node, link.peer);
-        let now = schedule.now();
+        let passes = queued.is_some() && self.conditions.passes(node, link.peer);
         let Some(peer) = self.end(link.peer, back) else { return };
         let is_awaited = peer.pinged.is_some_and(|pinged| pinged <= sent);
         if !is_awaited {
@@ -377,19 +410,19 @@ impl Net {
                 && let Some(count) = self.end(node, link).map(LinkEnd::next_count)
                 && self.conditions.loses(node, link.peer, count)
             {
-                self.count_probe(link.peer, node);
+                self.count_probe(link.peer, node, now);
             }
             return;
         }
 
         let Some(count) = self.end(node, link).map(LinkEnd::next_count) else { return };
-        if self.conditions.loses(node, link.peer, count) {
+        let Some(queued) = queued.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
             self.schedule_probe(schedule, link.peer, back);
             return;
-        }
+        };
 
         let ack_delay = if is_datagram { Duration::ZERO } else { ACK_DELAY };
-        let at = now + ack_delay + self.conditions.transit_time(node, link.peer, count);
+        let at = now + ack_delay + queued + self.conditions.transit_time(node, link.peer, count);
         let payload = Payload::Ack { ack_delay };
         deliver(schedule, link.peer, at, back, Packet { sent: now, acks: sent, payload });
     }
@@ -426,11 +459,12 @@ impl Net {
     ) {
         let Some(end) = self.end(node, link).filter(|end| end.pinged == Some(ping)) else { return };
         let counts = [end.next_count(), end.next_count()];
-        self.endpoints[node].sent += 2 * PROBE;
+        let now = schedule.now();
+        let queued = self.emit(node, 2 * PROBE, now);
 
         let back = other_end(node, link);
-        let now = schedule.now();
         for count in counts {
+            let Some(queued) = queued else { break };
             let is_responsive = schedule.is_running(link.peer) && !schedule.is_behind(link.peer);
             let is_alive = is_responsive && self.end(link.peer, back).is_some();
             if !is_alive || self.conditions.loses(node, link.peer, count) {
@@ -440,13 +474,14 @@ impl Net {
             let Some(ack_count) = self.end(link.peer, back).map(LinkEnd::next_count) else {
                 continue;
             };
-            self.endpoints[link.peer].sent += ACK_ONLY;
+            let Some(ack_queued) = self.emit(link.peer, ACK_ONLY, now) else { continue };
             if self.conditions.loses(link.peer, node, ack_count) {
                 continue;
             }
 
-            let outbound_delay = self.conditions.transit_time(node, link.peer, count);
-            let return_delay = self.conditions.transit_time(link.peer, node, ack_count);
+            let outbound_delay = queued + self.conditions.transit_time(node, link.peer, count);
+            let return_delay =
+                ack_queued + self.conditions.transit_time(link.peer, node, ack_count);
             let payload = Payload::Ack { ack_delay: Duration::ZERO };
             let ack = Packet { sent: now, acks: now, payload };
             deliver(schedule, node, now + outbound_delay + return_delay, link, ack);
@@ -469,14 +504,15 @@ impl Net {
         count: u64,
     ) {
         let UdpPacket { from, to, ecn, bytes } = packet;
-        self.endpoints[node].sent += bytes.len() as u64 + UDP_OVERHEAD;
+        let size = bytes.len() as u64 + UDP_OVERHEAD;
+        let Some(queued) = self.emit(node, size, schedule.now()) else { return };
         let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else {
             return;
         };
 
         let mut arrive = |count| {
-            let at =
-                schedule.now() + self.conditions.transit_time(node, peer, count) + schedule.spent();
+            let transit = queued + self.conditions.transit_time(node, peer, count);
+            let at = schedule.now() + transit + schedule.spent();
             let event = EventKind::Udp { from, ecn, bytes: bytes.into() };
             schedule.enqueue_for_any_incarnation(peer, at, event);
         };

@@ -2,7 +2,7 @@
 //! guarantees are computed (R17).
 
 use core::time::Duration;
-use ifrit_core::{Mono, params::Params};
+use ifrit_core::Mono;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -24,6 +24,8 @@ pub enum Excuse {
     /// The socket of either overflowed, or a packet waited for the member's CPU for longer than
     /// that timeout.
     Overload,
+    /// The uplink of either dropped a packet, or delayed one for more than half of that timeout.
+    Bandwidth,
 }
 
 impl fmt::Display for Excuse {
@@ -34,6 +36,7 @@ impl fmt::Display for Excuse {
             Self::Loss => "loss",
             Self::SlowNetwork => "slow network",
             Self::Overload => "overload",
+            Self::Bandwidth => "saturated uplink",
         })
     }
 }
@@ -78,12 +81,20 @@ pub(crate) struct Period {
 pub struct History {
     /// The periods with their start times, oldest first.
     periods: Vec<(Mono, Period)>,
+    /// Per member, the last time at which its uplink was saturated.
+    saturated_at: Vec<Option<Mono>>,
     round_trip_max: Duration,
 }
 
 impl History {
-    pub(super) fn new(params: &Params) -> Self {
-        Self { periods: Vec::new(), round_trip_max: params.ping_timeout }
+    /// Creates an empty history. The guarantees assume round trips of at most `round_trip_max`.
+    pub(super) fn new(members: usize, round_trip_max: Duration) -> Self {
+        Self { periods: Vec::new(), saturated_at: vec![None; members], round_trip_max }
+    }
+
+    /// Records the last time at which the uplink of `member` was saturated.
+    pub(crate) fn record_saturation(&mut self, member: usize, at: Option<Mono>) {
+        self.saturated_at[member] = at;
     }
 
     /// Records the conditions that apply from `now` on.
@@ -115,7 +126,10 @@ impl History {
             ];
             excuses.into_iter().find_map(|(excuse, applies)| applies.then_some(excuse))
         };
-        self.since(since).filter_map(excuse).min()
+        let saturated_at = self.saturated_at[observer].max(self.saturated_at[subject]);
+        let bandwidth = (saturated_at >= Some(since)).then_some(Excuse::Bandwidth);
+
+        self.since(since).filter_map(excuse).min().or(bandwidth)
     }
 
     /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
@@ -135,7 +149,7 @@ mod tests {
     fn only_conditions_beyond_the_assumptions_excuse() {
         let ms = Duration::from_millis;
         let excuse = |change: fn(&mut Period), since| {
-            let mut history = History { periods: Vec::new(), round_trip_max: ms(150) };
+            let mut history = History::new(3, ms(150));
             let network = Impairment { loss: 0.1, delay: ms(5) };
             let calm = Period { network, members: vec![MemberConditions::default(); 3] };
             let mut period = calm.clone();

@@ -127,7 +127,7 @@ impl GroundTruth {
             facts,
             grace: params.detection,
             test_window: params.test_duration() + params.volley_duration(),
-            history: History::new(params),
+            history: History::new(members, params.ping_timeout),
             last_disturbance,
             oneway: false,
             slow_until: Mono(0),
