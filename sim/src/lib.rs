@@ -123,8 +123,9 @@ pub use self::{
     duration::parse_duration,
     report::{excused_removals, report_page, report_summary, run_command},
     run::{
-        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NOT_EXERCISED, Options,
-        Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,
+        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NOT_EXERCISED,
+        NetworkSummary, Options, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
+        Violation, run,
     },
     scenario::Scenario,
     testing::{MessageFormat, Transcript, letter, letters},

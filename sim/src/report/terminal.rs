@@ -33,7 +33,7 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 /// Returns a short, coloured summary of the run. Print it with `anstream`, which strips colours
 /// when writing to a file.
 pub fn report_summary(trace: &Trace) -> String {
-    let mut lines = vec![verdict(trace), String::new()];
+    let mut lines = vec![verdict(trace), escape(&trace.outcome.network.to_string()), String::new()];
     lines.extend(trace.expectations.iter().map(expectation));
     if !trace.expectations.is_empty() {
         lines.push(String::new());

@@ -25,8 +25,8 @@ mod timeline;
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
-    Detection, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
-    Violation,
+    Detection, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates, Traffic, Transitions,
+    Verdict, ViewSizes, Violation,
 };
 
 use crate::{

@@ -1,10 +1,13 @@
 //! The outcome of a run, which `--json` prints as a single line. Keys may be added, but existing
 //! keys never change.
 
-use crate::world::snapshot::Excuse;
+use crate::{
+    numbers,
+    world::{Stack, snapshot::Excuse},
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 /// The results and statistics of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -17,6 +20,8 @@ pub struct Outcome {
     pub seed: u64,
     /// Initial number of members.
     pub members: usize,
+    /// The parameters of the network.
+    pub network: NetworkSummary,
     /// Whether all invariants and expectations were met.
     pub verdict: Verdict,
     /// The first 20 violations of each invariant. Unmet expectations appear as `expect.KEY`.
@@ -58,6 +63,27 @@ pub struct Outcome {
     /// Hash of everything except CPU time, wall-clock time and memory. Identical runs have the same
     /// digest.
     pub digest: String,
+}
+
+/// The parameters on which the results of a run depend most.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NetworkSummary {
+    /// The number of rings.
+    pub rings: u8,
+    /// Longest pause that does not get a member reported down.
+    pub patience_s: f64,
+    /// The preset: `lan`, `wan` or `local`.
+    pub preset: String,
+    /// The stack that the members ran.
+    pub stack: Stack,
+}
+
+impl fmt::Display for NetworkSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { rings, patience_s, preset, stack } = self;
+        let rings = numbers::plural(usize::from(*rings), "ring");
+        write!(f, "{rings} · patience {patience_s} s · preset {preset} · stack {stack}")
+    }
 }
 
 /// Whether a run passed.

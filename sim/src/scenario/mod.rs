@@ -110,7 +110,7 @@ pub struct NetworkParams {
     pub epsilon: Option<f64>,
     /// The number of rings, as an alternative to `p_byz` and `epsilon`.
     pub rings: Option<u8>,
-    /// The expected number of members.
+    /// The expected number of members. Defaults to the CA's, whatever the scenario's own size.
     pub members: Option<u32>,
     /// Longest time for which a healthy member may pause without being reported down.
     #[serde(with = "value::duration")]
@@ -246,11 +246,9 @@ impl Scenario {
         let params = &self.network_params;
         let default = NetworkSpec::default();
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
-        let members =
-            params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));
 
         NetworkSpec {
-            members,
+            members: params.members.unwrap_or(default.members),
             byzantine_ppm: ppm(params.p_byz, default.byzantine_ppm),
             epsilon_ppm: ppm(params.epsilon, default.epsilon_ppm),
             rings: params.rings,
@@ -334,4 +332,13 @@ impl Scenario {
 /// Converts a fraction to parts per million.
 pub(crate) fn ppm(rate: f64) -> u32 {
     (rate * 1e6).round() as u32
+}
+
+/// Returns the name of a preset in scenario files.
+pub(crate) fn preset_name(preset: Preset) -> &'static str {
+    match preset {
+        Preset::Local => "local",
+        Preset::Lan => "lan",
+        Preset::Wan => "wan",
+    }
 }

@@ -98,9 +98,7 @@ impl Validator<'_> {
         self.invariants("expect.violations_allowed", &scenario.expect.violations_allowed)?;
 
         if let Err(error) = scenario.network() {
-            let is_default = scenario.network_params == Default::default();
-            let key = if is_default { "members" } else { "network_params" };
-            return Err(self.document.error(key, error.to_string()));
+            return Err(self.document.error("network_params", error.to_string()));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 mod actions;
 
 use super::{
-    Options, Outcome, Traffic, Verdict, ViewSizes, Violation,
+    NetworkSummary, Options, Outcome, Traffic, Verdict, ViewSizes, Violation,
     active_period::ActivePeriod,
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
     expectations::{Extra, evaluate},
@@ -20,7 +20,7 @@ use crate::{
     adversary::{self, StrategyInput},
     invariant::{self, Finding, Findings, Invariant, UNDETECTED},
     rng::{CounterRng, Decision},
-    scenario::{Action, Adversary, Error, Scenario, Selector, Start},
+    scenario::{Action, Adversary, Error, Scenario, Selector, Start, preset_name},
     world::{
         Observation, World,
         queue::Queue,
@@ -497,7 +497,7 @@ impl<'a> Runner<'a> {
             .collect();
         self.check_detection();
 
-        let RunState { world, truth, views, .. } = &self.state;
+        let RunState { world, truth, views, params } = &self.state;
         let now = world.now();
         let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
         let (rates, bytes) = self.stats.traffic(truth, world);
@@ -511,6 +511,12 @@ impl<'a> Runner<'a> {
             scenario: self.scenario.name.clone(),
             seed: self.seed,
             members: self.scenario.members,
+            network: NetworkSummary {
+                rings: params.rings,
+                patience_s: params.patience.as_secs_f64(),
+                preset: preset_name(self.scenario.preset).into(),
+                stack: self.scenario.stack,
+            },
             verdict: Verdict::Pass,
             violations: self.violations,
             excused: self.excused,

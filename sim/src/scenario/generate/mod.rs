@@ -71,7 +71,7 @@ fn mixed(seed: u64) -> String {
     let preset = rng.pick(&["lan", "lan", "local"]);
     let mut text = format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"80s\"\n\
-         start = \"{start}\"\npreset = \"{preset}\"\n\n[network_params]\nrings = {rings}\nepsilon = 0.001\n",
+         start = \"{start}\"\npreset = \"{preset}\"\n\n[network_params]\nmembers = {members}\nrings = {rings}\nepsilon = 0.001\n",
     );
 
     links(&mut rng, &mut text);

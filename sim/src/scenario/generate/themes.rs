@@ -2,7 +2,7 @@
 //! clusters, in which rings cost little, have the CA's default of 35.
 
 use super::{ScenarioRng, entry_at, line, links};
-use crate::{adversary::STRATEGIES, rng, world::quic::SENDING_STRATEGIES};
+use crate::{adversary::STRATEGIES, rng, scenario::preset_name, world::quic::SENDING_STRATEGIES};
 use core::time::Duration;
 use ifrit_core::{
     NetworkId,
@@ -58,11 +58,7 @@ pub(super) fn scenario(seed: u64) -> String {
     network.extend(spec.rings.map(|rings| format!("rings = {rings}\n")));
     network.extend(spec.lease.map(|lease| format!("lease = \"{}s\"\n", lease.as_secs())));
 
-    let preset = match preset {
-        Preset::Local => "local",
-        Preset::Lan => "lan",
-        Preset::Wan => "wan",
-    };
+    let preset = preset_name(preset);
     format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until_s}s\"\n\
          preset = \"{preset}\"\n{keys}\n[network_params]\n{network}{tables}"

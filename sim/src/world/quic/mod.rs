@@ -11,7 +11,7 @@ use core::net::SocketAddr;
 use ifrit_core::{Lane, MemberId, Mono, Notification, Now, Protocol, Refused};
 use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Instant};
 
 /// The protocol stack that the simulated processes run.
 ///
@@ -28,6 +28,15 @@ pub enum Stack {
     Core,
     /// Real nodes, on virtual UDP.
     Node,
+}
+
+impl fmt::Display for Stack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Core => "core",
+            Self::Node => "node",
+        })
+    }
 }
 
 /// Adversary strategies that only inject messages. All other strategies filter traffic, which real

@@ -2,8 +2,8 @@
 
 use ifrit_node::Summary;
 use ifrit_sim::{
-    Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict,
-    ViewSizes, Violation,
+    Detection, Expectation, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates, Traffic,
+    Transitions, Verdict, ViewSizes, Violation,
     trace::{
         Band, Edge, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring, Sample,
         Seconds, Spread, SubjectState, TRACE, Trace, WrongPair, WrongPairKind,
@@ -175,6 +175,12 @@ fn outcome() -> Outcome {
         scenario: "made-up".into(),
         seed: 7,
         members: 10,
+        network: NetworkSummary {
+            rings: 5,
+            patience_s: 2.0,
+            preset: "lan".into(),
+            stack: ifrit_sim::world::Stack::Core,
+        },
         verdict: Verdict::Fail,
         violations: vec![
             violation(

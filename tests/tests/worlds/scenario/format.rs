@@ -148,7 +148,7 @@ fn members_flag_overrides_file() {
     let text = format!("{HEAD}[[at]]\nt = \"1s\"\ndo = {{ crash = {{ fraction = 0.5 }} }}");
     let scenario = Scenario::parse("x.toml", &text, Some(4)).unwrap();
     assert_eq!(scenario.members, 4);
-    assert_eq!(scenario.network_spec().members, 4, "network size should follow the override");
+    assert_eq!(scenario.network_spec(), Default::default(), "the network is the CA's default");
     assert_eq!(scenario.at[0].action, Action::Crash(Selector::Fraction(0.5)));
     let too_many = "[[at]]\nt = \"1s\"\ndo = { crash = { count = 5 } }";
     assert!(Scenario::parse("x.toml", &format!("{HEAD}{too_many}"), Some(4)).is_err());

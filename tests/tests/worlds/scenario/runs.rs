@@ -315,7 +315,7 @@ fn revoked_member_may_blame_those_under_a_later_root() {
 fn saturated_uplinks_limit_traffic_and_void_the_bounds() {
     for stack in ["core", "node"] {
         let start = format!("start = \"bootstrap\"\nstack = \"{stack}\"");
-        let network = "[network_params]\nmembers = 1000\n[links]\nbandwidth = 4000";
+        let network = "[links]\nbandwidth = 4000";
         let narrow = outcome(&format!("members = 12\nuntil = \"30s\"\n{start}\n{network}"), 1);
 
         assert!(narrow.passed(), "{stack}: {:?}", narrow.violations);
