@@ -191,7 +191,9 @@ fn shrinking_a_slow_detection_keeps_the_crash_and_the_input() {
     let file = dir.path().join("slow.toml");
     std::fs::write(&file, &text).unwrap();
     succeeds_in(&dir, "shrink slow.toml --seed 1 --out small.toml");
-    assert!(std::fs::read_to_string(dir.path().join("small.toml")).unwrap().contains("do.crash"));
+    assert!(
+        std::fs::read_to_string(dir.path().join("small.toml")).unwrap().contains("do = { crash")
+    );
     let path = file.to_str().unwrap();
     assert_eq!(ifrit_sim(&["run", path, "--report", path]).status.code(), Some(2));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);

@@ -218,13 +218,16 @@ fn views(trace: &Trace) -> String {
 
 /// Returns the command that reproduces the run recorded in `trace`.
 pub(super) fn command(trace: &Trace) -> String {
-    run_command(&trace.header.path, trace.header.seed, trace.header.members_override)
+    run_command(&trace.header.path, trace.header.seed, &trace.header.settings)
 }
 
 /// Returns the command that runs a scenario with a single seed.
-pub fn run_command(file: &str, seed: u64, members: Option<usize>) -> String {
-    let members = members.map_or(String::new(), |members| format!(" --members {members}"));
-    format!("ifrit-sim run {} --seed {seed}{members}", shell_quote(file))
+pub fn run_command(file: &str, seed: u64, settings: &[impl ToString]) -> String {
+    let mut command = format!("ifrit-sim run {} --seed {seed}", shell_quote(file));
+    for setting in settings {
+        command += &format!(" --set {}", shell_quote(&setting.to_string()));
+    }
+    command
 }
 
 fn shell_quote(word: &str) -> String {

@@ -1,6 +1,6 @@
 //! The entries of a scenario's timeline.
 
-use super::{Line, value};
+use super::{Line, is_default, value};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ pub struct At {
     pub until: Option<Duration>,
     /// Whether the action may have no effect. If not, an action that affects none of its members is
     /// an error, unless it repeats.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub optional: bool,
     /// The action to perform.
     #[serde(rename = "do")]
@@ -46,7 +46,7 @@ pub enum Action {
         /// Number of new members.
         count: usize,
         /// The pool from which their contacts are chosen.
-        #[serde(default, skip_serializing_if = "Contacts::is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         contacts: Contacts,
     },
     /// Ends partitions.
@@ -94,7 +94,7 @@ pub enum Action {
         /// The groups. All remaining members form an additional group.
         groups: Vec<Selector>,
         /// Whether packets still pass from earlier groups to later groups.
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "is_default")]
         oneway: bool,
         /// Duration of the partition.
         #[serde(rename = "for", default, with = "value::duration")]
@@ -140,10 +140,10 @@ pub enum Action {
         /// The recipients. Every sender sends to every recipient.
         to: Selector,
         /// Size of each message in bytes, including an 8-byte sequence number.
-        #[serde(default = "default_message_bytes")]
+        #[serde(default = "default_message_bytes", skip_serializing_if = "is_default_bytes")]
         bytes: usize,
         /// Number of messages per sender and recipient.
-        #[serde(default = "default_message_count")]
+        #[serde(default = "default_message_count", skip_serializing_if = "is_default_count")]
         count: u32,
     },
 }
@@ -154,6 +154,14 @@ fn default_message_bytes() -> usize {
 
 fn default_message_count() -> u32 {
     1
+}
+
+fn is_default_bytes(bytes: &usize) -> bool {
+    *bytes == default_message_bytes()
+}
+
+fn is_default_count(count: &u32) -> bool {
+    *count == default_message_count()
 }
 
 impl Action {
@@ -240,12 +248,6 @@ pub enum Contacts {
     All,
     /// Byzantine members, including those that join at the same time.
     Liars,
-}
-
-impl Contacts {
-    fn is_default(&self) -> bool {
-        *self == Self::Correct
-    }
 }
 
 /// Selects members.

@@ -1,6 +1,6 @@
 //! Deserialises TOML, with errors that name the file, line and key.
 
-use super::Line;
+use super::{Line, Setting};
 use serde::de::DeserializeOwned;
 use std::fmt;
 use toml::{
@@ -41,12 +41,14 @@ pub(super) struct Document<'a> {
     file: &'a str,
     text: &'a str,
     root: Spanned<DeTable<'a>>,
+    /// The settings that have replaced values of the text.
+    settings: Vec<&'a Setting>,
 }
 
 impl<'a> Document<'a> {
     pub(super) fn parse(file: &'a str, text: &'a str) -> Result<Self, Error> {
         match DeTable::parse(text) {
-            Ok(root) => Ok(Self { file, text, root }),
+            Ok(root) => Ok(Self { file, text, root, settings: Vec::new() }),
             Err(error) => Err(Error {
                 file: file.into(),
                 line: line_at(text, error.span().map_or(0, |span| span.start)),
@@ -54,6 +56,24 @@ impl<'a> Document<'a> {
                 reason: error.message().replace('\n', ", "),
             }),
         }
+    }
+
+    /// Replaces a value, or adds it along with any tables that it needs.
+    pub(super) fn set(&mut self, setting: &'a Setting) -> Result<(), Error> {
+        self.settings.push(setting);
+        let text = || Spanned::new(0..0, DeValue::String(setting.value().into()));
+        let value = DeValue::parse(setting.value()).unwrap_or_else(|_| text());
+
+        let mut root = Spanned::new(0..0, DeValue::Table(self.root.get_ref().clone()));
+        let mut segments = setting.key().split(['.', '[']);
+        *segments
+            .try_fold(&mut root, child)
+            .map_err(|reason| self.error(setting.key(), reason))? = value;
+
+        if let DeValue::Table(table) = root.into_inner() {
+            *self.root.get_mut() = table;
+        }
+        Ok(())
     }
 
     /// Rejects shapes that serde would accept: a list in place of a struct, and a table in place of
@@ -142,12 +162,15 @@ impl<'a> Document<'a> {
     }
 
     pub(super) fn error(&self, key: &str, reason: impl Into<String>) -> Error {
-        Error {
-            file: self.file.into(),
-            line: self.line(key).0,
-            key: key.into(),
-            reason: reason.into(),
-        }
+        let is_cause =
+            |setting: &&&Setting| is_within(key, setting.key()) || is_within(setting.key(), key);
+        let (line, key) = match self.settings.iter().rfind(is_cause) {
+            Some(setting) if setting.key() == key => (0, format!("--set {setting}")),
+            Some(setting) => (0, format!("--set {setting}: {key}")),
+            None => (self.line(key).0, key.into()),
+        };
+
+        Error { file: self.file.into(), line, key, reason: reason.into() }
     }
 
     /// Returns the line of `key`, or of its nearest ancestor if the key is absent.
@@ -185,6 +208,37 @@ impl<'a> Document<'a> {
         }
         Ok(offset)
     }
+}
+
+/// Returns the entry of a table, which is created if necessary, or the element of a list. The segment
+/// of an element is its index followed by `]`.
+fn child<'v, 'a>(
+    parent: &'v mut Spanned<DeValue<'a>>,
+    segment: &'a str,
+) -> Result<&'v mut Spanned<DeValue<'a>>, String> {
+    let index = segment.strip_suffix(']').and_then(|index| index.parse::<usize>().ok());
+    match (parent.get_mut(), index) {
+        (DeValue::Table(table), None) => {
+            let empty = || Spanned::new(0..0, DeValue::Table(DeTable::new()));
+            Ok(table.entry(Spanned::new(0..0, segment.into())).or_insert_with(empty))
+        }
+        (DeValue::Array(list), Some(index)) => {
+            let len = list.len();
+            let missing =
+                || format!("there is no entry {index}: the list has {len}, numbered from 0");
+            list.get_mut(index).ok_or_else(missing)
+        }
+        (DeValue::Array(_), None) => {
+            Err(format!("expected an index before `{segment}`, as in at[0]"))
+        }
+        (_, Some(index)) => Err(format!("the scenario has no list with an entry {index} there")),
+        (_, None) => Err(format!("the value before `{segment}` is not a table")),
+    }
+}
+
+/// Returns `true` if `key` is `ancestor`, or lies within it.
+fn is_within(key: &str, ancestor: &str) -> bool {
+    key.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 fn line_at(text: &str, offset: usize) -> usize {

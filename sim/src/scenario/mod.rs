@@ -8,15 +8,18 @@ mod bundled;
 mod document;
 mod expect;
 pub(crate) mod generate;
+mod setting;
 mod shrink;
 mod validate;
 mod value;
+mod write;
 
 pub use action::{Action, At, Contacts, Selector};
 pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
 pub use generate::{generate, generated_name, generated_seed};
+pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
 
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
@@ -35,6 +38,9 @@ pub struct Scenario {
     /// Path of the scenario file, as given by the user.
     #[serde(skip)]
     pub file: String,
+    /// What the scenario was parsed from.
+    #[serde(skip)]
+    source: Source,
     /// Format version. Always 1.
     pub format: u32,
     /// Name of the scenario, used in all output.
@@ -42,22 +48,30 @@ pub struct Scenario {
     /// Initial number of members.
     pub members: usize,
     /// Seeds to run the scenario with.
-    #[serde(default = "default_seeds", with = "value::seeds")]
+    #[serde(
+        default = "default_seeds",
+        skip_serializing_if = "are_default_seeds",
+        with = "value::seeds"
+    )]
     pub seeds: Vec<u64>,
     /// Duration of the run.
     #[serde(with = "value::duration")]
     pub until: Duration,
     /// Initial state of the members.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub start: Start,
     /// The network preset, which determines the typical latencies.
-    #[serde(default = "default_preset", with = "value::PresetName")]
+    #[serde(
+        default = "default_preset",
+        skip_serializing_if = "is_default_preset",
+        with = "value::PresetName"
+    )]
     pub preset: Preset,
     /// The signature scheme used by members.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub crypto: Crypto,
     /// The protocol stack that each member runs.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub stack: Stack,
     /// CPU time available to members, or `None` for unlimited.
     pub cpu: Option<Cpu>,
@@ -80,6 +94,22 @@ pub struct Scenario {
 
 fn default_seeds() -> Vec<u64> {
     vec![1]
+}
+
+fn are_default_seeds(seeds: &[u64]) -> bool {
+    seeds == default_seeds()
+}
+
+fn is_default_preset(preset: &Preset) -> bool {
+    *preset == default_preset()
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn is_default_latency(latency: &Latency) -> bool {
+    *latency == LinkConditions::default().latency
 }
 
 fn default_preset() -> Preset {
@@ -127,17 +157,17 @@ pub struct NetworkParams {
 #[serde(default, deny_unknown_fields)]
 pub struct LinkConditions {
     /// One-way packet latency.
-    #[serde(with = "value::latency")]
+    #[serde(with = "value::latency", skip_serializing_if = "is_default_latency")]
     pub latency: Latency,
     /// Fraction of packets lost.
-    #[serde(deserialize_with = "value::fraction")]
+    #[serde(deserialize_with = "value::fraction", skip_serializing_if = "is_default")]
     pub loss: f64,
     /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with `stack =
     /// "node"`.
-    #[serde(deserialize_with = "value::fraction")]
+    #[serde(deserialize_with = "value::fraction", skip_serializing_if = "is_default")]
     pub duplicate: f64,
     /// Fraction of packets delayed so that later packets overtake them.
-    #[serde(deserialize_with = "value::fraction")]
+    #[serde(deserialize_with = "value::fraction", skip_serializing_if = "is_default")]
     pub reorder: f64,
     /// Bytes per second that each member can send.
     pub bandwidth: Option<u64>,
@@ -164,7 +194,7 @@ pub struct Adversary {
     /// The members that follow the strategy.
     pub members: Selector,
     /// Time at which the attack starts.
-    #[serde(default, with = "value::duration")]
+    #[serde(default, with = "value::duration", skip_serializing_if = "is_default")]
     pub from: Duration,
     /// Time at which the attack stops, or `None` for the end of the run.
     #[serde(default, with = "value::duration")]
@@ -175,6 +205,20 @@ pub struct Adversary {
     /// Line number in the scenario file.
     #[serde(skip)]
     pub line: Line,
+}
+
+/// The text of a scenario, and the settings that were applied to it. Ignored when scenarios are
+/// compared.
+#[derive(Clone, Debug, Default)]
+struct Source {
+    text: String,
+    settings: Vec<Setting>,
+}
+
+impl PartialEq for Source {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// A line number in a scenario file. Ignored when scenarios are compared.
@@ -195,6 +239,14 @@ impl Scenario {
     /// Fails if the file cannot be read or is invalid.
     pub fn read(path: &Path, members: Option<usize>) -> Result<Self, Error> {
         Self::parse(&path.display().to_string(), &Self::text(path)?, members)
+    }
+
+    /// Like [`Scenario::read`], but replaces any values.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read, or if it is invalid with these settings.
+    pub fn read_with(path: &Path, settings: &[Setting]) -> Result<Self, Error> {
+        validate::parse(&path.display().to_string(), &Self::text(path)?, settings)
     }
 
     /// Returns the text of a scenario file. `generated:SEED` denotes a randomly generated scenario,
@@ -229,16 +281,28 @@ impl Scenario {
     /// # Errors
     /// Fails if the text is not a valid scenario.
     pub fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Self, Error> {
-        validate::parse(file, text, members)
+        validate::parse(file, text, members.map(Setting::members).as_slice())
     }
 
-    /// Serialises the scenario as TOML. Comments are lost, lists are expanded, and defaults are
-    /// written explicitly.
-    ///
-    /// # Panics
-    /// Never panics: serialising this type cannot fail.
+    /// Writes the scenario as TOML, without comments and defaults.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("tables come last and all keys are strings")
+        write::to_toml(self)
+    }
+
+    /// Returns the settings that have replaced values of the file.
+    pub fn settings(&self) -> &[Setting] {
+        &self.source.settings
+    }
+
+    /// Returns a text that describes this scenario without any settings: the original if possible.
+    pub(crate) fn standalone_text(&self) -> String {
+        let text = &self.source.text;
+        if Self::parse(&self.file, text, None).is_ok_and(|parsed| parsed == *self) {
+            return text.clone();
+        }
+
+        let comment = description(text).map(|description| format!("# {description}\n"));
+        comment.unwrap_or_default() + &self.to_toml()
     }
 
     /// Returns the spec of the network that the CA should create.

@@ -1,7 +1,7 @@
 //! Shrinks a failing scenario by removing everything that is not needed to reproduce the failure.
 
-use super::{Action, LinkConditions, Scenario, Selector};
-use crate::world::net::Latency;
+use super::{Action, At, LinkConditions, Scenario, Selector};
+use crate::duration::format_duration;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -28,7 +28,8 @@ pub struct ShrinkResult {
 /// adversaries, fewer members, and finally smaller values. A change is accepted if the scenario
 /// still reproduces all of the original failures. This repeats until no change is accepted.
 ///
-/// Expectations that did not fail are dropped, because the steps that they judge may be removed.
+/// Expectations that did not fail are dropped, because the steps that they judge may be removed. The
+/// network's parameters are kept, so that the result is still the user's network.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
@@ -83,34 +84,62 @@ fn changed(from: &Scenario, change: impl FnOnce(&mut Scenario)) -> Option<Scenar
     (to != *from).then_some(to)
 }
 
+fn name(at: &At) -> String {
+    format!("{} at {}", at.action.name(), format_duration(at.t))
+}
+
 fn end(scenario: &Scenario) -> Candidates {
     let shorter = |eighths: u32| {
         let secs = (scenario.until.as_secs() * u64::from(eighths)).div_ceil(8).max(1);
         let until = Duration::from_secs(secs).min(scenario.until);
-        Some((format!("the time after {secs} s"), changed(scenario, |to| to.until = until)?))
+        Some((format!("the time after {secs} s"), changed(scenario, |to| cut_off(to, until))?))
     };
     [1, 2, 4, 6, 7].into_iter().filter_map(shorter).collect()
 }
 
+/// Ends a scenario at `until`, and drops what would happen later.
+fn cut_off(scenario: &mut Scenario, until: Duration) {
+    scenario.until = until;
+    scenario.at.retain(|at| at.t <= until);
+    scenario.adversary.retain(|adversary| adversary.from <= until);
+
+    let ends = scenario.at.iter_mut().map(|at| &mut at.until);
+    for end in ends.chain(scenario.adversary.iter_mut().map(|adversary| &mut adversary.until)) {
+        end.take_if(|end| *end >= until);
+    }
+}
+
+/// Removes single entries, or parts of a long timeline. Short ones are left after a few rounds.
 fn timeline(scenario: &Scenario) -> Candidates {
-    let without = |entry: usize| {
-        let at = &scenario.at[entry];
-        let label = format!("{} at {:?}", at.action.name(), at.t);
-        Some((label, changed(scenario, |to| drop(to.at.remove(entry)))?))
+    const PARTS_MAX: usize = 16;
+
+    let len = scenario.at.len();
+    let without = |first: usize, count: usize| {
+        let part = first..len.min(first + count);
+        let label = match part.len() {
+            1 => name(&scenario.at[first]),
+            count => format!("{count} entries from {}", name(&scenario.at[first])),
+        };
+        Some((label, changed(scenario, |to| drop(to.at.drain(part)))?))
     };
-    (0..scenario.at.len()).filter_map(without).collect()
+
+    let part_len = len.div_ceil(PARTS_MAX).max(1);
+    let parts = (0..len).step_by(part_len).filter(|_| part_len > 1);
+    let singles = (0..len).filter_map(|entry| without(entry, 1));
+    parts.filter_map(|first| without(first, part_len)).chain(singles).collect()
 }
 
 fn links(scenario: &Scenario) -> Candidates {
-    let set = |label: &str, change: fn(&mut LinkConditions)| {
-        Some((label.to_owned(), changed(scenario, |to| change(&mut to.links))?))
+    let set = |label: &str, change: fn(&mut Scenario)| {
+        Some((label.to_owned(), changed(scenario, change)?))
     };
     let changes = [
-        set("loss", |links| links.loss = 0.0),
-        set("duplicates", |links| links.duplicate = 0.0),
-        set("reordering", |links| links.reorder = 0.0),
-        set("the bandwidth limit", |links| links.bandwidth = None),
-        set("latency jitter", |links| links.latency = Latency::Fixed(Duration::from_millis(2))),
+        set("loss", |to| to.links.loss = 0.0),
+        set("duplicates", |to| to.links.duplicate = 0.0),
+        set("reordering", |to| to.links.reorder = 0.0),
+        set("the bandwidth limit", |to| to.links.bandwidth = None),
+        set("the links' latency", |to| to.links.latency = LinkConditions::default().latency),
+        set("the CPU limit", |to| to.cpu = None),
     ];
     changes.into_iter().flatten().collect()
 }
@@ -127,20 +156,12 @@ fn members(scenario: &Scenario) -> Candidates {
     let fewer_members = |members: usize| {
         Some((format!("members beyond {members}"), changed(scenario, |to| to.members = members)?))
     };
-    let fewer_rings = |rings: u8| {
-        if scenario.network_spec().rings.is_some_and(|current| rings >= current) {
-            return None;
-        }
-        let smaller = changed(scenario, |to| to.network_params.rings = Some(rings))?;
-        Some((format!("rings beyond {rings}"), smaller))
-    };
 
     let size = scenario.members;
     [size / 4, size / 2, size * 3 / 4, size.saturating_sub(1)]
         .into_iter()
         .filter(|members| *members > 0)
         .filter_map(fewer_members)
-        .chain([1, 3, 5, 7, 11].into_iter().filter_map(fewer_rings))
         .collect()
 }
 
@@ -154,11 +175,21 @@ fn numbers(scenario: &Scenario) -> Candidates {
     };
 
     for (i, at) in scenario.at.iter().enumerate() {
-        let entry = format!("{} at {:?}", at.action.name(), at.t);
+        let entry = name(at);
         add(format!("members of {entry}"), &|to| fewer(selector(&mut to.at[i].action)));
         add(format!("half the duration of {entry}"), &|to| halve(span(&mut to.at[i].action)));
         add(format!("the delay of {entry}"), &|to| to.at[i].t = earlier(at.t));
-        add(format!("repetition of {entry}"), &|to| to.at[i].every = None);
+        add(format!("repetition of {entry}"), &|to| {
+            to.at[i].every = None;
+            to.at[i].until = None;
+        });
+        add(format!("fractions of a second in {entry}"), &|to| {
+            let At { t, action, .. } = &mut to.at[i];
+            for time in [t].into_iter().chain(span(action)) {
+                *time = Duration::from_secs(time.as_secs_f64().round() as u64);
+            }
+        });
+        add(format!("`optional` in {entry}"), &|to| to.at[i].optional = false);
     }
 
     for (i, adversary) in scenario.adversary.iter().enumerate() {

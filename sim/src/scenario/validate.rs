@@ -1,6 +1,8 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
-use super::{Action, Adversary, At, Error, Scenario, Selector, document::Document};
+use super::{
+    Action, Adversary, At, Error, Scenario, Selector, Setting, Source, document::Document,
+};
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
     invariant,
@@ -26,8 +28,12 @@ struct Version {
     format: u64,
 }
 
-pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Scenario, Error> {
-    let document = Document::parse(file, text)?;
+pub(super) fn parse(file: &str, text: &str, settings: &[Setting]) -> Result<Scenario, Error> {
+    let mut document = Document::parse(file, text)?;
+    for setting in settings {
+        document.set(setting)?;
+    }
+
     if document.deserialize::<Version>()?.format != 1 {
         return Err(document.error("format", "this program reads format 1"));
     }
@@ -44,15 +50,12 @@ pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Sc
             (Ok(scenario), Ok(())) => scenario,
         };
 
-    let allowed = 1..=MEMBERS_MAX;
-    if !allowed.contains(&scenario.members)
-        || members.is_some_and(|count| !allowed.contains(&count))
-    {
+    if !(1..=MEMBERS_MAX).contains(&scenario.members) {
         return Err(document.error("members", format!("must be from 1 to {MEMBERS_MAX}")));
     }
 
     scenario.file = file.into();
-    scenario.members = members.unwrap_or(scenario.members);
+    scenario.source = Source { text: text.into(), settings: settings.to_vec() };
     for (i, adversary) in scenario.adversary.iter_mut().enumerate() {
         adversary.line = document.line(&format!("adversary[{i}]"));
     }

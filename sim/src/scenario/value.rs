@@ -1,6 +1,9 @@
 //! Serde representations of scenario values that have no native TOML type.
 
-use crate::{duration::parse_duration, world::net::Latency};
+use crate::{
+    duration::{format_duration, parse_duration},
+    world::net::Latency,
+};
 use core::{fmt, time::Duration};
 use ifrit_core::params::Preset;
 use serde::{
@@ -34,10 +37,7 @@ pub(super) mod duration {
         value: &(impl Copy + Into<Option<Duration>>),
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        (*value)
-            .into()
-            .map(|value| humantime::format_duration(value).to_string())
-            .serialize(serializer)
+        (*value).into().map(format_duration).serialize(serializer)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: From<Duration>>(
@@ -54,7 +54,7 @@ pub(super) mod signed_ms {
 
     pub(crate) fn serialize<S: Serializer>(ms: &i64, serializer: S) -> Result<S::Ok, S::Error> {
         let sign = if *ms < 0 { "-" } else { "" };
-        let magnitude = humantime::format_duration(Duration::from_millis(ms.unsigned_abs()));
+        let magnitude = format_duration(Duration::from_millis(ms.unsigned_abs()));
         serializer.serialize_str(&format!("{sign}{magnitude}"))
     }
 
@@ -167,7 +167,10 @@ pub(super) mod latency {
 
     // An internally tagged enum would lose the key path in errors.
     #[derive(Serialize, Deserialize)]
-    #[serde(deny_unknown_fields)]
+    #[serde(
+        deny_unknown_fields,
+        expecting = r#"a table such as { kind = "fixed", value = "20ms" }"#
+    )]
     struct Table {
         kind: Kind,
         min: Option<Span>,

@@ -81,12 +81,12 @@ pub struct Header {
     pub name: String,
     /// Path of the scenario file, as given by the user.
     pub path: String,
-    /// Text of the scenario file.
+    /// Text of the scenario that was run.
     pub scenario: String,
     /// The RNG seed of the run.
     pub seed: u64,
-    /// The value of `--members`, if it was given.
-    pub members_override: Option<usize>,
+    /// The values of `--set`, which [`scenario`](Self::scenario) already includes.
+    pub settings: Vec<String>,
     /// The version of the simulator.
     pub version: String,
     /// Number of members, including those that join later.

@@ -71,20 +71,14 @@ struct MemberCounts {
 }
 
 impl TraceRecorder {
-    /// Creates a recorder for a run of `scenario`, whose file contains `text`. `members_override`
-    /// is the value of `--members`.
-    pub fn new(
-        scenario: &Scenario,
-        text: &str,
-        seed: u64,
-        members_override: Option<usize>,
-    ) -> Self {
+    /// Creates a recorder for a run of `scenario`.
+    pub fn new(scenario: &Scenario, seed: u64) -> Self {
         let header = Header {
             name: scenario.name.clone(),
             path: scenario.file.clone(),
-            scenario: text.into(),
+            scenario: scenario.standalone_text(),
             seed,
-            members_override,
+            settings: scenario.settings().iter().map(ToString::to_string).collect(),
             version: env!("CARGO_PKG_VERSION").into(),
             members: 0,
             rings: 0,

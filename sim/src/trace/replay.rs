@@ -72,7 +72,7 @@ impl fmt::Display for Difference {
 /// Fails if the scenario in the trace is invalid.
 pub fn rerun(trace: &Trace) -> Result<ReplayResult, Error> {
     let header = &trace.header;
-    let scenario = Scenario::parse(&header.path, &header.scenario, header.members_override)?;
+    let scenario = Scenario::parse(&header.path, &header.scenario, None)?;
     let mut log = DigestLog::default();
     let outcome = run::run(&scenario, header.seed, Options { listener: Some(&mut log) })?;
 

@@ -77,7 +77,7 @@ fn page_is_complete_and_escapes_trace_content() {
         "✗ fail",
         "&lt;b&gt;made&lt;/b&gt; &amp; &quot;up&quot;",
         "Shows that &lt;script&gt;alert(1)&lt;/script&gt; is text. In two lines.",
-        "ifrit-sim run 'my scenarios/made up.toml' --seed 7 --members 10",
+        "ifrit-sim run 'my scenarios/made up.toml' --seed 7 --set members=10",
         "1 pair &amp; &lt;i&gt;no&lt;/i&gt; more",
         "✗ healthy: false removal",
         "false-accuser, 10–40 s",
@@ -164,7 +164,7 @@ converged_within = "10s"
 /// Runs a scenario and returns its trace, checking that it round-trips through JSON.
 fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     let scenario = Scenario::parse(file, text, Some(members)).expect("scenario is valid");
-    let mut recorder = TraceRecorder::new(&scenario, text, 1, None);
+    let mut recorder = TraceRecorder::new(&scenario, 1);
     let outcome = ifrit_sim::run(&scenario, 1, Options { listener: Some(&mut recorder) })
         .expect("scenario can be run");
     let trace = recorder.finish(outcome);

@@ -73,7 +73,7 @@ fn header() -> Header {
         scenario: "# Shows that <script>alert(1)</script> is text.\n# In two lines.\nformat = 1\n"
             .into(),
         seed: 7,
-        members_override: Some(10),
+        settings: vec!["members=10".into()],
         version: "0.1.0".into(),
         members: 10,
         rings: 5,

@@ -148,8 +148,29 @@ fn members_flag_overrides_file() {
     let text = format!("{HEAD}[[at]]\nt = \"1s\"\ndo = {{ crash = {{ fraction = 0.5 }} }}");
     let scenario = Scenario::parse("x.toml", &text, Some(4)).unwrap();
     assert_eq!(scenario.members, 4);
-    assert_eq!(scenario.network_spec(), Default::default(), "the network is the CA's default");
+    assert_eq!(scenario.network_spec().members, 1000, "the expected size is the CA's default");
     assert_eq!(scenario.at[0].action, Action::Crash(Selector::Fraction(0.5)));
     let too_many = "[[at]]\nt = \"1s\"\ndo = { crash = { count = 5 } }";
     assert!(Scenario::parse("x.toml", &format!("{HEAD}{too_many}"), Some(4)).is_err());
+}
+
+#[test]
+fn settings_replace_and_add_values() {
+    let read = |settings: &[&str]| {
+        let settings: Vec<_> = settings.iter().map(|text| text.parse().unwrap()).collect();
+        Scenario::read_with("crash".as_ref(), &settings).map_err(|error| error.to_string())
+    };
+
+    let scenario = read(&["links.loss=0.1", "until=10m", "at.0.do.crash={ ids = [3] }"]).unwrap();
+    assert_eq!((scenario.links.loss, scenario.until.as_secs()), (0.1, 600));
+    assert_eq!(scenario.at[0].action, Action::Crash(Selector::Ids(vec![3])));
+
+    for (setting, reason) in [
+        ("links.los=0.1", "unknown key; did you mean `loss`?"),
+        ("links.loss=2", "must be a number from 0 to 1, not 2"),
+        ("at[5].t=1s", "there is no entry 5: the list has 1, numbered from 0"),
+        ("at.t=1s", "expected an index before `t`, as in at[0]"),
+    ] {
+        assert_eq!(read(&[setting]).unwrap_err(), format!("crash: --set {setting}: {reason}"));
+    }
 }

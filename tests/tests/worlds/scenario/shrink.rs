@@ -67,7 +67,7 @@ fn shrinking_removes_everything_irrelevant_to_failure() {
     );
     assert_eq!(small.adversary[0].members, Selector::Count(1));
     assert!(matches!(small.at[0].action, Action::Crash(Selector::Count(2))));
-    assert_eq!((small.links.loss, small.network_params.rings), (0.0, Some(1)));
+    assert_eq!((small.links.loss, small.network_params.rings), (0.0, None), "the network is kept");
     assert!(small.until < Duration::from_secs(16), "{:?}", small.until);
     assert_eq!(fails(small), failures(&["some-invariant"]));
     let again = Scenario::parse("small.toml", &small.to_toml(), None).unwrap();
@@ -84,4 +84,32 @@ fn shrinking_stops_at_run_limit() {
     };
     let shrunk = shrink(scenario, &failures(&["some-invariant"]), 7, count, |_, _| {});
     assert_eq!((shrunk.runs, shrunk.is_minimal, runs), (7, false, 7));
+}
+
+#[test]
+fn scenario_is_written_as_a_person_would_write_it() {
+    let text = r#"format = 1
+name = "by-hand"
+members = 10
+until = "90s"
+
+[links]
+loss = 0.1
+
+[[adversary]]
+strategy = "false-accuser"
+members = { count = 1 }
+
+[[at]]
+t = "1500ms"
+do = { pause = { members = { ids = [7] }, for = "4s" } }
+
+[[at]]
+t = "1m"
+do = { partition = { groups = [{ fraction = 0.5 }] } }
+
+[expect]
+removals = 0
+"#;
+    assert_eq!(Scenario::parse("by-hand.toml", text, None).unwrap().to_toml(), text);
 }

@@ -1,7 +1,7 @@
 //! Runs simulations concurrently, each in its own process, and reports the results in order.
 
 use super::progress;
-use ifrit_sim::Outcome;
+use ifrit_sim::{Outcome, scenario::Setting};
 use indicatif::ProgressBar;
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use std::{
 pub(super) struct Job {
     pub(super) file: PathBuf,
     pub(super) seed: u64,
-    pub(super) members: Option<usize>,
+    pub(super) settings: Vec<Setting>,
 }
 
 impl Job {
@@ -41,8 +41,8 @@ impl Job {
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut command = Command::new(program);
         command.arg("run").arg(&self.file).args(["--seed", &self.seed.to_string()]).args(args);
-        if let Some(members) = self.members {
-            command.args(["--members", &members.to_string()]);
+        for setting in &self.settings {
+            command.arg(format!("--set={setting}"));
         }
 
         // Force colours. They are stripped later if the summary is written to a file.

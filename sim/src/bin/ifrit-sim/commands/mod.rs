@@ -8,6 +8,7 @@ pub(crate) mod replay;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod search;
+mod settings;
 pub(crate) mod shrink;
 pub(crate) mod sweep;
 mod timeline;

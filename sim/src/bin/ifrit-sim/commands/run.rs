@@ -4,6 +4,7 @@ use super::{
     CommandResult,
     file::{check_distinct, save},
     jobs::{self, Job},
+    settings::Settings,
 };
 use ifrit_sim::{Options, scenario::Scenario, trace::TraceRecorder};
 use std::path::{Path, PathBuf};
@@ -15,9 +16,8 @@ pub(crate) struct Args {
     /// Run only this seed
     #[arg(long)]
     seed: Option<u64>,
-    /// Override the number of members in the scenario
-    #[arg(long)]
-    members: Option<usize>,
+    #[command(flatten)]
+    settings: Settings,
     /// Print one JSON line per seed, in order
     #[arg(long)]
     json: bool,
@@ -40,7 +40,7 @@ impl Args {
         json: bool,
         report: Option<PathBuf>,
     ) -> Self {
-        Self { file, seed, members: None, json, jobs: 1, trace: None, report }
+        Self { file, seed, settings: Settings::default(), json, jobs: 1, trace: None, report }
     }
 }
 
@@ -55,7 +55,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         check_distinct(&args.file, output)?;
     }
 
-    let scenario = Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
+    let scenario =
+        Scenario::read_with(&args.file, &args.settings.all()).map_err(|error| error.to_string())?;
     match (args.seed, &scenario.seeds[..]) {
         (Some(seed), _) | (None, &[seed]) => run_in_process(args, &scenario, seed),
         (None, _) if args.trace.is_some() || args.report.is_some() => {
@@ -74,8 +75,7 @@ fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult 
         return Ok(outcome.passed());
     }
 
-    let text = Scenario::text(&args.file).map_err(|error| error.to_string())?;
-    let mut recorder = TraceRecorder::new(scenario, &text, seed, args.members);
+    let mut recorder = TraceRecorder::new(scenario, seed);
     let options = Options { listener: Some(&mut recorder) };
     let outcome = ifrit_sim::run(scenario, seed, options).map_err(|error| error.to_string())?;
     let trace = recorder.finish(outcome);
@@ -96,7 +96,8 @@ fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult 
 }
 
 fn run_each(args: &Args, seeds: &[u64]) -> CommandResult {
-    let job = |seed: &u64| Job { file: args.file.clone(), seed: *seed, members: args.members };
+    let job =
+        |seed: &u64| Job { file: args.file.clone(), seed: *seed, settings: args.settings.all() };
     let runs: Vec<_> = seeds.iter().map(job).collect();
 
     let mut passed = true;

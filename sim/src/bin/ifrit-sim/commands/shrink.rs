@@ -1,6 +1,6 @@
 //! `shrink FILE --seed N`: minimises a failing scenario while preserving the failure.
 
-use super::{CommandResult, jobs::Job, progress};
+use super::{CommandResult, jobs::Job, progress, settings::Settings};
 use ifrit_sim::{
     NOT_EXERCISED, Violation, run_command,
     scenario::{Failures, Scenario, ShrinkResult, shrink},
@@ -17,9 +17,8 @@ pub(crate) struct Args {
     /// The seed that triggers the failure
     #[arg(long)]
     seed: u64,
-    /// Override the number of members in the scenario
-    #[arg(long)]
-    members: Option<usize>,
+    #[command(flatten)]
+    settings: Settings,
     /// Output file for the minimised scenario [default: NAME-SEED.toml]
     #[arg(long)]
     out: Option<PathBuf>,
@@ -30,7 +29,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> CommandResult {
     let mut scenario =
-        Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
+        Scenario::read_with(&args.file, &args.settings.all()).map_err(|error| error.to_string())?;
     scenario.seeds = vec![args.seed];
 
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
@@ -74,7 +73,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         shrunk.scenario.adversary.len(),
         shrunk.runs,
         if shrunk.is_minimal { "" } else { "; increase --runs to try shrinking further" },
-        run_command(&out.to_string_lossy(), args.seed, None),
+        run_command(&out.to_string_lossy(), args.seed, &[] as &[String]),
     );
     Ok(true)
 }
@@ -84,7 +83,7 @@ fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, Str
     std::fs::write(file, scenario.to_toml())
         .map_err(|error| format!("{}: {error}", file.display()))?;
 
-    let job = Job { file: file.to_owned(), seed, members: None };
+    let job = Job { file: file.to_owned(), seed, settings: Vec::new() };
     let outcome = match job.outcome() {
         Ok(outcome) => outcome,
         Err(error) if error.contains("terminated abnormally") => {

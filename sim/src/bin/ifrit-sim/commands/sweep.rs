@@ -88,18 +88,24 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 /// Returns one job per scenario and seed, restricted to the selected shard.
 fn select_jobs(args: &Args) -> Result<Vec<Job>, String> {
     let members = args.members;
+    let settings = || Vec::from_iter(members.map(scenario::Setting::members));
     let mut jobs = Vec::new();
 
     for file in &args.files {
         let scenario = Scenario::read(file, members).map_err(|error| error.to_string())?;
         let seeds = args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
-        jobs.extend(seeds.into_iter().map(|seed| Job { file: file.clone(), seed, members }));
+        jobs.extend(seeds.into_iter().map(|seed| Job {
+            file: file.clone(),
+            seed,
+            settings: settings(),
+        }));
     }
 
     if args.generated
         && let Some(Seeds(seeds)) = &args.seeds
     {
-        let job = |seed| Job { file: scenario::generated_name(seed).into(), seed, members };
+        let job =
+            |seed| Job { file: scenario::generated_name(seed).into(), seed, settings: settings() };
         jobs.extend(seeds.clone().map(job));
     }
 
@@ -173,7 +179,7 @@ fn summary(runs: &[(Job, Outcome)]) {
         });
         println!(
             "failed: {}   # {reason}",
-            run_command(&job.file.to_string_lossy(), job.seed, job.members)
+            run_command(&job.file.to_string_lossy(), job.seed, &job.settings)
         );
     }
 }
