@@ -1,6 +1,8 @@
 //! Counter-based randomness. Each random decision is a hash of its inputs, so removing one element
 //! from a run leaves all other decisions unchanged.
 
+use core::time::Duration;
+
 /// The kind of a random decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
@@ -29,6 +31,10 @@ pub enum Decision {
     Tls = 11,
     /// Whether a packet arrives twice.
     Duplicate = 12,
+    /// The durations of loss bursts, and of the gaps between them.
+    Burst = 13,
+    /// The uptimes and downtimes of churn.
+    Churn = 14,
 }
 
 /// The source of all random decisions in a run.
@@ -98,6 +104,14 @@ pub(crate) fn exponential(bits: u64) -> u64 {
     let mantissa = ((bits << zeros) << 1) >> 32; // u = 2^-(zeros+1) · (1 + mantissa / 2³²)
     let log2 = (u128::from(zeros + 1) << 32) - u128::from(mantissa);
     ((log2 * LN2) >> 32) as u64
+}
+
+/// Maps 64 random bits to an exponentially distributed duration.
+pub(crate) fn exponential_duration(mean: Duration, bits: u64) -> Duration {
+    // The mean of `exponential`, 1.5 · ln 2, in the same units.
+    const BIAS: u128 = 4_465_566_708;
+    let nanos = mean.as_nanos().saturating_mul(u128::from(exponential(bits))) / BIAS;
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
 /// A stream of random numbers.

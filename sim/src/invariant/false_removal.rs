@@ -69,7 +69,8 @@ mod tests {
     use super::*;
     use crate::world::{
         Setup, World,
-        snapshot::{GroundTruth, Impairment, MemberConditions, Period, Views},
+        net::Impairment,
+        snapshot::{GroundTruth, MemberConditions, Period, Views},
     };
     use ifrit_core::Mono;
     use std::{sync::Arc, time::Duration};
@@ -84,7 +85,8 @@ mod tests {
         }
         truth.facts[1].correct = true;
         let members = vec![MemberConditions::default(); 16];
-        let mut period = Period { network: Impairment::default(), members };
+        let mut period =
+            Period { network: Impairment::default(), members, path_faults: Vec::new() };
         change(&mut period);
         truth.history.record(Mono(0), period);
         let accusation = Arc::new(world.accuse(world.along(0, 2, -2), 2, 0));

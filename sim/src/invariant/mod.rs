@@ -173,7 +173,10 @@ impl Snapshot<'_> {
 
     /// Returns `true` if the run has neither faults nor packet loss.
     fn is_fault_free(&self) -> bool {
-        self.truth.last_disturbance == Mono(0) && self.world.net.conditions.loss_ppm == 0
+        // A fault that lasts from the start to the end has no time, but disturbs its members.
+        self.truth.last_disturbance == Mono(0)
+            && self.truth.facts.iter().all(|fact| fact.disturbed_until == Mono(0))
+            && self.world.net.conditions.loss_ppm == 0
     }
 
     /// Returns the members that match `predicate`, as a bitset like a row of the views.

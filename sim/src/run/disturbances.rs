@@ -1,22 +1,24 @@
-//! Ongoing disturbances: loss, latency, pauses, partitions and clock skew. Disturbances may
+//! Ongoing disturbances: loss, latency, cuts, pauses, partitions and clock skew. Disturbances may
 //! overlap.
 
 use crate::{
     scenario::ppm,
     world::{
         World,
-        net::Latency,
-        snapshot::{GroundTruth, Impairment, MemberConditions, MemberFacts, Period},
+        net::{Impairment, Latency, PathFault},
+        snapshot::{GroundTruth, MemberConditions, MemberFacts, Period},
     },
 };
 use core::time::Duration;
 use ifrit_core::{Mono, params::Params};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 #[derive(Clone, Debug)]
 pub(super) struct Disturbance {
-    /// The members that count as disturbed. `None` denotes a network-wide disturbance, for which no
-    /// member counts as disturbed.
+    /// The members that count as disturbed, or `None` if the disturbance is not a member's own.
     pub(super) members: Option<Vec<usize>>,
     pub(super) kind: DisturbanceKind,
     /// End time, or [`Mono::NEVER`] if no end is scheduled.
@@ -28,6 +30,9 @@ pub(super) enum DisturbanceKind {
     Pause,
     Loss(f64),
     Delay(Duration),
+    /// Exempts nobody, because the members have other paths. It disturbs those that it concerns
+    /// only if it breaks an assumption of the guarantees.
+    Path(Arc<PathFault>),
     /// Offset of the wall clock in milliseconds, positive if it is ahead.
     Skew(i64),
     Partition {
@@ -44,6 +49,7 @@ pub(super) struct Disturbances {
     /// Maximum clock skew in milliseconds.
     max_clock_skew: u64,
     delta: Duration,
+    round_trip_max: Duration,
     active: BTreeMap<u64, Disturbance>,
     /// Number of disturbances begun so far, which is also the id of the latest.
     begun: u64,
@@ -53,6 +59,8 @@ pub(super) struct Disturbances {
     partition: Option<u64>,
     /// Members whose clocks differ from other clocks by more than the maximum clock skew.
     skewed: BTreeSet<usize>,
+    /// Members that a path fault disturbs.
+    impaired: BTreeSet<usize>,
     /// Per member, whether its view and its state in other views are exempt from checks. See
     /// [`Expected`](crate::Expected).
     pub(super) exempt: Vec<bool>,
@@ -72,11 +80,13 @@ impl Disturbances {
             loss,
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
             delta: params.delta,
+            round_trip_max: params.ping_timeout,
             active: BTreeMap::new(),
             begun: 0,
             ended: vec![Ended { disturbance: Mono(0), partition: Mono(0) }; members],
             partition: None,
             skewed: BTreeSet::new(),
+            impaired: BTreeSet::new(),
             exempt: vec![false; members],
         }
     }
@@ -127,13 +137,17 @@ impl Disturbances {
         self.mark_disturbed(truth, world.now());
         self.apply_partition(world, truth);
 
-        let Period { mut network, members } = self.conditions(truth);
+        let mut period = self.conditions(truth);
+        let network = period.network;
         world.net.conditions.loss_ppm = ppm(network.loss);
         world.net.conditions.latency = self.latency.plus(network.delay);
-        for (member, conditions) in members.iter().enumerate() {
+        for (member, conditions) in period.members.iter().enumerate() {
             world.net.conditions.member_loss_ppm[member] = ppm(conditions.packets.loss);
             world.net.conditions.member_delay[member] = conditions.packets.delay;
         }
+
+        let now = world.now();
+        world.net.conditions.set_path_faults(self.path_faults().collect(), now);
 
         // With longer round trips, Δ may be too short for a probe and its response.
         let latency = world.net.conditions.latency;
@@ -145,8 +159,36 @@ impl Disturbances {
         }
 
         // The history records the whole delay, including the links' own latency.
-        network.delay = latency.mean();
-        truth.history.record(world.now(), Period { network, members });
+        period.network.delay = latency.mean();
+        self.mark_impaired(&period, truth, now);
+        truth.history.record(now, period);
+    }
+
+    /// Returns the active path faults with their ids.
+    fn path_faults(&self) -> impl Iterator<Item = (u64, Arc<PathFault>)> {
+        self.active.iter().filter_map(|(number, disturbance)| match &disturbance.kind {
+            DisturbanceKind::Path(fault) => Some((*number, Arc::clone(fault))),
+            _ => None,
+        })
+    }
+
+    /// Marks the members as disturbed for which a path fault breaks an assumption.
+    fn mark_impaired(&mut self, period: &Period, truth: &mut GroundTruth, now: Mono) {
+        let is_impaired = |member: &usize| {
+            period.path_faults.iter().any(|fault| fault.paths.concerns(*member))
+                && period.excuse(*member, *member, self.round_trip_max).is_some()
+        };
+        let impaired: BTreeSet<_> = (0..period.members.len()).filter(is_impaired).collect();
+
+        for member in self.impaired.difference(&impaired) {
+            self.ended[*member].disturbance = now;
+            let fact = &mut truth.facts[*member];
+            fact.disturbed_until = fact.disturbed_until.max(now);
+        }
+        for member in &impaired {
+            truth.facts[*member].disturbed_until = Mono::NEVER;
+        }
+        self.impaired = impaired;
     }
 
     /// Combines the active disturbances. The network's delay is only what they add to the links.
@@ -177,7 +219,8 @@ impl Disturbances {
             }
         }
 
-        Period { network, members }
+        let path_faults = self.path_faults().map(|(_, fault)| fault).collect();
+        Period { network, members, path_faults }
     }
 
     /// Works out which members are exempt, and until when each is disturbed or partitioned.

@@ -42,9 +42,9 @@ pub trait Listener {
     /// Called when the run starts.
     fn on_start(&mut self, _snapshot: &Snapshot<'_>) {}
 
-    /// Called after a timeline entry is applied to the given members. The list is empty if the
-    /// entry affects all members.
-    fn on_action(&mut self, _snapshot: &Snapshot<'_>, _action: &Action, _members: &[usize]) {}
+    /// Called after a timeline entry is applied, with the affected members of each of its selectors.
+    /// There are no groups if the entry affects the whole network.
+    fn on_action(&mut self, _snapshot: &Snapshot<'_>, _action: &Action, _groups: &[Vec<usize>]) {}
 
     /// Called when an application receives a notification. The views already reflect it.
     fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _observation: &Observation) {}

@@ -1,7 +1,7 @@
-//! Schedules the timeline entries of a scenario, either once or repeatedly at random times.
+//! Schedules the timeline entries of a scenario, once, periodically or at random times.
 
 use crate::{
-    rng::{CounterRng, Decision, exponential},
+    rng::{CounterRng, Decision, exponential_duration},
     scenario::{Action, At, Scenario},
 };
 use core::time::Duration;
@@ -52,6 +52,7 @@ pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) 
         // Certificate expiry is a separate disturbance that the runner schedules. It lasts until
         // peers may drop the member.
         Action::Certificate { .. } => occurrence.t,
+        Action::Churn { span: None, .. } => scenario.until,
         action => occurrence.t + action.span().unwrap_or_default(),
     });
 
@@ -60,16 +61,17 @@ pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) 
 }
 
 fn occurrence_times(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Vec<Duration> {
-    let Some(every) = at.every else { return vec![at.t] };
     let end = at.until.unwrap_or(end);
+    if let Some(period) = at.period {
+        let times = core::iter::successors(Some(at.t), |t| t.checked_add(period));
+        return times.take_while(|t| *t < end).collect();
+    }
+    let Some(every) = at.every else { return vec![at.t] };
 
     let mut times = Vec::new();
     let mut t = at.t;
     for n in 0.. {
-        // Gaps are exponentially distributed. The factor is in units of 2⁻³².
-        let factor = exponential(rng.bits(Decision::Arrival, entry, 0, n));
-        let gap = (every.as_nanos() * u128::from(factor)) >> 32;
-        t += Duration::from_nanos(u64::try_from(gap).unwrap_or(u64::MAX));
+        t += exponential_duration(every, rng.bits(Decision::Arrival, entry, 0, n));
         if t >= end {
             break;
         }
@@ -81,19 +83,11 @@ fn occurrence_times(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::Line;
 
     #[test]
     fn repeating_entry_matches_rate_and_time_window() {
         let s = Duration::from_secs;
-        let at = At {
-            t: s(10),
-            every: Some(s(2)),
-            until: Some(s(2010)),
-            optional: false,
-            action: Action::Heal {},
-            line: Line(0),
-        };
+        let at = At { every: Some(s(2)), until: Some(s(2010)), ..At::once(s(10), Action::Heal {}) };
         let times = occurrence_times(&at, 0, s(9999), CounterRng::new(1));
         assert!((900..1100).contains(&times.len()), "{}", times.len());
         assert!(times.is_sorted() && times[0] > s(10) && times[times.len() - 1] < s(2010));
@@ -106,5 +100,12 @@ mod tests {
             occurrence_times(&At { every: None, ..at }, 0, s(9999), CounterRng::new(1)),
             [s(10)]
         );
+    }
+
+    #[test]
+    fn periodic_entry_starts_at_its_time_and_excludes_its_end() {
+        let s = Duration::from_secs;
+        let at = At { period: Some(s(2)), until: Some(s(7)), ..At::once(s(1), Action::Heal {}) };
+        assert_eq!(occurrence_times(&at, 0, s(60), CounterRng::new(1)), [s(1), s(3), s(5)]);
     }
 }

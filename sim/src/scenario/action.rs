@@ -8,12 +8,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct At {
-    /// Time of the action. For a repeating entry, the earliest time at which it may occur.
+    /// Time of the action. With `every`, the earliest time at which it may occur.
     #[serde(with = "value::duration")]
     pub t: Duration,
-    /// Mean interval between repetitions, if the entry repeats.
+    /// Mean interval between repetitions, if the entry repeats at random times.
     #[serde(default, with = "value::duration")]
     pub every: Option<Duration>,
+    /// Interval between repetitions, if the entry repeats periodically.
+    #[serde(default, with = "value::duration")]
+    pub period: Option<Duration>,
     /// Time at which repetition stops, or `None` for the end of the run.
     #[serde(default, with = "value::duration")]
     pub until: Option<Duration>,
@@ -27,6 +30,23 @@ pub struct At {
     /// Line number in the scenario file.
     #[serde(skip)]
     pub line: Line,
+}
+
+impl At {
+    /// Creates an entry that occurs once.
+    pub fn once(t: Duration, action: Action) -> Self {
+        Self { t, every: None, period: None, until: None, optional: false, action, line: Line(0) }
+    }
+
+    /// Returns the interval between repetitions, or its mean, if the entry repeats.
+    pub fn interval(&self) -> Option<Duration> {
+        self.every.or(self.period)
+    }
+
+    /// Returns `true` if the entry makes do with the members that it finds, even if there are none.
+    pub(crate) fn is_lenient(&self) -> bool {
+        self.optional || self.interval().is_some()
+    }
 }
 
 /// The action performed by a timeline entry.
@@ -49,7 +69,21 @@ pub enum Action {
         #[serde(default, skip_serializing_if = "is_default")]
         contacts: Contacts,
     },
-    /// Ends partitions.
+    /// Makes members crash and restart, each at its own exponentially distributed times.
+    Churn {
+        /// The affected members, or `None` for all correct members that are running.
+        members: Option<Selector>,
+        /// Mean time to failure.
+        #[serde(with = "value::duration")]
+        uptime: Duration,
+        /// Mean time to repair.
+        #[serde(with = "value::duration")]
+        downtime: Duration,
+        /// Duration of the churn. The members that are down at its end restart.
+        #[serde(rename = "for", default, with = "value::duration")]
+        span: Option<Duration>,
+    },
+    /// Ends partitions and cuts.
     Heal {},
     /// Pauses processes.
     Pause {
@@ -59,10 +93,16 @@ pub enum Action {
         #[serde(rename = "for", with = "value::duration")]
         span: Duration,
     },
-    /// Adds latency.
+    /// Adds latency to the selected packets, or to all.
     Latency {
-        /// The affected members, or `None` for all members.
+        /// The members whose packets are affected, in both directions.
         members: Option<Selector>,
+        /// The senders, if only one direction is affected.
+        from: Option<Selector>,
+        /// The receivers, if only one direction is affected.
+        to: Option<Selector>,
+        /// Two groups, if only the packets between them are affected.
+        between: Option<[Selector; 2]>,
         /// The latency to add.
         #[serde(with = "value::duration")]
         add: Duration,
@@ -78,14 +118,40 @@ pub enum Action {
         #[serde(rename = "by", with = "value::signed_ms")]
         by_ms: i64,
     },
-    /// Adds packet loss.
+    /// Loses some of the selected packets, or of all.
     Loss {
-        /// The affected members, or `None` for all members.
+        /// The members whose packets are affected, in both directions.
         members: Option<Selector>,
-        /// Fraction of packets lost.
+        /// The senders, if only one direction is affected.
+        from: Option<Selector>,
+        /// The receivers, if only one direction is affected.
+        to: Option<Selector>,
+        /// Two groups, if only the packets between them are affected.
+        between: Option<[Selector; 2]>,
+        /// Fraction of packets lost. With `burst`, only during a burst.
         #[serde(deserialize_with = "value::fraction")]
         rate: f64,
+        /// Mean duration of a burst, in the Gilbert-Elliott model.
+        #[serde(default, with = "value::duration")]
+        burst: Option<Duration>,
+        /// Mean time from the end of a burst to the next.
+        #[serde(default, with = "value::duration")]
+        gap: Option<Duration>,
         /// Duration of the added loss.
+        #[serde(rename = "for", default, with = "value::duration")]
+        span: Option<Duration>,
+    },
+    /// Drops the selected packets, or all.
+    Cut {
+        /// The members whose packets are affected, in both directions.
+        members: Option<Selector>,
+        /// The senders, if only one direction is affected.
+        from: Option<Selector>,
+        /// The receivers, if only one direction is affected.
+        to: Option<Selector>,
+        /// Two groups, if only the packets between them are affected.
+        between: Option<[Selector; 2]>,
+        /// Duration of the cut.
         #[serde(rename = "for", default, with = "value::duration")]
         span: Option<Duration>,
     },
@@ -173,11 +239,13 @@ impl Action {
             Self::Restart(_) => "restart",
             Self::Leave(_) => "leave",
             Self::Join { .. } => "join",
+            Self::Churn { .. } => "churn",
             Self::Heal {} => "heal",
             Self::Pause { .. } => "pause",
             Self::Latency { .. } => "latency",
             Self::Skew { .. } => "skew",
             Self::Loss { .. } => "loss",
+            Self::Cut { .. } => "cut",
             Self::Partition { .. } => "partition",
             Self::Certificate { .. } => "certificate",
             Self::Revoke { .. } => "revoke",
@@ -206,7 +274,10 @@ impl Action {
                     .collect();
             }
             Self::Join { .. } | Self::Twin { .. } | Self::Heal {} => (None, None),
-            Self::Latency { members, .. } | Self::Loss { members, .. } => (members.as_ref(), None),
+            Self::Latency { .. } | Self::Loss { .. } | Self::Cut { .. } => {
+                return self.paths().map(PathKeys::selectors).unwrap_or_default();
+            }
+            Self::Churn { members, .. } => (members.as_ref(), None),
             Self::Pause { members, .. }
             | Self::Skew { members, .. }
             | Self::Certificate { members, .. }
@@ -219,6 +290,29 @@ impl Action {
         keyed.filter_map(|(key, selector)| Some((key.to_owned(), selector?))).collect()
     }
 
+    /// Returns the keys that select packets, if the action has them.
+    pub(crate) fn paths(&self) -> Option<PathKeys<'_>> {
+        match self {
+            Self::Latency { members, from, to, between, .. }
+            | Self::Loss { members, from, to, between, .. }
+            | Self::Cut { members, from, to, between, .. } => Some(PathKeys {
+                members: members.as_ref(),
+                from: from.as_ref(),
+                to: to.as_ref(),
+                between: between.as_ref(),
+            }),
+            _ => None,
+        }
+    }
+
+    /// Returns the groups of members that must not overlap, and their key.
+    pub(crate) fn disjoint_groups(&self) -> Option<(&'static str, &[Selector])> {
+        match self {
+            Self::Partition { groups, .. } => Some(("groups", groups)),
+            _ => Some(("between", self.paths()?.between?)),
+        }
+    }
+
     /// Returns `true` if the action is the application's work, rather than a fault.
     pub(crate) fn is_workload(&self) -> bool {
         matches!(self, Self::Send { .. } | Self::Publish { .. })
@@ -228,12 +322,36 @@ impl Action {
     pub fn span(&self) -> Option<Duration> {
         match self {
             Self::Pause { span, .. } => Some(*span),
-            Self::Latency { span, .. } | Self::Loss { span, .. } | Self::Partition { span, .. } => {
-                *span
-            }
+            Self::Latency { span, .. }
+            | Self::Loss { span, .. }
+            | Self::Cut { span, .. }
+            | Self::Churn { span, .. }
+            | Self::Partition { span, .. } => *span,
             Self::Certificate { valid, .. } => Some(*valid),
             _ => None,
         }
+    }
+}
+
+/// The keys with which an action selects packets. Without any, it affects all packets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PathKeys<'a> {
+    pub(crate) members: Option<&'a Selector>,
+    pub(crate) from: Option<&'a Selector>,
+    pub(crate) to: Option<&'a Selector>,
+    pub(crate) between: Option<&'a [Selector; 2]>,
+}
+
+impl<'a> PathKeys<'a> {
+    fn selectors(self) -> Vec<(String, &'a Selector)> {
+        let keyed = [
+            (".members", self.members),
+            (".from", self.from),
+            (".to", self.to),
+            (".between[0]", self.between.map(|[first, _]| first)),
+            (".between[1]", self.between.map(|[_, second]| second)),
+        ];
+        keyed.into_iter().filter_map(|(key, selector)| Some((key.to_owned(), selector?))).collect()
     }
 }
 

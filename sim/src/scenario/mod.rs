@@ -7,6 +7,7 @@ mod action;
 mod bundled;
 mod document;
 mod expect;
+mod fault_trace;
 pub(crate) mod generate;
 mod setting;
 mod shrink;
@@ -14,6 +15,7 @@ mod validate;
 mod value;
 mod write;
 
+pub(crate) use action::PathKeys;
 pub use action::{Action, At, Contacts, Selector};
 pub use bundled::{BUNDLED, description};
 pub use document::Error;
@@ -87,6 +89,9 @@ pub struct Scenario {
     /// The timeline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub at: Vec<At>,
+    /// A file of crashes and repairs. Parsing moves its rows into the timeline.
+    #[serde(default, skip_serializing)]
+    fault_trace: Option<fault_trace::FaultTrace>,
     /// Expected results of the run.
     #[serde(default)]
     pub expect: Expect,
@@ -171,6 +176,8 @@ pub struct LinkConditions {
     pub reorder: f64,
     /// Bytes per second that each member can send.
     pub bandwidth: Option<u64>,
+    /// Number of packets that a member's socket holds while the member is paused or busy.
+    pub receive_buffer: Option<usize>,
 }
 
 impl Default for LinkConditions {
@@ -181,6 +188,7 @@ impl Default for LinkConditions {
             duplicate: 0.0,
             reorder: 0.0,
             bandwidth: None,
+            receive_buffer: None,
         }
     }
 }
@@ -294,10 +302,11 @@ impl Scenario {
         &self.source.settings
     }
 
-    /// Returns a text that describes this scenario without any settings: the original if possible.
+    /// Returns a text that describes this scenario without settings or other files: the original if possible.
     pub(crate) fn standalone_text(&self) -> String {
         let text = &self.source.text;
-        if Self::parse(&self.file, text, None).is_ok_and(|parsed| parsed == *self) {
+        let is_same = |parsed: Self| parsed == *self && parsed.fault_trace.is_none();
+        if Self::parse(&self.file, text, None).is_ok_and(is_same) {
             return text.clone();
         }
 
@@ -363,6 +372,9 @@ impl Scenario {
 
         if let Some(bandwidth) = self.links.bandwidth {
             world.limit_bandwidth(bandwidth);
+        }
+        if let Some(packets) = self.links.receive_buffer {
+            world.limit_receive_buffer(packets);
         }
         if let Some(cpu) = self.cpu {
             world.limit_cpu(cpu);

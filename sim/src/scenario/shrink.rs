@@ -138,6 +138,7 @@ fn links(scenario: &Scenario) -> Candidates {
         set("duplicates", |to| to.links.duplicate = 0.0),
         set("reordering", |to| to.links.reorder = 0.0),
         set("the bandwidth limit", |to| to.links.bandwidth = None),
+        set("the receive buffer's limit", |to| to.links.receive_buffer = None),
         set("the links' latency", |to| to.links.latency = LinkConditions::default().latency),
         set("the CPU limit", |to| to.cpu = None),
     ];
@@ -181,6 +182,7 @@ fn numbers(scenario: &Scenario) -> Candidates {
         add(format!("the delay of {entry}"), &|to| to.at[i].t = earlier(at.t));
         add(format!("repetition of {entry}"), &|to| {
             to.at[i].every = None;
+            to.at[i].period = None;
             to.at[i].until = None;
         });
         add(format!("fractions of a second in {entry}"), &|to| {
@@ -243,7 +245,13 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
         | Action::Revoke { members, .. }
         | Action::Send { members, .. }
         | Action::Publish { members, .. } => Some(members),
-        Action::Latency { members, .. } | Action::Loss { members, .. } => members.as_mut(),
+        Action::Latency { members, from, to, between, .. }
+        | Action::Loss { members, from, to, between, .. }
+        | Action::Cut { members, from, to, between, .. } => {
+            let first_group = between.as_mut().map(|[first, _]| first);
+            [members.as_mut(), from.as_mut(), to.as_mut(), first_group].into_iter().flatten().next()
+        }
+        Action::Churn { members, .. } => members.as_mut(),
         Action::Partition { groups, .. } => groups.first_mut(),
         Action::Join { .. } | Action::Twin { .. } | Action::Heal {} => None,
     }
@@ -254,6 +262,8 @@ fn span(action: &mut Action) -> Option<&mut Duration> {
         Action::Pause { span, .. } => Some(span),
         Action::Latency { span, .. }
         | Action::Loss { span, .. }
+        | Action::Cut { span, .. }
+        | Action::Churn { span, .. }
         | Action::Partition { span, .. } => span.as_mut(),
         _ => None,
     }

@@ -1,16 +1,18 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Action, Adversary, At, Error, Scenario, Selector, Setting, Source, document::Document,
+    Action, Adversary, At, Error, Expect, PathKeys, Scenario, Selector, Setting, Source,
+    document::Document,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
     invariant,
-    world::cpu::Cpu,
+    world::{Cpu, Stack},
 };
 use core::time::Duration;
 use ifrit_core::{MESSAGE_MAX, VALUES_MAX};
 use serde::Deserialize;
+use std::collections::BTreeMap;
 
 const MEMBERS_MAX: usize = 1 << 20;
 /// Maximum expected number of repetitions of one entry, all of which are scheduled up front.
@@ -18,7 +20,7 @@ const REPETITIONS_MAX: u128 = 1 << 20;
 
 /// Keys whose values are lists.
 const LISTS: &[&str] =
-    &["seeds", "adversary", "at", "groups", "ids", "violations", "violations_allowed"];
+    &["seeds", "adversary", "at", "groups", "between", "ids", "violations", "violations_allowed"];
 /// Keys whose values name an enum variant.
 const STRINGS: &[&str] = &["start", "preset", "crypto", "stack", "contacts", "kind"];
 
@@ -64,6 +66,11 @@ pub(super) fn parse(file: &str, text: &str, settings: &[Setting]) -> Result<Scen
     }
 
     Validator { document, scenario: &scenario }.validate()?;
+
+    if let Some(trace) = &scenario.fault_trace {
+        let entries = trace.read(file, scenario.members, scenario.until)?;
+        scenario.at.extend(entries);
+    }
     Ok(scenario)
 }
 
@@ -77,6 +84,10 @@ impl Validator<'_> {
         let scenario = self.scenario;
         self.ensure(!scenario.seeds.is_empty(), "seeds", "must not be empty")?;
         self.ensure(scenario.links.bandwidth != Some(0), "links.bandwidth", "must be above 0")?;
+        let has_buffer = scenario.links.receive_buffer != Some(0);
+        self.ensure(has_buffer, "links.receive_buffer", "must be above 0")?;
+        let has_speed = scenario.fault_trace.as_ref().is_none_or(|trace| trace.speed > 0.0);
+        self.ensure(has_speed, "fault_trace.speed", "must be above 0")?;
 
         match scenario.cpu {
             Some(Cpu::Share(share)) => {
@@ -93,12 +104,14 @@ impl Validator<'_> {
         for (i, adversary) in scenario.adversary.iter().enumerate() {
             self.adversary(&format!("adversary[{i}]"), adversary)?;
         }
+        let attackers = scenario.adversary.iter().enumerate();
+        self.disjoint(attackers.map(|(i, it)| (format!("adversary[{i}].members"), &it.members)))?;
+
         for (i, at) in scenario.at.iter().enumerate() {
             self.at(&format!("at[{i}]"), at)?;
         }
 
-        self.invariants("expect.violations", &scenario.expect.violations)?;
-        self.invariants("expect.violations_allowed", &scenario.expect.violations_allowed)?;
+        self.expect(&scenario.expect)?;
 
         if let Err(error) = scenario.network() {
             return Err(self.document.error("network_params", error.to_string()));
@@ -129,23 +142,32 @@ impl Validator<'_> {
 
     fn at(&self, key: &str, at: &At) -> Result<(), Error> {
         self.interval(key, "t", at.t, at.until)?;
-        self.ensure(at.every != Some(Duration::ZERO), &format!("{key}.every"), "must be above 0")?;
+        let is_ambiguous = at.every.is_some() && at.period.is_some();
+        let reason = "contradicts `every`: an entry repeats either periodically or at random times";
+        self.ensure(!is_ambiguous, &format!("{key}.period"), reason)?;
 
-        if let Some(every) = at.every {
+        if let Some(interval) = at.interval() {
+            let key = format!("{key}.{}", if at.every.is_some() { "every" } else { "period" });
+            self.ensure(!interval.is_zero(), &key, "must be above 0")?;
+
             let span = at.until.unwrap_or(self.scenario.until) - at.t;
             let joins = match at.action {
                 Action::Join { count, .. } | Action::Twin { count } => count.max(1),
                 _ => 1,
             };
-            let repetitions = (span.as_nanos() / every.as_nanos()).saturating_mul(joins as u128);
+            let repetitions = (span.as_nanos() / interval.as_nanos()).saturating_mul(joins as u128);
             let reason = format!(
                 "is too short: at most {REPETITIONS_MAX} repetitions or joins are supported"
             );
-            self.ensure(repetitions <= REPETITIONS_MAX, &format!("{key}.every"), &reason)?;
+            self.ensure(repetitions <= REPETITIONS_MAX, &key, &reason)?;
         }
 
-        let reason = "requires `every`; to end an action, use `for`";
-        self.ensure(at.until.is_none() || at.every.is_some(), &format!("{key}.until"), reason)?;
+        let reason = "requires `every` or `period`; to end an action, use `for`";
+        self.ensure(
+            at.until.is_none() || at.interval().is_some(),
+            &format!("{key}.until"),
+            reason,
+        )?;
 
         self.action(&format!("{key}.do.{}", at.action.name()), &at.action)
     }
@@ -166,13 +188,104 @@ impl Validator<'_> {
                 self.ensure(bytes >= 8, &format!("{key}.bytes"), "must be at least 8")?;
                 self.at_most(&format!("{key}.bytes"), bytes, MESSAGE_MAX)?;
             }
+            Action::Loss { burst: Some(burst), gap: Some(gap), .. } => {
+                self.mean(&format!("{key}.burst"), burst)?;
+                self.mean(&format!("{key}.gap"), gap)?;
+            }
+            Action::Loss { burst: Some(_), gap: None, .. } => {
+                let reason = "requires `gap`, the mean time between bursts";
+                return Err(self.document.error(&format!("{key}.burst"), reason));
+            }
+            Action::Loss { burst: None, gap: Some(_), .. } => {
+                let reason = "requires `burst`, the mean duration of a burst";
+                return Err(self.document.error(&format!("{key}.gap"), reason));
+            }
+            Action::Churn { uptime, downtime, .. } => {
+                self.mean(&format!("{key}.uptime"), uptime)?;
+                self.mean(&format!("{key}.downtime"), downtime)?;
+            }
+            Action::Tamper(_) => {
+                let reason = "requires real packets: set `stack = \"node\"`";
+                self.ensure(self.scenario.stack != Stack::Core, key, reason)?;
+            }
+            Action::Revoke { ref members, to: Some(ref to) } => {
+                self.disjoint([(format!("{key}.members"), members), (format!("{key}.to"), to)])?;
+            }
             _ => {}
         }
 
         for (field, selector) in action.selectors() {
             self.selector(&format!("{key}{field}"), selector)?;
         }
+        if let Some(paths) = action.paths() {
+            self.paths(key, paths)?;
+        }
+        if let Some((field, groups)) = action.disjoint_groups() {
+            self.ensure(!groups.is_empty(), &format!("{key}.{field}"), "must not be empty")?;
+            let groups = groups.iter().enumerate();
+            self.disjoint(groups.map(|(i, group)| (format!("{key}.{field}[{i}]"), group)))?;
+        }
         Ok(())
+    }
+
+    fn paths(&self, key: &str, paths: PathKeys<'_>) -> Result<(), Error> {
+        let PathKeys { members, from, to, between } = paths;
+        let forms = [members.is_some(), from.is_some() || to.is_some(), between.is_some()];
+        let reason =
+            "selects packets twice: use either `members`, or `from` and `to`, or `between`";
+        self.ensure(forms.into_iter().filter(|is_used| *is_used).count() <= 1, key, reason)?;
+
+        let is_loop = from == to && matches!(from, Some(Selector::Ids(ids)) if ids.len() == 1);
+        self.ensure(!is_loop, &format!("{key}.to"), "is the same member as `from`")
+    }
+
+    /// Checks that selectors, each with its key, can select different members.
+    fn disjoint<'s>(
+        &self,
+        selectors: impl IntoIterator<Item = (String, &'s Selector)>,
+    ) -> Result<(), Error> {
+        let mut named = BTreeMap::new();
+        let mut total_share = 0.0;
+
+        for (key, selector) in selectors {
+            match selector {
+                Selector::Ids(ids) => {
+                    if let Some((id, other)) = ids.iter().find_map(|id| named.get_key_value(id)) {
+                        let reason =
+                            format!("member {id} is also in {other}; they must not overlap");
+                        return Err(self.document.error(&key, reason));
+                    }
+                    named.extend(ids.iter().map(|id| (*id, key.clone())));
+                }
+                Selector::Fraction(share) => {
+                    total_share += share;
+                    let reason = "brings the sum of the fractions above 1";
+                    self.ensure(total_share < 1.0 + 1e-9, &key, reason)?;
+                }
+                Selector::Count(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn expect(&self, expect: &Expect) -> Result<(), Error> {
+        let removals = expect.false_removals_min.zip(expect.false_removals);
+        let is_possible = removals.is_none_or(|(min, max)| min <= max);
+        self.ensure(is_possible, "expect.false_removals_min", "exceeds `false_removals`")?;
+
+        let is_possible = expect.view_min.zip(expect.view_max).is_none_or(|(min, max)| min <= max);
+        self.ensure(is_possible, "expect.view_min", "exceeds `view_max`")?;
+
+        let is_possible = expect.converged_within.is_none() || expect.not_converged != Some(true);
+        self.ensure(is_possible, "expect.not_converged", "contradicts `converged_within`")?;
+
+        self.invariants("expect.violations", &expect.violations)?;
+        self.invariants("expect.violations_allowed", &expect.violations_allowed)
+    }
+
+    /// Checks the mean of a random duration, of which a run draws one after the other.
+    fn mean(&self, key: &str, mean: Duration) -> Result<(), Error> {
+        self.ensure(mean >= Duration::from_millis(1), key, "must be at least 1ms")
     }
 
     /// Checks that an interval lies within the run and is not empty.
@@ -198,6 +311,8 @@ impl Validator<'_> {
             }
             Selector::Fraction(_) => Ok(()),
             Selector::Ids(ids) => {
+                self.ensure(!ids.is_empty(), &format!("{key}.ids"), "must not be empty")?;
+
                 let last = self.member_count() - 1;
                 let Some(i) = ids.iter().position(|id| *id > last) else { return Ok(()) };
                 let reason =
@@ -211,7 +326,7 @@ impl Validator<'_> {
     fn member_count(&self) -> usize {
         let joins = self.scenario.at.iter().map(|at| match at.action {
             // The number of repetitions is only known at run time.
-            Action::Join { .. } if at.every.is_some() => MEMBERS_MAX,
+            Action::Join { .. } if at.interval().is_some() => MEMBERS_MAX,
             Action::Join { count, .. } => count,
             _ => 0,
         });

@@ -17,6 +17,8 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         Action::Restart(_) => of("restart"),
         Action::Leave(_) => of("departure"),
         Action::Join { count, .. } => format!("{count} join"),
+        Action::Churn { .. } => of("churn"),
+        Action::Cut { .. } => of("cut"),
         Action::Heal {} => "healed".into(),
         Action::Pause { .. } => of("pause"),
         Action::Latency { add, .. } => of(&format!("latency +{add:?}")),
@@ -46,6 +48,8 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         | Action::Twin { .. }
         | Action::Latency { .. }
         | Action::Loss { .. }
+        | Action::Cut { .. }
+        | Action::Churn { .. }
         | Action::Partition { .. }
         | Action::Certificate { .. } => true,
         Action::Crash(_)

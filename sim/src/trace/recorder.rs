@@ -261,7 +261,8 @@ impl Listener for TraceRecorder {
         self.wronged = vec![0; members];
     }
 
-    fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, members: &[usize]) {
+    fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) {
+        let members = &groups.concat()[..];
         let now_s = self.seconds(snapshot.now()).into();
         if action.is_workload() {
             let workload = self.workloads.entry(action.name());
@@ -270,7 +271,11 @@ impl Listener for TraceRecorder {
         }
 
         match action {
-            Action::Heal {} | Action::Partition { .. } => self.close("partition", now_s, None),
+            Action::Heal {} => {
+                self.close("partition", now_s, None);
+                self.close("cut", now_s, None);
+            }
+            Action::Partition { .. } => self.close("partition", now_s, None),
             Action::Skew { .. } => self.close("skew", now_s, Some(members)),
             _ => {}
         }

@@ -206,6 +206,12 @@ impl World {
         }
     }
 
+    /// Limits the number of packets that a member's socket holds while the member is paused, or
+    /// waits for a CPU.
+    pub fn limit_receive_buffer(&mut self, packets: usize) {
+        self.schedule.limit_receive_buffer(packets);
+    }
+
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
         self.schedule.limit_cpu(cpu, self.params().ping_timeout);

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code
 ///   does the rest. With the bare core, frames are handled after all other events, higher-priority
 ///   lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
-/// - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued
+/// - **Limits.** A socket buffers 180 packets by default, and drops any excess. Frames are queued
 ///   at the sender, as in QUIC.
 ///
 /// The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would
@@ -61,9 +61,9 @@ const UNIT: u64 = 20;
 const SLICE: u64 = 3_000_000;
 /// The period of a CPU quota: the default of `cpu.cfs_period_us`.
 const QUOTA_PERIOD: Duration = Duration::from_millis(100);
-/// Number of UDP packets that a socket can buffer: full-size packets in 416 kB, Linux's limit for
+/// Default number of UDP packets that a busy member's socket holds: full-size packets in 416 kB, Linux's limit for
 /// unprivileged users.
-const SOCKET_CAPACITY: usize = 180;
+pub(super) const SOCKET_CAPACITY: usize = 180;
 
 /// Returns the total cost of a core's work so far, excluding the fixed cost per event.
 pub(super) fn core_work(counters: &Counters) -> u64 {
@@ -104,8 +104,6 @@ struct ProcessQueue {
     worked: u64,
     /// Time spent waiting for a core or for quota that the member has not been told of yet.
     delay: Duration,
-    /// Last time at which a packet was dropped.
-    overflowed_at: Option<Mono>,
     /// Last time at which a packet was handled too late.
     late_at: Option<Mono>,
 }
@@ -196,32 +194,18 @@ impl Processors {
         process.push(event, self.sequence, now);
     }
 
-    /// Returns `true` if a packet that arrives now is dropped.
-    pub(super) fn overflows(&mut self, node: usize, now: Mono) -> bool {
-        let process = &mut self.processes[node];
-        let is_full = process.packets >= SOCKET_CAPACITY;
-        if is_full {
-            process.overflowed_at = process.overflowed_at.max(Some(now));
-        }
-        is_full
-    }
-
-    pub(super) fn overflowed_at(&self, node: usize) -> Option<Mono> {
-        self.processes[node].overflowed_at
-    }
-
-    /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
-    /// CPU for longer than the guarantees allow.
-    pub(super) fn overloaded_at(&self, node: usize, now: Mono) -> Option<Mono> {
+    /// Returns the last time at which a packet had waited for a member's CPU for longer than the
+    /// guarantees allow.
+    pub(super) fn late_at(&self, node: usize, now: Mono) -> Option<Mono> {
         let process = &self.processes[node];
         let mut packets = process.waiting.values().filter(|(_, event)| event.kind.is_packet());
         let is_late = packets.any(|(arrived, _)| now.since(*arrived) > self.answer_time_max);
-        process.overflowed_at.max(process.late_at).max(is_late.then_some(now))
+        process.late_at.max(is_late.then_some(now))
     }
 
-    /// Returns `true` if packets are queued for a busy process.
-    pub(super) fn is_behind(&self, node: usize) -> bool {
-        self.processes[node].packets > 0
+    /// Returns the number of packets that wait for a busy process.
+    pub(super) fn queued_packets(&self, node: usize) -> usize {
+        self.processes[node].packets
     }
 
     /// Returns the start time and `ready` entry of the next member to run. Up to one busy member
@@ -400,7 +384,7 @@ mod tests {
                 processors.enqueue(event(0, packet), Mono(0));
             }
             serve(&mut processors, 10);
-            processors.overloaded_at(0, Mono(10_000_000))
+            processors.late_at(0, Mono(10_000_000))
         };
         assert_eq!(overloaded_at(5), None);
         assert_eq!(overloaded_at(6), Some(Mono(6_000_000)));

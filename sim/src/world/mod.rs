@@ -310,7 +310,12 @@ impl World {
         while let Some(event) = self.schedule.pop(at) {
             self.handle(event);
         }
+        self.advance_to(at);
+    }
+
+    fn advance_to(&mut self, at: Mono) {
         self.schedule.advance_to(at);
+        self.net.conditions.advance(self.now());
     }
 
     /// Runs until `at` or until an application receives a notification. Returns `true` if `at` was
@@ -318,7 +323,7 @@ impl World {
     pub fn run_until_notified(&mut self, at: Mono) -> bool {
         while self.observations.is_empty() {
             let Some(event) = self.schedule.pop(at) else {
-                self.schedule.advance_to(at);
+                self.advance_to(at);
                 return true;
             };
             self.handle(event);

@@ -28,6 +28,8 @@ impl World {
     /// Handles a due event. If CPU time is limited, the event is queued until its process is
     /// scheduled.
     pub(super) fn handle(&mut self, event: SimEvent) {
+        self.net.conditions.advance(self.now());
+
         match self.schedule.admit(event) {
             Admission::Handle(event) => self.dispatch(event),
             Admission::Drop(event) => {

@@ -1,7 +1,7 @@
 //! Virtual time: the event queue, process incarnations, and CPU scheduling.
 
 use super::{
-    cpu::{Cpu, Processors},
+    cpu::{Cpu, Processors, SOCKET_CAPACITY},
     event::{EventKind, SimEvent},
     queue::Queue,
 };
@@ -16,6 +16,8 @@ pub(super) struct Schedule {
     incarnations: Vec<Incarnation>,
     /// `None` if processing takes no time.
     cpu: Option<Box<Processors>>,
+    /// Number of packets that a socket holds, or `None` if that is not limited.
+    receive_buffer: Option<usize>,
 }
 
 /// The current incarnation of a member's process.
@@ -24,6 +26,8 @@ struct Incarnation {
     /// Incremented on every start and stop. Events for an earlier incarnation are dropped.
     number: u32,
     state: ProcessState,
+    /// Last time at which the socket dropped a packet.
+    overflowed_at: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -31,7 +35,14 @@ enum ProcessState {
     Stopped,
     Running,
     /// The host is frozen, and incoming events are queued.
-    Paused(VecDeque<SimEvent>),
+    Paused(Backlog),
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    events: VecDeque<SimEvent>,
+    /// Number of those events that occupy the socket.
+    packets: usize,
 }
 
 /// The scheduling decision for a due event.
@@ -46,9 +57,16 @@ pub(super) enum Admission {
 
 impl Schedule {
     pub(super) fn new(members: usize) -> Self {
-        let incarnations =
-            (0..members).map(|_| Incarnation { number: 0, state: ProcessState::Stopped }).collect();
-        Self { now: Mono(0), queue: Queue::default(), incarnations, cpu: None }
+        let stopped =
+            |_| Incarnation { number: 0, state: ProcessState::Stopped, overflowed_at: None };
+        let incarnations = (0..members).map(stopped).collect();
+        Self {
+            now: Mono(0),
+            queue: Queue::default(),
+            incarnations,
+            cpu: None,
+            receive_buffer: None,
+        }
     }
 
     pub(super) fn now(&self) -> Mono {
@@ -90,13 +108,13 @@ impl Schedule {
     }
 
     pub(super) fn pause(&mut self, node: usize) {
-        self.incarnations[node].state = ProcessState::Paused(VecDeque::new());
+        self.incarnations[node].state = ProcessState::Paused(Backlog::default());
     }
 
     /// Resumes a paused process and returns the events that arrived during the pause.
     pub(super) fn resume(&mut self, node: usize) -> VecDeque<SimEvent> {
         match core::mem::replace(&mut self.incarnations[node].state, ProcessState::Running) {
-            ProcessState::Paused(backlog) => backlog,
+            ProcessState::Paused(backlog) => backlog.events,
             ProcessState::Stopped | ProcessState::Running => VecDeque::new(),
         }
     }
@@ -127,13 +145,43 @@ impl Schedule {
             (ProcessState::Stopped, EventKind::Start)
             | (ProcessState::Paused(_), EventKind::Resume) => Some(event.kind),
             (ProcessState::Paused(backlog), _) => {
-                backlog.push_back(event);
+                backlog.packets += usize::from(event.kind.is_packet());
+                backlog.events.push_back(event);
                 None
             }
             (ProcessState::Stopped, _)
             | (ProcessState::Running, EventKind::Start | EventKind::Resume) => None,
             (ProcessState::Running, _) => Some(event.kind),
         }
+    }
+}
+
+/// The sockets' receive buffers.
+impl Schedule {
+    pub(super) fn limit_receive_buffer(&mut self, packets: usize) {
+        self.receive_buffer = Some(packets);
+    }
+
+    /// Returns `true` if a packet that arrives now is dropped. Packets accumulate while their
+    /// process is paused, or waits for a CPU.
+    fn overflows(&mut self, node: usize) -> bool {
+        let (queued, capacity) = match (&self.incarnations[node].state, &self.cpu) {
+            (ProcessState::Paused(backlog), _) => (backlog.packets, self.receive_buffer),
+            (ProcessState::Running, Some(cpu)) => {
+                (cpu.queued_packets(node), self.receive_buffer.or(Some(SOCKET_CAPACITY)))
+            }
+            _ => return false,
+        };
+
+        let is_full = capacity.is_some_and(|capacity| queued >= capacity);
+        if is_full {
+            self.incarnations[node].overflowed_at = Some(self.now);
+        }
+        is_full
+    }
+
+    pub(super) fn overflowed_at(&self, node: usize) -> Option<Mono> {
+        self.incarnations[node].overflowed_at
     }
 }
 
@@ -147,8 +195,12 @@ impl Schedule {
         self.cpu.is_some()
     }
 
-    /// Decides whether a due event is handled now or waits for CPU time.
+    /// Decides whether a due event is handled now, waits for CPU time, or is dropped.
     pub(super) fn admit(&mut self, event: SimEvent) -> Admission {
+        if event.kind.is_packet() && self.overflows(event.node) {
+            return Admission::Drop(event);
+        }
+
         let is_running = self.is_running(event.node);
         let Some(cpu) = &mut self.cpu else { return Admission::Handle(event) };
 
@@ -163,9 +215,6 @@ impl Schedule {
             }
             EventKind::Start => cpu.enqueue(event, self.now),
             _ if !is_running => return Admission::Handle(event),
-            _ if event.kind.is_packet() && cpu.overflows(event.node, self.now) => {
-                return Admission::Drop(event);
-            }
             _ => cpu.enqueue(event, self.now),
         }
         Admission::Wait
@@ -212,19 +261,16 @@ impl Schedule {
 
     /// Returns `true` if packets are queued because the process is busy.
     pub(super) fn is_behind(&self, node: usize) -> bool {
-        self.cpu.as_ref().is_some_and(|cpu| cpu.is_behind(node))
+        self.cpu.as_ref().is_some_and(|cpu| cpu.queued_packets(node) > 0)
     }
 
     pub(super) fn take_run_queue_delay(&mut self, node: usize) -> Duration {
         self.cpu.as_mut().map_or(Duration::ZERO, |cpu| cpu.take_delay(node))
     }
 
-    pub(super) fn overflowed_at(&self, node: usize) -> Option<Mono> {
-        self.cpu.as_ref()?.overflowed_at(node)
-    }
-
     pub(super) fn overloaded_at(&self, node: usize) -> Option<Mono> {
-        self.cpu.as_ref()?.overloaded_at(node, self.now)
+        let late_at = self.cpu.as_ref().and_then(|cpu| cpu.late_at(node, self.now));
+        late_at.max(self.overflowed_at(node))
     }
 
     pub(super) fn cpu_time(&self, node: usize) -> Duration {

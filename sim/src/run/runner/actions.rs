@@ -4,10 +4,11 @@ use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Schedule
 use crate::{
     run::timeline::Occurrence,
     scenario::{Action, Contacts, Error, Selector},
-    world::quic::Stack,
+    world::net::PathEffect,
 };
 use core::time::Duration;
 use ifrit_core::{Command, Mono, internals::REVOKED_MAX, records::Cause};
+use std::collections::BTreeSet;
 
 impl Runner<'_> {
     /// Returns the correct, running members that have not been selected yet, and the total number
@@ -23,7 +24,7 @@ impl Runner<'_> {
     }
 
     /// Resolves a selector of a timeline entry. `group` tells the entry's selectors apart.
-    fn choose(
+    pub(super) fn choose(
         &mut self,
         selector: &Selector,
         occurrence: Occurrence,
@@ -41,22 +42,47 @@ impl Runner<'_> {
             _ => self.pool(),
         };
 
-        let key = format!("at[{}].do.{}", occurrence.entry, entry.action.name());
+        let has_joined = |member: &usize| facts.get(*member).is_some_and(|it| it.started.is_some());
+        let selector = match selector {
+            Selector::Count(count) if entry.is_lenient() => Selector::Count(pool.len().min(*count)),
+            Selector::Ids(ids) if entry.is_lenient() => {
+                Selector::Ids(ids.iter().copied().filter(has_joined).collect())
+            }
+            selector => selector.clone(),
+        };
+
         let chosen = self
             .chooser
-            .choose(selector, place(occurrence, group), &pool, population)
-            .map_err(|reason| self.error(occurrence, &key, reason))?;
-
-        if let Some(member) = chosen.iter().find(|member| facts[**member].started.is_none()) {
-            let reason = format!("member {member} has not joined yet");
-            return Err(self.error(occurrence, &key, reason));
+            .choose(&selector, place(occurrence, group), &pool, population)
+            .map_err(|reason| self.error(occurrence, reason))?;
+        if let Some(member) = chosen.iter().find(|member| !has_joined(member)) {
+            return Err(self.error(occurrence, format!("member {member} has not joined yet")));
         }
         Ok(chosen)
     }
 
+    /// Resolves the selectors of groups that must not overlap.
+    pub(super) fn choose_disjoint(
+        &mut self,
+        selectors: &[Selector],
+        occurrence: Occurrence,
+    ) -> Result<Vec<Vec<usize>>, Error> {
+        // Named members are taken first, so that no sample includes them.
+        let mut order: Vec<_> = selectors.iter().enumerate().collect();
+        order.sort_by_key(|(_, selector)| !matches!(selector, Selector::Ids(_)));
+
+        let mut groups = vec![Vec::new(); selectors.len()];
+        for (group, selector) in order {
+            groups[group] = self.choose(selector, occurrence, group)?;
+        }
+        Ok(groups)
+    }
+
     /// Creates an error that points at the timeline entry of `occurrence`.
-    fn error(&self, occurrence: Occurrence, key: &str, reason: impl Into<String>) -> Error {
-        self.scenario.error(self.scenario.at[occurrence.entry].line, key, reason)
+    fn error(&self, occurrence: Occurrence, reason: impl Into<String>) -> Error {
+        let entry = &self.scenario.at[occurrence.entry];
+        let key = format!("at[{}].do.{}", occurrence.entry, entry.action.name());
+        self.scenario.error(entry.line, &key, reason)
     }
 
     /// Makes all running members eligible again if too few are left for a repeated action.
@@ -82,43 +108,33 @@ impl Runner<'_> {
         let scenario = self.scenario;
         let entry = &scenario.at[occurrence.entry];
         let action = &entry.action;
-        if entry.every.is_some() {
+        if entry.interval().is_some() {
             self.refill_pool(action);
         }
 
-        let members = self.perform(action, occurrence)?;
-
-        let affects_all = matches!(
-            action,
-            Action::Latency { members: None, .. } | Action::Loss { members: None, .. }
-        );
-        if members.is_empty() && !affects_all {
-            if entry.optional || entry.every.is_some() {
-                return Ok(());
-            }
-
-            let key = format!("at[{}].do.{}", occurrence.entry, action.name());
+        let groups = self.perform(action, occurrence)?;
+        if has_effect(action, &groups) {
+            self.announce(action, &groups);
+        } else if !entry.is_lenient() {
             let reason = format!(
                 "has no effect: {}; set `optional = true` to allow that",
                 precondition(action)
             );
-            return Err(self.error(occurrence, &key, reason));
-        }
-
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_action(&self.state.snapshot(), action, &members);
+            return Err(self.error(occurrence, reason));
         }
         Ok(())
     }
 
-    /// Performs `action` and returns the members that it affected, or none if it is network-wide.
-    fn perform(&mut self, action: &Action, occurrence: Occurrence) -> Result<Vec<usize>, Error> {
+    /// Performs `action`. Returns the groups of members that it affected, or none if it is
+    /// network-wide.
+    fn perform(
+        &mut self,
+        action: &Action,
+        occurrence: Occurrence,
+    ) -> Result<Vec<Vec<usize>>, Error> {
         let members = match action {
             Action::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
             Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
-            Action::Tamper(_) if self.scenario.stack != Stack::Node => {
-                return Err(self.error(occurrence, "do.tamper", "needs `stack = \"node\"`"));
-            }
             Action::Tamper(selector) => self.each(selector, occurrence, |runner, member, _| {
                 runner.state.world.tamper_with(member);
                 runner.chooser.release(member);
@@ -126,7 +142,7 @@ impl Runner<'_> {
             })?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
-            Action::Join { count, contacts } => self.join(*count, *contacts, occurrence)?,
+            Action::Join { count, contacts } => self.join(*count, *contacts, occurrence),
             Action::Twin { count } => {
                 self.each(&Selector::Count(*count), occurrence, Self::twin)?
             }
@@ -135,34 +151,22 @@ impl Runner<'_> {
                 let members = self.choose(members, occurrence, 0)?;
                 self.pause(members, *span)
             }
-            Action::Latency { members, add, span } => {
-                let members = members
-                    .as_ref()
-                    .map(|members| self.choose(members, occurrence, 0))
-                    .transpose()?;
-                self.disturb(members, DisturbanceKind::Delay(*add), *span)
+            Action::Latency { .. } | Action::Loss { .. } | Action::Cut { .. } => {
+                return self.impair(action, occurrence);
             }
-            Action::Loss { members, rate, span } => {
-                let members = members
-                    .as_ref()
-                    .map(|members| self.choose(members, occurrence, 0))
-                    .transpose()?;
-                self.disturb(members, DisturbanceKind::Loss(*rate), *span)
-            }
+            Action::Churn { members, .. } => self.begin_churn(members.as_ref(), occurrence)?,
             Action::Skew { members, by_ms } => {
                 let members = self.choose(members, occurrence, 0)?;
                 self.skew(members, *by_ms)
             }
             Action::Partition { groups, oneway, span } => {
-                let groups = groups
-                    .iter()
-                    .enumerate()
-                    .map(|(i, group)| self.choose(group, occurrence, i))
-                    .collect::<Result<Vec<_>, _>>()?;
-
-                let members = groups.concat();
-                let kind = DisturbanceKind::Partition { groups, oneway: *oneway };
-                self.disturb(Some(members), kind, *span)
+                let groups = self.choose_disjoint(groups, occurrence)?;
+                if has_effect(action, &groups) {
+                    let kind =
+                        DisturbanceKind::Partition { groups: groups.clone(), oneway: *oneway };
+                    self.disturb(Some(groups.concat()), kind, *span);
+                }
+                return Ok(groups);
             }
             Action::Certificate { members, valid } => {
                 let members = self.choose(members, occurrence, 0)?;
@@ -174,15 +178,12 @@ impl Runner<'_> {
             Action::Revoke { members, to } => {
                 let members = self.choose(members, occurrence, 0)?;
                 let to = self.choose(to.as_ref().unwrap_or(&Selector::Count(1)), occurrence, 1)?;
-                self.publish_list(&members, &to)
-                    .map_err(|reason| self.error(occurrence, "do.revoke", reason))?;
-                members
+                self.publish_list(members, to, occurrence)?
             }
             Action::Rotate(selector) => {
                 let members = self.choose(selector, occurrence, 0)?;
-                self.is_rotated = true;
-                self.publish_list(&[], &members)
-                    .map_err(|reason| self.error(occurrence, "do.rotate", reason))?;
+                self.is_rotated |= !members.is_empty();
+                self.publish_list(Vec::new(), members.clone(), occurrence)?;
 
                 for member in &members {
                     self.state.world.certify_by_successor(*member);
@@ -217,7 +218,7 @@ impl Runner<'_> {
                 members
             }
         };
-        Ok(members)
+        Ok(vec![members])
     }
 
     /// Applies `action` to the selected members, and returns those on which it had an effect.
@@ -234,7 +235,7 @@ impl Runner<'_> {
     }
 
     /// Returns `true` if the member's process has started, and it has not left.
-    fn is_active(&self, member: usize) -> bool {
+    pub(super) fn is_active(&self, member: usize) -> bool {
         self.state.world.running_member(member).is_some()
             && self.state.truth.facts[member].left.is_none()
     }
@@ -277,7 +278,7 @@ impl Runner<'_> {
         true
     }
 
-    fn restart(&mut self, member: usize, now: Mono) -> bool {
+    pub(super) fn restart(&mut self, member: usize, now: Mono) -> bool {
         if !self.has_exited(member) {
             return false;
         }
@@ -339,15 +340,9 @@ impl Runner<'_> {
         true
     }
 
-    fn join(
-        &mut self,
-        count: usize,
-        contacts: Contacts,
-        occurrence: Occurrence,
-    ) -> Result<Vec<usize>, Error> {
+    fn join(&mut self, count: usize, contacts: Contacts, occurrence: Occurrence) -> Vec<usize> {
         let now = self.state.world.now();
         let members: Vec<_> = (self.next_newcomer..self.next_newcomer + count).collect();
-        self.next_newcomer += count;
 
         let facts = &self.state.truth.facts;
         let is_eligible = |member: &usize| {
@@ -361,10 +356,10 @@ impl Runner<'_> {
         };
         let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
         if contacts == Contacts::Liars && pool.is_empty() {
-            let reason = "no Byzantine member is running to serve as a contact";
-            return Err(self.error(occurrence, "do.join.contacts", reason));
+            return Vec::new();
         }
 
+        self.next_newcomer += count;
         let wanted = self.state.params.contacts;
         for (i, member) in members.iter().enumerate() {
             // Sample one extra, because the pool may include the newcomer itself.
@@ -375,22 +370,29 @@ impl Runner<'_> {
             self.state.world.set_seeds(*member, contacts);
             self.start(*member, now);
         }
-        Ok(members)
+        members
     }
 
     fn heal(&mut self) -> Vec<usize> {
         let now = self.state.world.now();
-        let partitions = self
-            .disturbances
-            .find_active(None, |kind| matches!(kind, DisturbanceKind::Partition { .. }));
+        let is_healed = |kind: &DisturbanceKind| match kind {
+            DisturbanceKind::Partition { .. } => true,
+            DisturbanceKind::Path(fault) => fault.effect == PathEffect::Cut,
+            _ => false,
+        };
 
-        let mut members = Vec::new();
-        for number in partitions {
-            if let Some(partition) = self.disturbances.end(number, now) {
-                members.extend(partition.members.unwrap_or_default());
+        let mut members = BTreeSet::new();
+        for number in self.disturbances.find_active(None, is_healed) {
+            match self.disturbances.end(number, now).map(|ended| ended.kind) {
+                Some(DisturbanceKind::Partition { groups, .. }) => members.extend(groups.concat()),
+                Some(DisturbanceKind::Path(fault)) => {
+                    let all = 0..self.next_newcomer;
+                    members.extend(all.filter(|member| fault.paths.concerns(*member)));
+                }
+                _ => {}
             }
         }
-        members
+        members.into_iter().collect()
     }
 
     fn pause(&mut self, members: Vec<usize>, span: Duration) -> Vec<usize> {
@@ -404,7 +406,8 @@ impl Runner<'_> {
         }
 
         if span > self.state.params.patience {
-            return self.disturb(Some(paused), DisturbanceKind::Pause, Some(span));
+            self.disturb(Some(paused.clone()), DisturbanceKind::Pause, Some(span));
+            return paused;
         }
 
         // A pause no longer than the patience is not a disturbance (R4), so these members stay
@@ -418,18 +421,17 @@ impl Runner<'_> {
     }
 
     /// Begins a disturbance and, if it has a `span`, schedules its end.
-    fn disturb(
+    pub(super) fn disturb(
         &mut self,
         members: Option<Vec<usize>>,
         kind: DisturbanceKind,
         span: Option<Duration>,
-    ) -> Vec<usize> {
+    ) {
         let until = span.map_or(Mono::NEVER, |span| self.state.world.now() + span);
-        let number = self.disturbances.begin(Disturbance { members: members.clone(), kind, until });
+        let number = self.disturbances.begin(Disturbance { members, kind, until });
         if until != Mono::NEVER {
             self.scheduled.push(until, Scheduled::End(number));
         }
-        members.unwrap_or_default()
     }
 
     fn skew(&mut self, members: Vec<usize>, by_ms: i64) -> Vec<usize> {
@@ -471,8 +473,24 @@ impl Runner<'_> {
     }
 
     /// Signs the next revocation list, adding `members` to it, and delivers it to the members in
-    /// `to` as an operator would.
-    fn publish_list(&mut self, members: &[usize], to: &[usize]) -> Result<(), String> {
+    /// `to` as an operator would. Returns the revoked members.
+    fn publish_list(
+        &mut self,
+        members: Vec<usize>,
+        mut to: Vec<usize>,
+        occurrence: Occurrence,
+    ) -> Result<Vec<usize>, Error> {
+        let is_running = |member: &usize| self.state.truth.facts[*member].is_running();
+        if self.scenario.at[occurrence.entry].is_lenient() {
+            to.retain(is_running);
+        } else if let Some(member) = to.iter().find(|member| !is_running(member)) {
+            let reason = format!("member {member} is not running and cannot receive the list");
+            return Err(self.error(occurrence, reason));
+        }
+        if to.is_empty() {
+            return Ok(Vec::new());
+        }
+
         let RunState { world, truth, views, .. } = &mut self.state;
         let now = world.now();
         self.lists += 1;
@@ -491,7 +509,8 @@ impl Runner<'_> {
             (0..truth.facts.len()).filter(|member| truth.facts[*member].revoked.is_some());
         let ids: Vec<_> = revoked.map(|member| world.id(member)).collect();
         if ids.len() > REVOKED_MAX {
-            return Err(format!("cannot revoke {} members: the limit is {REVOKED_MAX}", ids.len()));
+            let reason = format!("cannot revoke {} members: the limit is {REVOKED_MAX}", ids.len());
+            return Err(self.error(occurrence, reason));
         }
 
         let list = if self.is_rotated {
@@ -500,11 +519,7 @@ impl Runner<'_> {
             world.pki().revoke(sequence, &ids)
         };
 
-        for member in to.iter().copied() {
-            if !truth.facts[member].is_running() {
-                return Err(format!("member {member} is not running and cannot receive the list"));
-            }
-
+        for member in to {
             // A revoked member no longer accepts commands, so it will not propagate the list.
             let delivered =
                 world.command(member, Command::SetRevocations(list.signed().bytes().to_vec()));
@@ -512,7 +527,7 @@ impl Runner<'_> {
                 truth.facts[member].list = sequence;
             }
         }
-        Ok(())
+        Ok(members)
     }
 }
 
@@ -521,11 +536,21 @@ fn place(occurrence: Occurrence, group: usize) -> (usize, u64) {
     (AT + occurrence.entry * GROUPS + group, occurrence.nth)
 }
 
+/// Returns `true` if an action that affected these groups of members did anything.
+pub(super) fn has_effect(action: &Action, groups: &[Vec<usize>]) -> bool {
+    match action {
+        // The remaining members form a group too.
+        Action::Partition { .. } => groups.iter().any(|group| !group.is_empty()),
+        _ => groups.iter().all(|group| !group.is_empty()),
+    }
+}
+
 /// Explains why an action affected none of its members.
 fn precondition(action: &Action) -> &'static str {
     match action {
         Action::Restart(_) => "none of its members has crashed, or left at least 2 s earlier",
-        Action::Heal {} => "there is no partition",
+        Action::Heal {} => "there is no partition or cut",
+        Action::Join { contacts: Contacts::Liars, .. } => "no Byzantine member runs as a contact",
         Action::Pause { .. } => "its members are stopped or already paused",
         _ => "none of its members is running",
     }

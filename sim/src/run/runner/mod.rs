@@ -1,7 +1,10 @@
 //! Runs a scenario: applies the timeline, tracks views, checks invariants and collects statistics.
 
 mod actions;
+mod churn;
+mod paths;
 
+use self::churn::Cycle;
 use super::{
     NetworkSummary, Options, Outcome, Traffic, Verdict, ViewSizes, Violation,
     active_period::ActivePeriod,
@@ -75,6 +78,8 @@ enum Scheduled {
     Occurrence(Occurrence),
     /// The disturbance with this id ends.
     End(u64),
+    /// A member under churn crashes or restarts.
+    Churn(Cycle),
     /// The member's n-th certificate expires.
     Expires(usize, u32),
     /// Deadline by which all views have dropped the member whose n-th certificate expired.
@@ -279,17 +284,18 @@ impl<'a> Runner<'a> {
         Ok(self.finish())
     }
 
+    /// Tells the listener about an action, and the members of each of its selectors.
+    fn announce(&mut self, action: &Action, groups: &[Vec<usize>]) {
+        if let Some(listener) = &mut self.options.listener {
+            listener.on_action(&self.state.snapshot(), action, groups);
+        }
+    }
+
     /// Records the crashes of adversaries that terminated their own processes.
     fn take_crashed_adversaries(&mut self) {
         for (at, member) in self.state.world.take_crashed_adversaries() {
             self.crash(member, at);
-            if let Some(listener) = &mut self.options.listener {
-                listener.on_action(
-                    &self.state.snapshot(),
-                    &Action::Crash(Selector::Ids(vec![member])),
-                    &[member],
-                );
-            }
+            self.announce(&Action::Crash(Selector::Ids(vec![member])), &[vec![member]]);
             self.refresh();
         }
     }
@@ -435,6 +441,7 @@ impl<'a> Runner<'a> {
             Scheduled::End(number) => {
                 self.disturbances.end(number, now);
             }
+            Scheduled::Churn(cycle) => self.continue_churn(cycle),
             Scheduled::Expires(member, nth) if self.certificates[member] == nth => {
                 let members = Some(vec![member]);
                 self.disturbances.begin(Disturbance {

@@ -1,8 +1,13 @@
 //! Network conditions: latency, loss and partitions.
 
+use super::paths::{PathFault, PathFaults};
 use crate::rng::{CounterRng, Decision, below, exponential};
 use core::time::Duration;
-use std::collections::BTreeSet;
+use ifrit_core::Mono;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Maximum time for which QUIC may delay an acknowledgement.
 pub(super) const ACK_DELAY: Duration = Duration::from_millis(25);
@@ -132,6 +137,7 @@ pub struct Conditions {
     oneway: bool,
     /// Blocked (source, destination) pairs.
     cuts: BTreeSet<(usize, usize)>,
+    path_faults: PathFaults,
 }
 
 impl Conditions {
@@ -151,6 +157,7 @@ impl Conditions {
             groups: vec![0; members],
             oneway: false,
             cuts: BTreeSet::new(),
+            path_faults: PathFaults::default(),
         }
     }
 
@@ -177,17 +184,30 @@ impl Conditions {
         self.cuts.insert((source, destination));
     }
 
+    /// Replaces the path faults, each of which has an id that it keeps while it lasts.
+    pub(crate) fn set_path_faults(&mut self, faults: BTreeMap<u64, Arc<PathFault>>, now: Mono) {
+        self.path_faults.set(faults, self.rng, now);
+    }
+
+    /// Begins and ends the bursts of loss that are due by `now`.
+    pub(in crate::world) fn advance(&mut self, now: Mono) {
+        self.path_faults.advance(self.rng, now);
+    }
+
     /// Returns `true` if packets from `source` can reach `destination` at all.
     pub fn passes(&self, source: usize, destination: usize) -> bool {
         let from = self.groups[source];
         let to = self.groups[destination];
         let passes_partition = from == to || (self.oneway && from < to);
-        passes_partition && !self.cuts.contains(&(source, destination))
+        passes_partition
+            && !self.cuts.contains(&(source, destination))
+            && self.path_faults.impairment(source, destination).loss < 1.0
     }
 
     /// Returns the independent loss rates on a path, each in ppm.
-    fn losses(&self, source: usize, destination: usize) -> [u32; 5] {
+    fn losses(&self, source: usize, destination: usize) -> [u32; 6] {
         [
+            (self.path_faults.impairment(source, destination).loss * 1e6) as u32,
             self.loss_ppm,
             self.member_loss_ppm[source],
             self.member_loss_ppm[destination],
@@ -225,7 +245,10 @@ impl Conditions {
         let is_reordered =
             self.rng.chance(self.reorder_ppm, Decision::Reorder, source, destination, n);
         let extra = if is_reordered { draw(!n) + self.latency.mean() * 2 } else { Duration::ZERO };
-        draw(n) + extra + self.member_delay[source] + self.member_delay[destination]
+        let added = self.member_delay[source]
+            + self.member_delay[destination]
+            + self.path_faults.impairment(source, destination).delay;
+        draw(n) + extra + added
     }
 
     /// Returns QUIC's probe timeout.

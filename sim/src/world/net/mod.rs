@@ -4,10 +4,12 @@ mod conditions;
 mod frames;
 mod handshake;
 mod link;
+mod paths;
 mod tamper;
 mod uplink;
 
 pub use conditions::{Conditions, Latency};
+pub(crate) use paths::{Impairment, PathEffect, PathFault, Paths};
 
 use self::{
     conditions::ACK_DELAY,

@@ -1,10 +1,11 @@
 //! The conditions that each member was in throughout a run, from which the assumptions of the
 //! guarantees are computed (R17).
 
+use crate::world::net::{Impairment, PathEffect, PathFault};
 use core::time::Duration;
 use ifrit_core::Mono;
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 /// Greatest loss rate in each direction for which the guarantees hold, with a margin for rounding.
 const LOSS_MAX: f64 = 0.2 + 1e-9;
@@ -15,10 +16,14 @@ const LOSS_MAX: f64 = 0.2 + 1e-9;
 pub enum Excuse {
     /// A partition separated them.
     Partition,
+    /// Their packets were cut off in at least one direction.
+    Cut,
     /// The member paused for longer than the patience.
     LongPause,
-    /// More than 20 % of the packets between them were lost in each direction.
+    /// More than 20 % of the packets between them were lost in either direction.
     Loss,
+    /// Their packets were lost in bursts, rather than independently.
+    Bursts,
     /// Their mean round trip took longer than the preset's maximum ping timeout.
     SlowNetwork,
     /// The socket of either overflowed, or a packet waited for the member's CPU for longer than
@@ -32,27 +37,14 @@ impl fmt::Display for Excuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Partition => "partition",
+            Self::Cut => "cut",
             Self::LongPause => "long pause",
             Self::Loss => "loss",
+            Self::Bursts => "bursts of loss",
             Self::SlowNetwork => "slow network",
             Self::Overload => "overload",
             Self::Bandwidth => "saturated uplink",
         })
-    }
-}
-
-/// What happens to packets, in the whole network or at one member.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Impairment {
-    pub(crate) loss: f64,
-    /// Mean one-way delay.
-    pub(crate) delay: Duration,
-}
-
-impl Impairment {
-    /// Returns the effect of passing through both.
-    pub(crate) fn and(self, other: Self) -> Self {
-        Self { loss: 1.0 - (1.0 - self.loss) * (1.0 - other.loss), delay: self.delay + other.delay }
     }
 }
 
@@ -74,6 +66,55 @@ pub(crate) struct MemberConditions {
 pub(crate) struct Period {
     pub(crate) network: Impairment,
     pub(crate) members: Vec<MemberConditions>,
+    pub(crate) path_faults: Vec<Arc<PathFault>>,
+}
+
+impl Period {
+    /// Returns an assumption of accuracy that fails. With the same member at both ends, the other
+    /// end is flawless, but behind every path fault that concerns the member.
+    pub(crate) fn excuse(
+        &self,
+        observer: usize,
+        subject: usize,
+        round_trip_max: Duration,
+    ) -> Option<Excuse> {
+        let near = self.members[observer];
+        let far = self.members[subject];
+        let shared = self.network.and(far.packets);
+        let shared = if observer == subject { shared } else { shared.and(near.packets) };
+
+        let mut is_cut = false;
+        let mut has_bursts = false;
+        let [forth, back] = [(observer, subject), (subject, observer)].map(|(from, to)| {
+            let applies = |fault: &&Arc<PathFault>| {
+                if from == to { fault.paths.concerns(from) } else { fault.paths.contains(from, to) }
+            };
+
+            let mut path = shared;
+            for fault in self.path_faults.iter().filter(applies) {
+                match fault.effect {
+                    PathEffect::Cut => is_cut = true,
+                    PathEffect::Steady(impairment) => path = path.and(impairment),
+                    // Even if it never ended, a mild burst would be within the assumptions.
+                    PathEffect::Bursts { loss, .. } if loss > LOSS_MAX => has_bursts = true,
+                    PathEffect::Bursts { loss, .. } => {
+                        path = path.and(Impairment { loss, delay: Duration::ZERO });
+                    }
+                }
+            }
+            path
+        });
+
+        let excuses = [
+            (Excuse::Partition, near.group != far.group),
+            (Excuse::Cut, is_cut),
+            (Excuse::LongPause, far.is_paused),
+            (Excuse::Loss, forth.loss.max(back.loss) > LOSS_MAX),
+            (Excuse::Bursts, has_bursts),
+            (Excuse::SlowNetwork, forth.delay + back.delay > round_trip_max),
+        ];
+        excuses.into_iter().find_map(|(excuse, applies)| applies.then_some(excuse))
+    }
 }
 
 /// All conditions of a run so far.
@@ -112,20 +153,7 @@ impl History {
     /// Returns an assumption of accuracy that failed at some time since `since`, if any. With the
     /// same member at both ends, the other end is taken to be flawless.
     pub fn excuse(&self, observer: usize, subject: usize, since: Mono) -> Option<Excuse> {
-        let excuse = |period: &Period| {
-            let near = period.members[observer];
-            let far = period.members[subject];
-            let path = period.network.and(far.packets);
-            let path = if observer == subject { path } else { path.and(near.packets) };
-
-            let excuses = [
-                (Excuse::Partition, near.group != far.group),
-                (Excuse::LongPause, far.is_paused),
-                (Excuse::Loss, path.loss > LOSS_MAX),
-                (Excuse::SlowNetwork, path.delay * 2 > self.round_trip_max),
-            ];
-            excuses.into_iter().find_map(|(excuse, applies)| applies.then_some(excuse))
-        };
+        let excuse = |period: &Period| period.excuse(observer, subject, self.round_trip_max);
         let saturated_at = self.saturated_at[observer].max(self.saturated_at[subject]);
         let bandwidth = (saturated_at >= Some(since)).then_some(Excuse::Bandwidth);
 
@@ -151,7 +179,8 @@ mod tests {
         let excuse = |change: fn(&mut Period), since| {
             let mut history = History::new(3, ms(150));
             let network = Impairment { loss: 0.1, delay: ms(5) };
-            let calm = Period { network, members: vec![MemberConditions::default(); 3] };
+            let members = vec![MemberConditions::default(); 3];
+            let calm = Period { network, members, path_faults: Vec::new() };
             let mut period = calm.clone();
             change(&mut period);
             history.record(Mono(10), period);
@@ -169,5 +198,12 @@ mod tests {
         assert_eq!(excuse(|it| it.network.delay = Duration::from_millis(75), 0), None);
         let far = |it: &mut Period| it.members[1].packets.delay = Duration::from_millis(71);
         assert_eq!(excuse(far, 0), Some(Excuse::SlowNetwork));
+
+        fn cut(period: &mut Period, from: usize, to: usize) {
+            let paths = crate::world::net::Paths::OneWay([from].into(), [to].into());
+            period.path_faults.push(Arc::new(PathFault { paths, effect: PathEffect::Cut }));
+        }
+        assert_eq!(excuse(|it| cut(it, 1, 0), 0), Some(Excuse::Cut));
+        assert_eq!(excuse(|it| cut(it, 1, 2), 0), None, "another link is cut");
     }
 }

@@ -6,7 +6,7 @@ mod truth;
 mod views;
 
 pub use history::{Excuse, History};
-pub(crate) use history::{Impairment, MemberConditions, Period};
+pub(crate) use history::{MemberConditions, Period};
 pub use truth::{GroundTruth, MemberFacts, Removal};
 pub use views::Views;
 

@@ -174,3 +174,39 @@ fn settings_replace_and_add_values() {
         assert_eq!(read(&[setting]).unwrap_err(), format!("crash: --set {setting}: {reason}"));
     }
 }
+
+#[test]
+fn contradictory_input_is_reported_with_its_line() {
+    for (action, error) in [
+        (
+            "partition = { groups = [{ ids = [0, 2] }, { ids = [1, 2] }] }",
+            "partition.groups[1]: member 2 is also in at[0].do.partition.groups[0]",
+        ),
+        (
+            "partition = { groups = [{ fraction = 0.6 }, { fraction = 0.6 }] }",
+            "partition.groups[1]: brings the sum of the fractions above 1",
+        ),
+        ("cut = { between = [{ ids = [1] }, { ids = [1] }] }", "cut.between[1]: member 1 is also"),
+        ("cut = { from = { ids = [1] }, to = { ids = [1] } }", "cut.to: is the same member"),
+        ("cut = { members = { count = 1 }, to = { count = 1 } }", "cut: selects packets twice"),
+        ("loss = { rate = 1.0, burst = \"1s\" }", "loss.burst: requires `gap`"),
+        ("revoke = { members = { ids = [1] }, to = { ids = [1] } }", "revoke.to: member 1 is also"),
+        ("crash = { ids = [] }", "crash.ids: must not be empty"),
+    ] {
+        let found = parse_error(&format!("[[at]]\nt = \"1s\"\ndo = {{ {action} }}"));
+        assert!(found.starts_with(&format!("x.toml:7: at[0].do.{error}")), "{found}");
+    }
+
+    let adversary = "[[adversary]]\nstrategy = \"flooder\"\nmembers = { ids = [1] }\n";
+    for (rest, error) in [
+        (&adversary.repeat(2)[..], "10: adversary[1].members: member 1 is also in adversary[0]"),
+        (
+            "[[at]]\nt = \"1s\"\nevery = \"1s\"\nperiod = \"1s\"\ndo.heal = {}",
+            "8: at[0].period: con",
+        ),
+        ("[expect]\nview_max = 0.5\nview_min = 1.0", "7: expect.view_min: exceeds `view_max`"),
+    ] {
+        let found = parse_error(rest);
+        assert!(found.starts_with(&format!("x.toml:{error}")), "{found}");
+    }
+}

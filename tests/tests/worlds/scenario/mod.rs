@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod extremes;
+mod faults;
 mod features;
 mod format;
 mod runs;

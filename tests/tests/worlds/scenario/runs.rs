@@ -2,7 +2,7 @@
 
 use ifrit_sim::{self, Options, Outcome, run, scenario::Scenario};
 
-fn outcome(text: &str, seed: u64) -> Outcome {
+pub(super) fn outcome(text: &str, seed: u64) -> Outcome {
     let head = "format = 1\nname = \"x\"\n";
     let scenario = Scenario::parse("x.toml", &format!("{head}{text}"), None);
     run(&scenario.unwrap_or_else(|error| panic!("{error}")), seed, Options::default()).unwrap()
