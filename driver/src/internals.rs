@@ -1,5 +1,7 @@
 //! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
 
+#[cfg(feature = "driver")]
+pub use crate::driver::lendable::NodeSlot;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with

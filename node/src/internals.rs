@@ -7,6 +7,7 @@ pub use crate::{
         LOG_INTERVAL, LogThrottle, REQUESTS_PER_PEER, SEND_WINDOW, STREAM_WINDOW,
         STREAM_WINDOW_MAX, STREAMS_PER_PEER, STREAMS_TOTAL, fair_share, rate::KeyedRateLimiter,
     },
+    node::tap::Tap,
     pki::{
         authority::{CSR_MAX, ROOT_VALIDITY, SERVICE_NAME, backdated},
         identity::{fill_random, pkcs8},

@@ -17,6 +17,7 @@ mod datagrams;
 pub(crate) mod events;
 mod handler;
 pub(crate) mod inbox;
+pub(crate) mod lendable;
 pub(crate) mod limits;
 mod log;
 mod overflow;
@@ -51,6 +52,7 @@ use self::{
         AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, ShutdownOutcome,
         TaskResult,
     },
+    lendable::{Lendable, NodeSlot},
     log::EventLog,
     pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
@@ -117,7 +119,7 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting
 /// clients.
 pub(crate) struct Driver<R: Runtime> {
-    node: Node,
+    node: Lendable,
     udp: BufferedSocket<R::Socket>,
     clock: Clock,
     run_queue: Option<RunQueue>,
@@ -161,6 +163,7 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) runtime: R,
     pub(crate) udp: BufferedSocket<R::Socket>,
     pub(crate) node: Node,
+    pub(crate) node_slot: Option<NodeSlot>,
     pub(crate) clock: Clock,
     pub(crate) calls: Receiver<Call>,
     pub(crate) events: Publisher<Event>,
@@ -212,7 +215,7 @@ impl<R: Runtime> Driver<R> {
         let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
 
         Self {
-            node: config.node,
+            node: Lendable::new(config.node, config.node_slot),
             udp: config.udp,
             clock: config.clock,
             run_queue,
@@ -266,7 +269,11 @@ impl<R: Runtime> Driver<R> {
                 // so that a single turn handles them all.
                 let is_concurrent =
                     self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
-                cooperative(self.wait(), is_concurrent).await
+
+                self.node.lend();
+                let reason = cooperative(self.wait(), is_concurrent).await;
+                self.node.reclaim();
+                reason
             };
 
             if matches!(reason, WakeReason::SocketError) {
@@ -855,7 +862,7 @@ impl<R: Runtime> Driver<R> {
 /// Notifies all waiting clients that the member has stopped, even if the event loop panicked.
 impl<R: Runtime> Drop for Driver<R> {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if std::thread::panicking() && !self.node.is_lent() {
             // Include the input that caused the panic.
             self.write_trace();
             tracing::error!(

@@ -1,9 +1,12 @@
 //! Abstractions over the async runtime used by the event loop.
 
-use super::datagrams::{Datagrams, ReadBuffer};
+use super::{
+    datagrams::{Datagrams, ReadBuffer},
+    lendable::NodeSlot,
+};
 use crate::clock;
 use futures_util::future::BoxFuture;
-use ifrit_node::internals::provider;
+use ifrit_node::{Node, internals::provider};
 use rustls::crypto::CryptoProvider;
 use std::{
     fmt,
@@ -92,6 +95,12 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn crypto(&self) -> Arc<CryptoProvider> {
         Arc::new(provider())
+    }
+
+    /// Shows a new node to the simulator, which may return a slot in order to inspect it later.
+    #[doc(hidden)]
+    fn inspect(&self, _node: &mut Node) -> Option<NodeSlot> {
+        None
     }
 }
 

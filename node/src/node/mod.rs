@@ -8,6 +8,7 @@ mod diagnosis;
 mod renewal;
 mod seed_links;
 mod seeds;
+pub(crate) mod tap;
 #[cfg(test)]
 pub(crate) mod tests;
 mod turn;
@@ -76,6 +77,7 @@ pub struct Node {
     protocol: Protocol,
     /// Recorder through which every call to the core passes, if this run is being recorded.
     recorder: Option<Box<Recorder>>,
+    tap: Option<Box<dyn tap::Tap>>,
     transport: transport::Transport,
     app: App,
     seeds: Seeds,
@@ -190,6 +192,12 @@ impl Node {
         self.protocol.disable_audits();
     }
 
+    /// The simulator's test hook for watching the core.
+    #[doc(hidden)]
+    pub fn set_tap(&mut self, tap: Box<dyn tap::Tap>) {
+        self.tap = Some(tap);
+    }
+
     /// Returns the recorder, if the run is being recorded.
     pub fn recorder(&mut self) -> Option<&mut Recorder> {
         self.recorder.as_deref_mut()
@@ -244,6 +252,7 @@ impl Node {
         let mut node = Self {
             protocol,
             recorder,
+            tap: None,
             transport,
             offenders: Offenders::default(),
             problems: Problems::default(),

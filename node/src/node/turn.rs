@@ -73,6 +73,10 @@ impl Node {
     /// Passes an input to the core, through the recorder if there is one. All inputs pass through
     /// here.
     pub(super) fn core(&mut self, now: Now, input: CoreInput<'_>) -> Result<(), Refused> {
+        if let Some(tap) = &mut self.tap {
+            tap.on_input(self.protocol.view(), &input);
+        }
+
         self.needs_drain = true;
         match &mut self.recorder {
             Some(recorder) => recorder.handle(&mut self.protocol, now, input),
@@ -392,6 +396,9 @@ impl Node {
                 Some(recorder) => recorder.poll_action(&mut self.protocol),
                 None => self.protocol.poll_action(),
             };
+            if let Some(tap) = &mut self.tap {
+                tap.on_action(self.protocol.view(), &action);
+            }
 
             match action {
                 Action::Datagram { to, token, bytes } => self.ping(now, to, token, &bytes),

@@ -143,6 +143,7 @@ impl<R: Runtime> Builder<R> {
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
         let mut node = new_node(config, clock.origin(), clock.now(), provider)?;
+        let node_slot = runtime.inspect(&mut node);
         publish_initial_values(&mut node, &clock, self.values, self.instances)?;
 
         events.start_backlog();
@@ -154,6 +155,7 @@ impl<R: Runtime> Builder<R> {
             runtime: runtime.clone(),
             udp: BufferedSocket::new(socket),
             node,
+            node_slot,
             clock: clock.clone(),
             calls: received,
             events: events.clone(),
