@@ -348,7 +348,7 @@ impl Scenario {
             latency: self.links.latency,
             loss_ppm: ppm(self.links.loss),
             // Members with TLS always use real signatures.
-            crypto: if self.stack == Stack::Node { Crypto::Real } else { self.crypto },
+            crypto: if self.stack == Stack::Core { self.crypto } else { Crypto::Real },
             stack: self.stack,
             has_audits: self.network_params.audits.unwrap_or(true),
             ..Setup::new(self.members, seed)

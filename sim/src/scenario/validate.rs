@@ -178,6 +178,8 @@ impl Validator<'_> {
                 self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?
             }
             Action::Twin { count } => {
+                let reason = "cannot copy a client's directory: use `stack = \"node\"`";
+                self.ensure(self.scenario.stack != Stack::Client, key, reason)?;
                 self.at_most(&format!("{key}.count"), count, self.scenario.members)?
             }
             Action::Publish { bytes, .. } => {

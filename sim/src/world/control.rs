@@ -2,6 +2,7 @@
 
 use super::{
     World,
+    client::panics,
     cpu::Cpu,
     disk::Disk,
     event::EventKind,
@@ -14,7 +15,10 @@ use crate::rng::Decision;
 use core::time::Duration;
 use ifrit_core::{
     Command, Config, Input, LocalIdentity, Mono, Now, PersistedState, RngSeed, Seeds, SetValue,
-    Wall, crypto::P256Signer, internals::SharedView,
+    Wall,
+    certificate::{Grant, GrantError},
+    crypto::P256Signer,
+    internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
 
@@ -34,15 +38,14 @@ impl World {
 
     /// Starts a stopped member with the given persisted state and view.
     pub(super) fn start_with(&mut self, node: usize, stored: PersistedState, view: &SharedView) {
-        let from_disk = !stored.records.is_empty();
-        self.processes[node].had_records = from_disk || !view.is_empty();
-
+        let has_records = !stored.records.is_empty();
         let program = match self.setup.stack {
             Stack::Core => {
                 let init = self.process_init(node, stored, view.clone());
                 (self.setup.spawn)(init).map(Program::Core)
             }
             Stack::Node => self.spawn_quic(node, stored).map(|quic| Program::Quic(Box::new(quic))),
+            Stack::Client => Some(Program::Client(Box::new(self.spawn_client(node)))),
         };
         if program.is_none() {
             self.schedule.stop(node);
@@ -53,7 +56,15 @@ impl World {
         let now = self.now();
         self.processes[node].uptime.start(now);
         self.processes[node].program = program;
-        self.processes[node].remembered = if from_disk { self.known_to(node) } else { Vec::new() };
+
+        // A client reads its own directory, in its first step.
+        self.step_client(node);
+        let from_disk = has_records || self.setup.stack == Stack::Client;
+        let remembered = if from_disk { self.known_to(node) } else { Vec::new() };
+
+        let process = &mut self.processes[node];
+        process.had_records = has_records || !remembered.is_empty() || !view.is_empty();
+        process.remembered = remembered;
 
         self.drain_actions(node);
         if self.processes[node].adversary.is_some() {
@@ -65,7 +76,10 @@ impl World {
     fn known_to(&self, node: usize) -> Vec<usize> {
         let Some(member) = self.running_member(node) else { return Vec::new() };
         let view = member.view();
-        view.members().map(|known| self.index(&known.id)).filter(|known| *known != node).collect()
+        view.members()
+            .filter_map(|known| self.find(&known.id))
+            .filter(|known| *known != node)
+            .collect()
     }
 
     /// Returns the initial state for a core starting at the current time.
@@ -99,11 +113,15 @@ impl World {
         }
     }
 
-    fn spawn_quic(&self, node: usize, stored: PersistedState) -> Option<QuicNode> {
-        let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
+    pub(super) fn node_identity(&self, node: usize) -> Identity {
+        let credentials = &self.processes[node].credentials;
         let signer = P256Signer::from_scalar(&credentials.scalar).expect("scalar is valid");
-        let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
+        Identity::new(self.pki.root().der(), &credentials.certificate, signer)
+            .expect("simulated certificates are valid")
+    }
 
+    fn spawn_quic(&self, node: usize, stored: PersistedState) -> Option<QuicNode> {
+        let Process { addr, seeds, clock, .. } = &self.processes[node];
         let life = u64::from(self.schedule.incarnation(node)) + 1;
         let config = NodeConfig {
             addrs: vec![*addr],
@@ -112,7 +130,7 @@ impl World {
             // The simulated disk does not record the first start.
             broadcast_history: true,
             seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
-            ..NodeConfig::new(identity.expect("simulated certificates are valid"))
+            ..NodeConfig::new(self.node_identity(node))
         };
 
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
@@ -131,13 +149,25 @@ impl World {
 
         let process = &mut self.processes[node];
         process.uptime.stop(now);
-        process.program = None;
         process.timer = WakeTimer::default();
+
+        // A client's tasks run their destructors.
+        if let Some(Program::Client(client)) = process.program.take() {
+            let ((), panics) = panics::collect(|| drop(client));
+            self.check_panics(format_args!("member {node}"), &panics);
+        }
     }
 
-    /// Stops a process gracefully. A full node notifies its peers first.
-    pub(super) fn stop(&mut self, node: usize) {
-        self.with_node(node, |node, now| node.stop(now));
+    /// Stops a process without leaving. A full node closes its links first, unless it is paused.
+    pub fn stop(&mut self, node: usize) {
+        match &self.processes[node].program {
+            _ if !self.schedule.is_running(node) => {}
+            Some(Program::Client(client)) => {
+                client.stop();
+                self.step_client(node);
+            }
+            _ => _ = self.with_node(node, |node, now| node.stop(now)),
+        }
         self.crash(node);
     }
 
@@ -167,6 +197,30 @@ impl World {
         }
     }
 
+    /// Empties the disk of a stopped member. It keeps its identity.
+    ///
+    /// # Panics
+    /// Panics if a client's directory cannot be removed.
+    pub fn erase_disk(&mut self, node: usize) {
+        self.processes[node].disk = Disk::default();
+
+        if self.setup.stack == Stack::Client {
+            let dir = self.clients.dir(node);
+            if dir.exists() {
+                std::fs::remove_dir_all(dir).expect("failed to remove the member's directory");
+            }
+        }
+    }
+
+    /// Drops all further packets of a member's current links, without telling either end, like a
+    /// firewall that has lost its state. Probes and new links work.
+    pub fn sever(&mut self, node: usize) {
+        self.net.flows.sever(node);
+        for peer in 0..self.len() {
+            self.net.sever(node, peer);
+        }
+    }
+
     /// Returns the current contents of a member's disk.
     pub fn disk(&self, node: usize) -> PersistedState {
         self.processes[node].disk.read(&self.identity(node))
@@ -179,10 +233,16 @@ impl World {
         self.run_for(LEAVE_DELAY);
     }
 
-    /// Makes a member start leaving gracefully. Its process exits two seconds later.
+    /// Makes a member start leaving gracefully. Its process exits two seconds later, or a client's
+    /// as soon as it has left.
     pub fn start_leaving(&mut self, node: usize) {
-        // The command fails if the member is already leaving.
-        self.command(node, Command::Leave).ok();
+        if let Some(Program::Client(client)) = &self.processes[node].program {
+            client.leave();
+            self.wake_clients();
+        } else {
+            // The command fails if the member is already leaving.
+            self.command(node, Command::Leave).ok();
+        }
         self.schedule.enqueue(node, self.now() + LEAVE_DELAY, EventKind::Stop);
     }
 
@@ -192,15 +252,33 @@ impl World {
     pub fn pause(&mut self, node: usize, span: Duration) -> bool {
         let is_running = self.schedule.is_running(node);
         if is_running {
-            self.schedule.pause(node);
-            self.schedule.enqueue(node, self.now() + span, EventKind::Resume);
+            self.pause_until(node, self.now() + span);
         }
         is_running
     }
 
+    /// Pauses a member that has started until `at`, even if it is already paused.
+    pub(crate) fn pause_until(&mut self, node: usize, at: Mono) {
+        if self.schedule.is_running(node) {
+            self.schedule.pause(node);
+        }
+        self.processes[node].paused_until = at;
+        self.schedule.enqueue(node, at, EventKind::Resume);
+    }
+
     pub(super) fn resume(&mut self, node: usize) {
-        let backlog = self.schedule.resume(node);
-        self.deliver_event(node, Input::Wake);
+        if self.now() < self.processes[node].paused_until {
+            return;
+        }
+
+        let mut backlog = self.schedule.resume(node);
+        if self.setup.stack == Stack::Client {
+            // Its event loop finds all of these packets in the socket when it next runs.
+            backlog.make_contiguous().sort_by_key(|event| !event.kind.is_packet());
+        } else {
+            self.deliver_event(node, Input::Wake);
+        }
+
         for event in backlog {
             self.handle(event);
         }
@@ -218,9 +296,11 @@ impl World {
 
         // No event is being handled, so this only records the work done so far as a baseline.
         for (node, process) in self.processes.iter().enumerate() {
-            let work = match &process.program {
-                Some(Program::Quic(quic)) => quic.work(),
-                _ => process.member().map_or(0, |member| super::cpu::core_work(&member.counters())),
+            let work = match process.node() {
+                Some(inner) => super::cpu::node_work(inner),
+                None => {
+                    process.member().map_or(0, |member| super::cpu::core_work(&member.counters()))
+                }
             };
             self.schedule.charge_total(node, work);
         }
@@ -234,9 +314,7 @@ impl World {
         act: impl FnOnce(&mut Node, Now) -> T,
     ) -> Option<T> {
         let now = self.clocks(index);
-        let Some(Program::Quic(quic)) = &mut self.processes[index].program else { return None };
-
-        let result = quic.with(|node| act(node, now));
+        let result = self.processes[index].with_node(|node| act(node, now))?;
         self.drain_actions(index);
         Some(result)
     }
@@ -298,7 +376,11 @@ impl World {
     /// Sets the offset of a member's wall clock from world time. Negative values set the clock
     /// back.
     pub fn skew(&mut self, node: usize, ahead_ms: i64) {
-        self.processes[node].clock.ahead_ms = ahead_ms;
+        let process = &mut self.processes[node];
+        process.clock.ahead_ms = ahead_ms;
+        if let Some(Program::Client(client)) = &process.program {
+            client.skew(ahead_ms);
+        }
     }
 
     /// Sets the seeds that `node` uses from its next start onwards.
@@ -319,6 +401,12 @@ impl World {
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
 
+    /// Makes the certificate of a member that has not started attest a name and roles.
+    pub(crate) fn grant(&mut self, node: usize, grant: &Grant) -> Result<(), GrantError> {
+        self.processes[node].credentials.certificate = self.pki.enrol_with(node, grant)?;
+        Ok(())
+    }
+
     /// Gives a member a certificate issued under the CA's next root. After a restart, the member
     /// reverts to its previous certificate.
     pub(crate) fn certify_by_successor(&mut self, node: usize) {
@@ -337,6 +425,11 @@ impl World {
         let stats = AdversaryStats::default();
         self.processes[node].adversary = Some(Adversary { interceptor, signer, stats });
         self.schedule.enqueue_for_any_incarnation(node, self.now(), EventKind::AdversaryWake);
+    }
+
+    /// Takes a member away from its adversary.
+    pub(crate) fn remove_adversary(&mut self, node: usize) {
+        self.processes[node].adversary = None;
     }
 
     /// Starts an unmodified copy of `original`, with its key and disk, in place of the newcomer

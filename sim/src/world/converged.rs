@@ -69,7 +69,7 @@ impl World {
     fn try_converge(mut self) -> Result<Self, String> {
         let origin = KNOWN + Duration::from_nanos(self.rng.bits(Decision::Clock, 0, 0, 1) >> 20);
         for node in 0..self.setup.members {
-            self.processes[node].clock = Clock { origin, ahead_ms: 0 };
+            self.processes[node].clock = Clock::new(origin);
             self.processes[node].seeds = self.random_peer(node).into_iter().collect();
         }
 

@@ -3,7 +3,7 @@
 use super::event::SimEvent;
 use core::time::Duration;
 use ifrit_core::{Lane, Mono, view::Counters};
-use ifrit_node::TransportCounters as LinkCounters;
+use ifrit_node::{Node, TransportCounters as LinkCounters};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,8 +70,12 @@ pub(super) fn core_work(counters: &Counters) -> u64 {
     UNIT * counters.work + SIGN * counters.signed
 }
 
-/// Returns the total cost of a QUIC node's link-level work so far.
-pub(super) fn link_work(counters: &LinkCounters) -> u64 {
+/// Returns the total cost of a node's work so far.
+pub(super) fn node_work(node: &Node) -> u64 {
+    core_work(&node.core_counters()) + link_work(&node.counters().transport)
+}
+
+fn link_work(counters: &LinkCounters) -> u64 {
     let packets = PACKET_IN * counters.datagrams_in + PACKET_OUT * counters.datagrams_out;
     let events = EVENT * (counters.frames_in + counters.pings_in);
     packets + events + HANDSHAKE * (counters.dials + counters.accepts + counters.accepts_failed)
@@ -380,7 +384,8 @@ mod tests {
             let mut processors = Processors::new(Cpu::Share(1.0), 1, Duration::from_millis(5));
             for _ in 0..packets {
                 let from = ([127, 0, 0, 1], 1).into();
-                let packet = EventKind::Udp { from, ecn: None, bytes: [0].as_slice().into() };
+                let packet =
+                    EventKind::Udp { from, port: 1, ecn: None, bytes: [0].as_slice().into() };
                 processors.enqueue(event(0, packet), Mono(0));
             }
             serve(&mut processors, 10);

@@ -32,9 +32,10 @@ pub(super) enum EventKind {
     /// The adversary applies an effect to its own process.
     Effect(Effect),
     Link(LinkEvent),
-    /// A UDP packet arrives at a QUIC node.
+    /// A UDP packet arrives at a port of the member's machine.
     Udp {
         from: SocketAddr,
+        port: u16,
         ecn: Option<u8>,
         bytes: Rc<[u8]>,
     },

@@ -3,7 +3,7 @@
 //! [`World`] routes events between otherwise independent components:
 //!
 //! ```text
-//!   Schedule ── due event ──► World ── Input ──► Process (the core, or a full node)
+//!   Schedule ── due event ──► World ── Input ──► Process (core, node or client)
 //!      ▲                     ▲    │                  │
 //!      └── later events ── Net ◄──┴───── Action ─────┘
 //! ```
@@ -14,11 +14,12 @@
 //! |---|---|
 //! | `run` | event delivery to processes, and execution of their actions |
 //! | `schedule`, `cpu` | event ordering, process incarnations and CPU time |
-//! | `process`, `state_machine`, `quic` | a member's machine and the program that runs on it |
+//! | `process`, `state_machine`, `quic`, `client` | a member's machine and the program that runs on it |
 //! | `net` | links, handshakes, latency, loss, partitions |
 //! | `interceptor` | Byzantine behaviour |
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
 
+pub(crate) mod client;
 mod control;
 mod converged;
 pub(crate) mod cpu;
@@ -54,6 +55,7 @@ pub use crate::rng::{CounterRng, Decision};
 pub use journal::Journal;
 
 use self::{
+    client::Clients,
     disk::Disk,
     event::EventKind,
     process::{Clock, IdleWakeups, Process, Program, Uptime, WakeTimer},
@@ -104,7 +106,7 @@ pub struct Setup {
     pub disk: Option<Duration>,
     /// Creates the state machine of a process. Only used with [`Stack::Core`].
     pub spawn: Spawn,
-    /// Whether members run as bare cores or as full nodes.
+    /// Whether members run as bare cores, full nodes or clients.
     pub stack: Stack,
     /// Whether identical records and hash trees are shared between members. Only affects memory use
     /// and speed.
@@ -209,6 +211,8 @@ pub struct World {
     /// Adversaries that crashed their own processes, with the crash times.
     crashed_adversaries: Vec<(Mono, usize)>,
     journal: Journal,
+    /// Contains the clients' directories, so it is dropped after the processes.
+    pub(crate) clients: Clients,
 }
 
 /// Interval at which conditions are polled.
@@ -226,7 +230,15 @@ impl World {
     /// Like [`new`](Self::new), but reuses the keys and certificates of an earlier world with the
     /// same spec, signature scheme and seed. Generating them takes longer than a short run.
     pub fn with_pki(pki: Arc<Pki>, setup: Setup) -> Self {
-        let is_ideal_node = setup.stack == Stack::Node && setup.crypto == Crypto::Ideal;
+        let members = setup.members + setup.newcomers;
+        let mut world = Self::unenrolled(pki, setup);
+        world.enrol(members);
+        world
+    }
+
+    /// Creates a world that has no members until they are [enrolled](Self::enrol).
+    pub(crate) fn unenrolled(pki: Arc<Pki>, setup: Setup) -> Self {
+        let is_ideal_node = setup.stack != Stack::Core && setup.crypto == Crypto::Ideal;
         assert!(!is_ideal_node, "full nodes require real signatures");
 
         let members = setup.members + setup.newcomers;
@@ -236,8 +248,9 @@ impl World {
             if setup.is_sharing { Arc::new(RecordStore::default()) } else { Arc::new(NoInterning) };
         let empty_view = SharedView::empty(*pki.params(), store);
         let net = Net::new(conditions, members, setup.has_idle_timeout);
+        let quic_origin = quic::origin();
 
-        let mut world = Self {
+        Self {
             setup,
             pki,
             rng,
@@ -248,16 +261,19 @@ impl World {
             by_addr: HashMap::new(),
             twins: BTreeMap::new(),
             empty_view,
-            quic_origin: quic::origin(),
+            quic_origin,
             observations: Vec::new(),
             crashed_adversaries: Vec::new(),
             journal: Journal::default(),
-        };
-
-        for index in 0..members {
-            world.add_process(index);
+            clients: Clients::new(quic_origin),
         }
-        world
+    }
+
+    /// Enrols members until there are `count`, which must not exceed the setup's number.
+    pub(crate) fn enrol(&mut self, count: usize) {
+        for index in self.len()..count {
+            self.add_process(index);
+        }
     }
 
     /// Creates a world in which all members except newcomers start within 200 ms. No member has
@@ -286,16 +302,18 @@ impl World {
             credentials,
             addr,
             program: None,
+            service: None,
             adversary: None,
             is_correct: true,
             disk: Disk::default(),
             had_records: false,
             remembered: Vec::new(),
             seeds: if index == 0 { Vec::new() } else { vec![0] },
-            clock: Clock { origin, ahead_ms: 0 },
+            clock: Clock::new(origin),
             timer: WakeTimer::default(),
             idle_wakeups: IdleWakeups::default(),
             uptime: Uptime::default(),
+            paused_until: Mono(0),
             packets_sent: 0,
         });
     }
@@ -316,6 +334,12 @@ impl World {
     fn advance_to(&mut self, at: Mono) {
         self.schedule.advance_to(at);
         self.net.conditions.advance(self.now());
+        self.clients.shared.set_now(self.now());
+    }
+
+    /// Returns the time of the next event, if there is one.
+    pub(crate) fn next_event(&self) -> Option<Mono> {
+        self.schedule.next_at()
     }
 
     /// Runs until `at` or until an application receives a notification. Returns `true` if `at` was
@@ -367,6 +391,11 @@ impl World {
 
     /// Returns a member's clocks.
     pub fn clocks(&self, index: usize) -> Now {
+        self.processes[index].clock.of_member(self.now())
+    }
+
+    /// Returns the clocks of a member's adversary. Unlike a client's, they survive a restart.
+    pub(crate) fn adversary_clocks(&self, index: usize) -> Now {
         self.processes[index].clock.at(self.now())
     }
 
@@ -483,7 +512,7 @@ impl World {
     pub fn state_machine(&self, index: usize) -> Option<&dyn StateMachine> {
         match self.processes[index].program.as_ref()? {
             Program::Core(machine) => Some(&**machine),
-            Program::Quic(_) => None,
+            Program::Quic(_) | Program::Client(_) => None,
         }
     }
 
@@ -511,9 +540,9 @@ impl World {
 
     /// Returns the peers to which a member has a link.
     pub fn linked(&self, index: usize) -> Vec<usize> {
-        match (self.setup.stack, self.running_member(index)) {
-            (Stack::Node, Some(member)) => member.view().links().map(|id| self.index(id)).collect(),
-            _ => self.net.peers(index).collect(),
+        match self.processes[index].node() {
+            Some(node) => node.view().links().filter_map(|id| self.find(id)).collect(),
+            None => self.net.peers(index).collect(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! A simulated member: its credentials, its host, and the program it runs.
 
 use super::{
+    client::{ClientProcess, Service},
     disk::Disk,
     interceptor::Adversary,
     pki::{Credentials, WALL_START},
@@ -9,6 +10,7 @@ use super::{
 };
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{MemberId, Mono, Now, Protocol, Wall, view::Counters};
+use ifrit_node::Node;
 
 #[derive(Debug)]
 pub(super) struct Process {
@@ -17,6 +19,8 @@ pub(super) struct Process {
     pub(super) addr: SocketAddr,
     /// `None` while the process is stopped.
     pub(super) program: Option<Program>,
+    /// What a client runs instead of the scenarios' application.
+    pub(super) service: Option<Service>,
     pub(super) adversary: Option<Adversary>,
     /// Whether the member follows the protocol.
     pub(super) is_correct: bool,
@@ -31,7 +35,9 @@ pub(super) struct Process {
     pub(super) timer: WakeTimer,
     pub(super) idle_wakeups: IdleWakeups,
     pub(super) uptime: Uptime,
-    /// Number of probes and answers sent by all incarnations.
+    /// End time of the latest pause.
+    pub(super) paused_until: Mono,
+    /// Number of packets that all incarnations have sent without a per-link counter.
     pub(super) packets_sent: u64,
 }
 
@@ -42,6 +48,8 @@ pub(super) enum Program {
     Core(Box<dyn StateMachine>),
     /// A full node on virtual UDP.
     Quic(Box<QuicNode>),
+    /// A client on virtual UDP.
+    Client(Box<ClientProcess>),
 }
 
 impl Process {
@@ -49,7 +57,25 @@ impl Process {
     pub(super) fn member(&self) -> Option<&Protocol> {
         match self.program.as_ref()? {
             Program::Core(machine) => member_of(&**machine),
-            Program::Quic(node) => Some(node.member()),
+            Program::Quic(_) | Program::Client(_) => self.node().map(Node::protocol),
+        }
+    }
+
+    /// Calls `act` on the process's node, if it is running one.
+    pub(super) fn with_node<T>(&mut self, act: impl FnOnce(&mut Node) -> T) -> Option<T> {
+        match self.program.as_mut()? {
+            Program::Core(_) => None,
+            Program::Quic(quic) => Some(quic.with(act)),
+            Program::Client(client) => client.with(act),
+        }
+    }
+
+    /// Returns the process's node, if it is running one.
+    pub(super) fn node(&self) -> Option<&Node> {
+        match self.program.as_ref()? {
+            Program::Core(_) => None,
+            Program::Quic(quic) => Some(quic.node()),
+            Program::Client(client) => client.node(),
         }
     }
 }
@@ -163,9 +189,26 @@ pub(super) struct Clock {
     pub(super) origin: Duration,
     /// Offset of the wall clock, in ms.
     pub(super) ahead_ms: i64,
+    /// Reading of the monotonic clock from which the member counts. Only a client has one.
+    zero: Duration,
 }
 
 impl Clock {
+    pub(super) fn new(origin: Duration) -> Self {
+        Self { origin, ..Self::default() }
+    }
+
+    /// Makes the member count from the world time `at`.
+    pub(super) fn boot(&mut self, at: Mono) {
+        self.zero = at.since(Mono(0)) + self.origin;
+    }
+
+    /// Returns the clock readings that the member uses at the given world time.
+    pub(super) fn of_member(&self, world: Mono) -> Now {
+        let now = self.at(world);
+        Now { mono: now.mono - self.zero, ..now }
+    }
+
     /// Returns both clock readings at the given world time.
     pub(super) fn at(&self, world: Mono) -> Now {
         let wall = WALL_START.0 + world.0 / 1_000_000;

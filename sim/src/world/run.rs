@@ -16,7 +16,7 @@ use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     Action, Command, Input as CoreInput, Lane, MemberId, Mono, Notification, Refused,
 };
-use ifrit_node::Input;
+use ifrit_node::{Input, Node};
 use std::rc::Rc;
 
 /// Minimum delay before a member with more pending work is woken again: roughly the cost of 64
@@ -62,8 +62,10 @@ impl World {
         let now = self.clocks(node);
         let result = match &mut self.processes[node].program {
             Some(Program::Core(machine)) => machine.handle(now, CoreInput::RunQueueDelay(delay)),
-            Some(Program::Quic(quic)) => quic.handle(now, Input::RunQueueDelay(delay)),
-            None => Ok(()),
+            _ => {
+                let handle = |node: &mut Node| node.handle(now, Input::RunQueueDelay(delay));
+                self.processes[node].with_node(handle).unwrap_or(Ok(()))
+            }
         };
         result.expect("a run-queue delay is never rejected");
     }
@@ -89,7 +91,13 @@ impl World {
                 // A rejected packet is dropped.
                 self.try_deliver_event(node, input).ok();
             }
-            EventKind::Udp { from, ecn, bytes } => {
+            EventKind::Udp { from, port, bytes, .. } if self.setup.stack == Stack::Client => {
+                if let Some(Program::Client(client)) = &self.processes[node].program {
+                    client.receive(from, port, &bytes);
+                    self.wake_clients();
+                }
+            }
+            EventKind::Udp { from, ecn, bytes, .. } => {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
                 // Only commands can be rejected.
                 self.deliver_quic_input(node, input).ok();
@@ -161,6 +169,8 @@ impl World {
         let timer = &mut self.processes[node].timer;
         if let Some(at) = timer.fired(now) {
             self.schedule.enqueue(node, at, EventKind::Wake);
+        } else if timer.is_due(now) && self.setup.stack == Stack::Client {
+            self.step_client(node);
         } else if timer.is_due(now) {
             let digest_before = self.digest();
             self.deliver_event(node, CoreInput::Wake);
@@ -310,7 +320,7 @@ impl World {
         node: usize,
         input: CoreInput<'_>,
     ) -> Result<(), Refused> {
-        if self.setup.stack == Stack::Node {
+        if self.setup.stack != Stack::Core {
             return match input {
                 CoreInput::Wake => self.deliver_quic_input(node, Input::Wake),
                 CoreInput::Persisted { seq } => {
@@ -343,13 +353,8 @@ impl World {
     }
 
     fn deliver_quic_input(&mut self, node: usize, input: Input<'_>) -> Result<(), Refused> {
-        let now = self.clocks(node);
-        let Some(Program::Quic(quic)) = &mut self.processes[node].program else { return Ok(()) };
-
         self.journal.on_event();
-        let result = quic.handle(now, input);
-        self.drain_actions(node);
-        result
+        self.with_node(node, |node, now| node.handle(now, input)).unwrap_or(Ok(()))
     }
 
     /// Sends a one-way message, as the member's application would. Its delivery and its outcome are
@@ -359,14 +364,17 @@ impl World {
     /// Returns an error if the member rejects the message.
     pub fn send_message(&mut self, node: usize, to: usize, bytes: &[u8]) -> Result<(), Refused> {
         let to = self.id(to);
-        let now = self.clocks(node);
-        let Some(Program::Quic(quic)) = &mut self.processes[node].program else {
-            return self.try_deliver_event(node, CoreInput::Send { to, token: 0, bytes });
-        };
-
-        let result = quic.with(|quic| quic.send(now, to, bytes));
-        self.drain_actions(node);
-        result.map(drop)
+        match &mut self.processes[node].program {
+            Some(Program::Client(client)) => {
+                let result = client.send(to, bytes);
+                self.wake_clients();
+                result
+            }
+            Some(Program::Quic(_)) => self
+                .with_node(node, |node, now| node.send(now, to, bytes).map(drop))
+                .unwrap_or(Ok(())),
+            _ => self.try_deliver_event(node, CoreInput::Send { to, token: 0, bytes }),
+        }
     }
 
     /// Submits a command to a member, as its application would.
@@ -391,6 +399,10 @@ impl World {
             Some(Program::Quic(mut quic)) => {
                 self.drain_quic_actions(node, &mut quic);
                 self.processes[node].program = Some(Program::Quic(quic));
+            }
+            Some(Program::Client(mut client)) => {
+                self.drain_client(node, &mut client);
+                self.processes[node].program = Some(Program::Client(client));
             }
             None => {}
         }
@@ -420,15 +432,15 @@ impl World {
             match quic.poll(now) {
                 Step::Send { to, ecn, segment, bytes, first } => {
                     // Packets are sent only after the preceding work has completed.
-                    self.charge_quic(node, quic);
+                    self.charge_node(node, quic.node());
                     for (number, bytes) in (first..).zip(bytes.chunks(segment)) {
-                        self.send_udp(node, to, ecn, bytes, number);
+                        self.send_udp(node, (self.processes[node].addr, to), ecn, bytes, number);
                     }
                 }
                 Step::Persist { seq, write } => self.write_to_disk(node, seq, || Some(write)),
                 Step::Notify(notice) => self.observe(node, notice),
                 Step::Wait { until } => {
-                    self.charge_quic(node, quic);
+                    self.charge_node(node, quic.node());
                     self.schedule_wake(node, until);
                     return;
                 }
@@ -436,16 +448,16 @@ impl World {
         }
     }
 
-    fn charge_quic(&mut self, node: usize, quic: &QuicNode) {
+    pub(super) fn charge_node(&mut self, node: usize, inner: &Node) {
         if self.schedule.is_cpu_limited() {
-            self.schedule.charge_total(node, quic.work());
+            self.schedule.charge_total(node, cpu::node_work(inner));
         }
     }
 
-    fn send_udp(
+    pub(super) fn send_udp(
         &mut self,
         node: usize,
-        to: SocketAddr,
+        (from, addr): (SocketAddr, SocketAddr),
         ecn: Option<u8>,
         bytes: &[u8],
         number: u64,
@@ -453,14 +465,13 @@ impl World {
         self.journal.on_action(&[self.now().0, 10, node as u64], bytes);
 
         let count = (u64::from(self.schedule.incarnation(node)) << 40) | number;
-        let mut to = self.by_addr.get(&to).copied();
-        if let Some(peer) = to
-            && !self.tamper(node, peer, bytes, count)
-        {
-            to = None;
-        }
+        let is_quic = !self.pki.params().is_packet(bytes);
+        let to = self.by_addr.get(&addr).copied().filter(|peer| {
+            (!is_quic || self.net.flows.passes(node, *peer, bytes))
+                && self.tamper(node, *peer, bytes, count)
+        });
 
-        let packet = UdpPacket { from: self.processes[node].addr, to, ecn, bytes };
+        let packet = UdpPacket { from, to, port: addr.port(), ecn, bytes };
         self.net.send_udp(&mut self.schedule, node, packet, count);
     }
 
@@ -471,8 +482,9 @@ impl World {
         self.processes[node].packets_sent += 1;
         self.journal.on_packet(to, bytes.len());
 
+        let port = to.port();
         let to = self.by_addr.get(&to).copied();
-        let packet = UdpPacket { from: self.processes[node].addr, to, ecn: None, bytes };
+        let packet = UdpPacket { from: self.processes[node].addr, to, port, ecn: None, bytes };
         // The high bit separates these packets' random decisions from those of the links.
         self.net.send_udp(&mut self.schedule, node, packet, count | (1 << 62));
     }
@@ -487,6 +499,7 @@ impl World {
         for packet in injected {
             let udp = EventKind::Udp {
                 from: self.processes[packet.from].addr,
+                port: self.processes[packet.to].addr.port(),
                 ecn: None,
                 bytes: packet.bytes,
             };
@@ -571,7 +584,7 @@ impl World {
         self.journal.on_message(|| SentMessage { at, from, to, frame, bytes: bytes.to_vec() });
     }
 
-    fn observe(&mut self, observer: usize, notice: Notification) {
+    pub(super) fn observe(&mut self, observer: usize, notice: Notification) {
         self.digest_action(7, observer, notice.subject().as_ref(), &[]);
         self.observations.push(Observation { at: self.now(), observer, notice });
     }
@@ -595,12 +608,8 @@ impl World {
             return;
         }
 
-        let now = self.clocks(from);
         let to = self.id(to);
-        if let Some(Program::Quic(quic)) = &mut self.processes[from].program {
-            quic.send_frame(now, to, lane, bytes);
-            self.drain_actions(from);
-        }
+        self.with_node(from, |node, now| node.send_raw(now, to, lane, bytes));
     }
 
     /// Sends a will to `to` from a process without a key (R25). A rejected will is dropped.
@@ -611,7 +620,7 @@ impl World {
                 let input = CoreInput::Packet { from, local: None, bytes: will };
                 self.try_deliver_event(to, input).ok();
             }
-            Stack::Node => {
+            Stack::Node | Stack::Client => {
                 let input = Input::Datagram { from, local: None, ecn: None, bytes: will };
                 self.deliver_quic_input(to, input).ok();
             }
@@ -702,7 +711,7 @@ impl World {
 
         let peers: Vec<_> = self.linked(node).into_iter().map(|peer| self.identity(peer)).collect();
         let mut ctx = AdversaryCtx {
-            now: self.clocks(node),
+            now: self.adversary_clocks(node),
             id: self.id(node),
             params: self.pki.params(),
             signer: &mut *adversary.signer,
@@ -743,7 +752,7 @@ impl World {
             AdversaryAction::Packet(to, bytes) => self.send_packet(node, to, &bytes),
             AdversaryAction::Frame(to, lane, bytes) => {
                 let peer = self.find_peer(node, &to).unwrap_or(node);
-                if self.setup.stack == Stack::Node || self.net.has_capacity(node, peer, lane) {
+                if self.setup.stack != Stack::Core || self.net.has_capacity(node, peer, lane) {
                     self.inject_frame(node, peer, lane, &bytes);
                 }
             }
@@ -756,7 +765,7 @@ impl World {
     pub(crate) fn apply_effect(&mut self, node: usize, effect: Effect) {
         match effect {
             // A real node manages its own links.
-            Effect::Dial(_) | Effect::CloseLink(_) if self.setup.stack == Stack::Node => {}
+            Effect::Dial(_) | Effect::CloseLink(_) if self.setup.stack != Stack::Core => {}
             Effect::Dial(to) => {
                 if let Some(peer) = self.find(&to) {
                     self.dial(node, to, self.processes[peer].addr, false);

@@ -84,6 +84,10 @@ impl Schedule {
         self.queue.push(at, SimEvent { node, life: None, kind });
     }
 
+    pub(super) fn next_at(&self) -> Option<Mono> {
+        self.queue.next_at()
+    }
+
     /// Pops the next event due by `limit` and advances the clock to it.
     pub(super) fn pop(&mut self, limit: Mono) -> Option<SimEvent> {
         let (at, event) = self.queue.pop(limit)?;

@@ -1,12 +1,14 @@
 //! Application code in virtual time: behaviour under network faults, and determinism for a given
 //! seed.
 
+use ifrit_core::Mono;
 use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Catalog, Client, Event, Grant, Handlers, Health,
     ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
 };
 use ifrit_sim::app::{Network, Virtual};
 use std::{
+    future::pending,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -456,4 +458,55 @@ fn revoking_the_members_that_expired_together_restores_lookups() {
     }
     wait_for(&mut net, false);
     assert!(net.now() - began < SETTLE_TIME, "{:?}", net.now() - began);
+}
+
+#[test]
+fn run_loses_no_wake_up_of_a_large_join() {
+    let mut net = Network::new(1);
+    let joined = net.run(async {
+        let tasks = Vec::from_iter((0..1_000).map(|_| tokio::spawn(async {})));
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        futures_util::future::join_all(tasks).await.len()
+    });
+    assert_eq!((joined, net.now()), (1_000, Duration::from_millis(10)));
+}
+
+/// A year in steps of a millisecond would take hours.
+#[test]
+fn time_jumps_while_all_members_have_stopped() {
+    let year = Duration::from_secs(365 * 24 * 3600);
+    let (mut net, members) = joined(1, 2);
+    net.run(members[0].stop()).expect("nothing is unfinished");
+    net.crash(1);
+
+    let began = members[0].now().mono;
+    net.run_for(year / 2);
+    net.run(async { _ = tokio::spawn(pending::<()>()) });
+    net.run_for(year / 2);
+    assert_eq!(members[0].now().mono.since(began), year);
+}
+
+#[test]
+fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
+    let mut net = Network::new(1);
+    let (member, sleeper) = net
+        .start_with(1, &Grant::default(), |builder| async {
+            let client = builder.start().await?;
+            let clock = client.clone();
+            let sleeper = tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(777)).await;
+                clock.now().mono.since(Mono(0))
+            });
+            Ok::<_, StartError>((client, sleeper))
+        })
+        .remove(0);
+
+    let own = net.run(async {
+        tokio::time::sleep(Duration::from_millis(333)).await;
+        member.now().mono.since(Mono(0))
+    });
+    assert_eq!(own, Duration::from_millis(333));
+
+    let slept = net.run(sleeper).expect("the task does not panic");
+    assert!((777..=781).contains(&slept.as_millis()), "{slept:?}");
 }

@@ -212,11 +212,11 @@ impl<'a> Runner<'a> {
 
         let strategy = adversary::strategy(&entry.strategy)
             .ok_or_else(|| error("strategy", "unknown strategy".into()))?;
-        if self.scenario.stack == Stack::Node && !quic::SENDING_STRATEGIES.contains(&strategy.name)
+        if self.scenario.stack != Stack::Core && !quic::SENDING_STRATEGIES.contains(&strategy.name)
         {
             return Err(error(
                 "strategy",
-                "reads or filters messages, which `stack = \"node\"` does not allow".into(),
+                "reads or filters messages, which only `stack = \"core\"` allows".into(),
             ));
         }
 
@@ -237,7 +237,7 @@ impl<'a> Runner<'a> {
 
         let world = &mut self.state.world;
         for me in liars.iter().copied() {
-            let origin = world.clocks(me).mono;
+            let origin = world.adversary_clocks(me).mono;
             let from = origin + entry.from;
             let until = entry.until.map_or(Mono::NEVER, |until| origin + until);
 

@@ -1,6 +1,7 @@
 //! The link model: measured QUIC behaviour, reduced to what the core can observe.
 
 mod conditions;
+mod flows;
 mod frames;
 mod handshake;
 mod link;
@@ -91,6 +92,7 @@ pub struct Net {
     /// Latency, loss and partitions. May be changed at any time.
     pub conditions: Conditions,
     pub(super) tamperer: tamper::Tamperer,
+    pub(super) flows: flows::Flows,
     endpoints: Vec<Endpoint>,
     /// Per member, its uplink. Empty unless the bandwidth is limited.
     uplinks: Vec<Uplink>,
@@ -110,6 +112,7 @@ impl Net {
         Self {
             conditions,
             tamperer: tamper::Tamperer::default(),
+            flows: flows::Flows::default(),
             endpoints,
             uplinks: Vec::new(),
             generations: BTreeMap::new(),
@@ -505,7 +508,7 @@ impl Net {
         packet: UdpPacket<'_>,
         count: u64,
     ) {
-        let UdpPacket { from, to, ecn, bytes } = packet;
+        let UdpPacket { from, to, port, ecn, bytes } = packet;
         let size = bytes.len() as u64 + UDP_OVERHEAD;
         let Some(queued) = self.emit(node, size, schedule.now()) else { return };
         let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else {
@@ -515,7 +518,7 @@ impl Net {
         let mut arrive = |count| {
             let transit = queued + self.conditions.transit_time(node, peer, count);
             let at = schedule.now() + transit + schedule.spent();
-            let event = EventKind::Udp { from, ecn, bytes: bytes.into() };
+            let event = EventKind::Udp { from, port, ecn, bytes: bytes.into() };
             schedule.enqueue_for_any_incarnation(peer, at, event);
         };
         arrive(count);
@@ -530,6 +533,7 @@ pub(super) struct UdpPacket<'a> {
     pub(super) from: SocketAddr,
     /// The member listening on the destination address, if any.
     pub(super) to: Option<usize>,
+    pub(super) port: u16,
     pub(super) ecn: Option<u8>,
     pub(super) bytes: &'a [u8],
 }

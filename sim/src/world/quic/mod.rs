@@ -3,12 +3,9 @@
 pub(crate) mod tls;
 
 use self::tls::TlsRng;
-use super::{
-    cpu::{core_work, link_work},
-    disk::{DiskWrite, Records},
-};
+use super::disk::{DiskWrite, Records};
 use core::net::SocketAddr;
-use ifrit_core::{Lane, MemberId, Mono, Notification, Now, Protocol, Refused};
+use ifrit_core::{Mono, Notification, Now};
 use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Instant};
@@ -28,6 +25,8 @@ pub enum Stack {
     Core,
     /// Real nodes, on virtual UDP.
     Node,
+    /// Real [clients](ifrit_driver::Client), each with the driver's event loop, on virtual UDP.
+    Client,
 }
 
 impl fmt::Display for Stack {
@@ -35,6 +34,7 @@ impl fmt::Display for Stack {
         f.pad(match self {
             Self::Core => "core",
             Self::Node => "node",
+            Self::Client => "client",
         })
     }
 }
@@ -119,26 +119,12 @@ impl QuicNode {
         self.tls_rng.scope(|| act(node))
     }
 
-    pub(super) fn member(&self) -> &Protocol {
-        self.node.protocol()
-    }
-
-    /// Returns the total CPU time used so far, in ns.
-    pub(super) fn work(&self) -> u64 {
-        core_work(&self.node.core_counters()) + link_work(&self.node.counters().transport)
+    pub(super) fn node(&self) -> &Node {
+        &self.node
     }
 
     pub(super) fn take_events(&mut self) -> Vec<NodeEvent> {
         core::mem::take(&mut self.events)
-    }
-
-    pub(super) fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
-        self.with(|node| node.handle(now, input))
-    }
-
-    /// Sends a frame as if it came from the node's core.
-    pub(super) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, frame: &[u8]) {
-        self.with(|node| node.send_raw(now, to, lane, frame));
     }
 
     /// Returns the node's next action.

@@ -38,6 +38,7 @@ const SETTINGS: &[&str] = &[
     "start = \"bootstrap\"",
     "preset = \"wan\"",
     "stack = \"node\"",
+    "stack = \"client\"",
     "cpu = { share = 0.0001 }",
     "links.latency = { kind = \"fixed\", value = SPAN }",
     "links.loss = RATE",

@@ -323,3 +323,23 @@ fn saturated_uplinks_limit_traffic_and_void_the_bounds() {
         assert!(rates.max <= 4100.0, "{stack}: {rates:?}");
     }
 }
+
+#[test]
+fn scenario_plays_on_clients() {
+    let steps = [
+        ("1s", "send = { members = { ids = [0] }, to = { ids = [4] }, count = 300 }"),
+        ("1s", "publish = { members = { ids = [0] }, bytes = 100 }"),
+        ("2s", CRASH),
+        ("2s", "leave = { ids = [2] }"),
+        ("3s", "pause = { members = { ids = [3] }, for = \"1s\" }"),
+        ("10s", "restart = { ids = [1, 2] }"),
+        ("12s", "join = { count = 1 }"),
+    ];
+    let expect = "removals = 0\ndetected_by_all = \"5s\"\nmessages_delivered = 300\nview_min = 1.0";
+    let mut scenario = timeline(&steps, "25s", expect);
+    scenario.stack = ifrit_sim::world::Stack::Client;
+
+    let [first, second] = [(); 2].map(|()| run(&scenario, 1, Options::default()).unwrap());
+    assert!(first.passed(), "{:?}", first.violations);
+    assert_eq!((first.view.min, first.digest), (6, second.digest));
+}

@@ -9,7 +9,7 @@ thread_local! {
 }
 
 /// Runs `work`, and returns the messages of the panics that were caught inside it.
-pub(super) fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
+pub(crate) fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let previous = panic::take_hook();

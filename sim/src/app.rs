@@ -1,0 +1,500 @@
+//! Test your own service in virtual time. Your production code runs on a simulated network with
+//! packet loss and with members that crash, stall or turn Byzantine.
+//!
+//! Make the function that starts your service generic over
+//! [`Runtime`](ifrit_driver::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
+//! let a [`Network`] supply the builder in tests:
+//!
+//! ```
+//! use ifrit_driver::{Builder, Client, StartError, driver::Runtime};
+//! use ifrit_sim::app::Network;
+//! use std::time::Duration;
+//!
+//! async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
+//!     builder.handlers(ifrit_driver::Handlers::new().on_request(|_, body| async { Ok(body) })).start().await
+//! }
+//!
+//! let mut net = Network::new(7); // all randomness derives from the seed
+//! net.set_loss(0.05);
+//! let members = net.start(4, echo);
+//! net.run(async {
+//!     for member in &members {
+//!         member.joined().await.unwrap();
+//!     }
+//!     assert_eq!(members[0].request(members[3].id(), "hello").await.unwrap(), "hello");
+//! });
+//! net.crash(3);
+//! net.run_for(Duration::from_secs(20)); // takes far less in real time
+//! assert_eq!(net.run(members[0].peers()).unwrap().len(), 2);
+//! ```
+//!
+//! A panic in any task or handler fails the test, unless you call [`Network::allow_panics`].
+//!
+//! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the
+//! same way. `tests/examples/shards.rs` uses this approach to find a bug in a sharded service.
+//!
+//! # Supported APIs
+//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
+//! The following work unchanged:
+//! - the entire [`Client`] and [`Builder`] API, except for enrolment and renewal.
+//!   [`Network::start_with`] takes a [`Grant`] of names and roles, and each member has a
+//!   [directory](Virtual::dir) that survives restarts;
+//! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
+//!   all tasks on the member's runtime.
+//!
+//! The following are unsupported or break determinism:
+//! - sockets other than Ifrit's: `tokio::net` panics;
+//! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use
+//!   `tokio::time::Instant` and [`Client::now`] instead;
+//! - threads (including `spawn_blocking`), smol timers, and operating system randomness.
+//!   `tokio::select!` polls its branches in random order unless you specify `biased;`, and
+//!   `HashMap` iteration order is also random;
+//! - loops that only await `yield_now`. They never terminate, because time does not advance while a
+//!   member is busy.
+//!
+//! # Time and its cost
+//! Virtual time jumps from one packet or timer to the next, so an idle member costs well under 1 ms
+//! of CPU time per virtual second, and time in which all members have crashed or stopped costs
+//! nothing.
+//!
+//! tokio does not reveal its next timer. A member that runs tasks of your own, including handlers, is
+//! therefore also polled: every millisecond at first, and every 4 ms once its event loop has been idle
+//! for 16 ms. **Its `tokio::time` timers may fire that much late**, or up to a second after the member
+//! has stopped. The timers of the test itself are exact, and so is
+//! [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
+//!
+//! Unoptimised dependencies are far slower. To optimise them, add this to your `Cargo.toml`:
+//!
+//! ```toml
+//! [profile.dev.package."*"]
+//! opt-level = 2
+//! ```
+
+pub use crate::world::client::{Virtual, VirtualSocket};
+
+use crate::{
+    adversary,
+    rng::CounterRng,
+    scenario::ppm,
+    world::{
+        Crypto, Latency, Pki, Setup, Stack, World,
+        client::{Service, Shared, TICK, advance, panics, paused_runtime},
+    },
+};
+use ifrit_core::{Mono, certificate::Grant};
+use ifrit_driver::{Builder, Client};
+use std::{
+    any::Any,
+    fmt,
+    future::{Future, pending, poll_fn},
+    ops::Range,
+    pin::{Pin, pin},
+    sync::{Arc, OnceLock},
+    task::Poll,
+    time::Duration,
+};
+use tokio::{runtime::Runtime, time::Instant};
+
+/// Strategies accepted by [`Network::lie`], each described in [`adversary`]. Strategies that modify
+/// a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
+pub use crate::world::quic::SENDING_STRATEGIES as LIES;
+
+/// Maximum number of members in a [`Network`]. Larger networks would be too slow with real
+/// signatures.
+pub const MEMBERS_MAX: usize = 256;
+/// Maximum virtual time that [`Network::start`] and [`Network::run`] wait before panicking.
+pub const WAIT_MAX: Duration = Duration::from_secs(600);
+/// Expected cluster size from which the CA derives the network parameters.
+const EXPECTED_MEMBERS: usize = 16;
+
+fn downcast<T: 'static>((client, state): (Client, Box<dyn Any + Send>)) -> (Client, T) {
+    (client, *state.downcast().expect("the program returns this type"))
+}
+
+/// A simulated network of members that run your service. See the [module documentation](self).
+///
+/// Members are numbered from 0 in start order. Use this type in a plain `#[test]`, not in an async
+/// test.
+pub struct Network {
+    seed: u64,
+    world: World,
+    /// Number of members that have been started.
+    members: usize,
+    test: TestRuntime,
+    revoked: Vec<usize>,
+}
+
+impl Network {
+    /// Creates an empty network with a latency of 0.5 to 5 ms and no packet loss.
+    pub fn new(seed: u64) -> Self {
+        let setup = Setup {
+            members: 0,
+            newcomers: MEMBERS_MAX,
+            stack: Stack::Client,
+            crypto: Crypto::Real,
+            ..Setup::new(EXPECTED_MEMBERS, seed)
+        };
+        let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(seed)).shared();
+        let world = World::unenrolled(pki, setup);
+
+        let test = TestRuntime::new(Arc::clone(&world.clients.shared));
+        Self { seed, world, members: 0, test, revoked: Vec::new() }
+    }
+
+    /// Starts `count` members that run `program`, and returns their clients once all have started.
+    /// `program` receives a builder with the identity, directory, address and seeds already set,
+    /// completes the configuration, and starts the member. It may also spawn tasks that use the
+    /// client.
+    ///
+    /// # Panics
+    /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the network would
+    /// exceed [`MEMBERS_MAX`] members.
+    pub fn start<F, Fut, E>(&mut self, count: usize, program: F) -> Vec<Client>
+    where
+        F: Fn(Builder<Virtual>) -> Fut + 'static,
+        Fut: Future<Output = Result<Client, E>> + Send + 'static,
+        E: fmt::Debug,
+    {
+        let started = self.start_with(count, &Grant::default(), move |builder| {
+            let starting = program(builder);
+            async move { starting.await.map(|client| (client, ())) }
+        });
+        started.into_iter().map(|(client, ())| client).collect()
+    }
+
+    /// Like [`Network::start`], but the CA attests the name and roles in `grant`, and `program` also
+    /// returns a value of your choice, such as the state of your service.
+    ///
+    /// # Panics
+    /// Also panics if `grant` is invalid.
+    pub fn start_with<F, Fut, T, E>(
+        &mut self,
+        count: usize,
+        grant: &Grant,
+        program: F,
+    ) -> Vec<(Client, T)>
+    where
+        F: Fn(Builder<Virtual>) -> Fut + 'static,
+        Fut: Future<Output = Result<(Client, T), E>> + Send + 'static,
+        T: Send + 'static,
+        E: fmt::Debug,
+    {
+        let new = self.members..self.members + count;
+        self.enrol(new.end);
+        self.members = new.end;
+
+        let service = Service::new(program);
+        for member in new.clone() {
+            self.world.grant(member, grant).expect("grant must be valid");
+            self.world.set_service(member, service.clone());
+            // Member 0 founds the network.
+            self.world.set_seeds(member, (0..member).collect());
+        }
+
+        self.boot(new).into_iter().map(downcast).collect()
+    }
+
+    /// Restarts a member with the same identity, directory and program, whether or not it has
+    /// [crashed](Self::crash). Its existing clients remain stopped.
+    ///
+    /// # Panics
+    /// Panics under the same conditions as [`Network::start`].
+    pub fn restart(&mut self, member: usize) -> Client {
+        self.reboot(member).0
+    }
+
+    /// Like [`Network::restart`], but replaces the member's program, as an upgrade would.
+    ///
+    /// # Panics
+    /// Panics under the same conditions as [`Network::start`].
+    pub fn restart_with<F, Fut, T, E>(&mut self, member: usize, program: F) -> (Client, T)
+    where
+        F: Fn(Builder<Virtual>) -> Fut + 'static,
+        Fut: Future<Output = Result<(Client, T), E>> + Send + 'static,
+        T: Send + 'static,
+        E: fmt::Debug,
+    {
+        self.world.set_service(member, Service::new(program));
+        downcast(self.reboot(member))
+    }
+
+    /// Revokes a member's certificate. The first other member that is running gets the CA's list,
+    /// and passes it on.
+    ///
+    /// # Panics
+    /// Panics if no other member accepts the list.
+    pub fn revoke(&mut self, member: usize) {
+        self.revoked.push(member);
+        let ids: Vec<_> = self.revoked.iter().map(|member| self.world.id(*member)).collect();
+        let list = self.world.pki().revoke(ids.len() as u64, &ids);
+
+        let others = (0..self.members).filter(|other| !self.revoked.contains(other));
+        let clients: Vec<_> =
+            others.filter_map(|other| self.world.client(other).cloned()).collect();
+        let is_accepted = clients
+            .iter()
+            .any(|client| self.run(client.set_revocations(list.signed().bytes())).is_ok());
+        assert!(is_accepted, "no other member is running");
+    }
+
+    /// Sets a member's wall clock ahead by `millis`, or behind if that is negative. The member need
+    /// not have started yet.
+    pub fn skew(&mut self, member: usize, millis: i64) {
+        self.enrol(member + 1);
+        self.world.skew(member, millis);
+    }
+
+    /// Crashes a member as if its process had been killed: its tasks and socket are dropped without
+    /// notifying any peer.
+    pub fn crash(&mut self, member: usize) {
+        self.world.remove_adversary(member);
+        self.world.crash(member);
+    }
+
+    /// Crashes a member, and gives it a new port for its next [start](Self::restart).
+    pub fn change_address(&mut self, member: usize) {
+        self.crash(member);
+        self.world.change_address(member);
+    }
+
+    /// Crashes a member, and empties its [directory](Virtual::dir). It keeps its identity.
+    ///
+    /// # Panics
+    /// Panics if the directory cannot be removed.
+    pub fn erase_disk(&mut self, member: usize) {
+        self.crash(member);
+        self.world.erase_disk(member);
+    }
+
+    /// Drops all further packets of a member's current connections, without telling either end,
+    /// like a firewall that has lost its state. Probes and new connections work.
+    pub fn sever(&mut self, member: usize) {
+        self.world.sever(member);
+    }
+
+    /// Suspends all of a member's tasks for the given duration, as on an overloaded machine. Its
+    /// clock keeps running, and the member is not notified of the pause.
+    pub fn pause(&mut self, member: usize, duration: Duration) {
+        self.world.pause_until(member, self.world.now() + duration);
+    }
+
+    /// Partitions `members` from the rest of the network, replacing any previous partition.
+    /// Communication within each group is unaffected.
+    pub fn cut(&mut self, members: &[usize]) {
+        self.world.partition(&[members.to_vec()], false);
+    }
+
+    /// Drops packets from `member` to the members in `towards`, but not in the reverse direction.
+    /// This models a Byzantine member that communicates selectively.
+    pub fn mute(&mut self, member: usize, towards: &[usize]) {
+        for other in towards {
+            self.world.net.conditions.cut(member, *other);
+        }
+    }
+
+    /// Heals all partitions and restores full connectivity.
+    pub fn heal(&mut self) {
+        self.world.heal();
+    }
+
+    /// Makes a member Byzantine until it stops. Its protocol layer follows one of the strategies in
+    /// [`LIES`], using the member's own key, while its application runs normally. To make the
+    /// application misbehave, [start](Self::start) a member with a different program.
+    ///
+    /// # Panics
+    /// Panics if the strategy is not in [`LIES`] or the member is not running.
+    pub fn lie(&mut self, member: usize, lie: &str) {
+        let strategy = adversary::strategy(lie)
+            .filter(|_| LIES.contains(&lie))
+            .expect("strategy must be in LIES");
+        assert!(self.world.running_member(member).is_some(), "member {member} is not running");
+
+        self.world
+            .corrupt_all(strategy, &[member], &toml::Table::new())
+            .expect("default parameters are valid");
+    }
+
+    /// Lets the test continue when a task or handler panics, as a production member would. Use it
+    /// to test how a service copes with panics.
+    pub fn allow_panics(&mut self) {
+        self.world.clients.allows_panics = true;
+    }
+
+    /// Sets the packet loss rate, from 0 to 1.
+    pub fn set_loss(&mut self, rate: f64) {
+        self.world.net.conditions.loss_ppm = ppm(rate.clamp(0.0, 1.0));
+    }
+
+    /// Sets the range of one-way latency. Each packet's delay is sampled independently, so packets
+    /// may be reordered.
+    pub fn set_delay(&mut self, min: Duration, max: Duration) {
+        self.world.net.conditions.latency = Latency::Uniform(min, max.max(min));
+    }
+
+    /// Runs the network until the future `test` completes. Virtual time only advances while the
+    /// future is pending.
+    ///
+    /// # Panics
+    /// Panics if the future does not complete within [`WAIT_MAX`].
+    pub fn run<T>(&mut self, test: impl Future<Output = T>) -> T {
+        let seed = self.seed;
+        self.run_until(pin!(test), self.world.now() + WAIT_MAX).unwrap_or_else(|| {
+            panic!("seed {seed}: test future did not complete within {WAIT_MAX:?} of virtual time")
+        })
+    }
+
+    /// Runs the network for `duration` of virtual time, rounded up to a millisecond.
+    pub fn run_for(&mut self, duration: Duration) {
+        let ticks = duration.as_nanos().div_ceil(TICK.as_nanos());
+        let until = self.world.now() + Duration::from_millis(ticks.try_into().unwrap_or(u64::MAX));
+
+        if self.test.has_tasks() {
+            self.run_until(pin!(pending::<()>()), until);
+        } else {
+            self.world.wake_clients();
+            self.run_world(until);
+        }
+    }
+
+    /// Returns the virtual time elapsed since the network was created.
+    pub fn now(&self) -> Duration {
+        self.world.now().since(Mono(0))
+    }
+
+    /// Returns a hash of all packets sent so far. A test produces the same digest for the same seed,
+    /// unless the code under test is non-deterministic.
+    pub fn digest(&self) -> u64 {
+        self.world.digest()
+    }
+
+    fn enrol(&mut self, count: usize) {
+        assert!(count <= MEMBERS_MAX, "network cannot have more than {MEMBERS_MAX} members");
+        self.world.enrol(count);
+    }
+
+    fn reboot(&mut self, member: usize) -> (Client, Box<dyn Any + Send>) {
+        self.crash(member);
+        self.world.set_seeds(member, (0..self.members).filter(|other| *other != member).collect());
+        self.boot(member..member + 1).remove(0)
+    }
+
+    /// Starts `members` and waits until all of them are running.
+    fn boot(&mut self, members: Range<usize>) -> Vec<(Client, Box<dyn Any + Send>)> {
+        for member in members.clone() {
+            self.world.start(member);
+        }
+
+        let seed = self.seed;
+        let until = self.now() + WAIT_MAX;
+        let started = |member| loop {
+            match self.world.take_started(member) {
+                Some(Ok(started)) => return started,
+                Some(Err(error)) => panic!("seed {seed}: member {member}: {error}"),
+                None if self.now() < until => self.run_for(TICK),
+                None => panic!("seed {seed}: member {member} did not start within {WAIT_MAX:?}"),
+            }
+        };
+        members.map(started).collect()
+    }
+
+    /// Lets the test and the world take turns, until `test` completes or `until` is reached.
+    fn run_until<F: Future>(&mut self, mut test: Pin<&mut F>, until: Mono) -> Option<F::Output> {
+        while self.world.now() < until {
+            let now = self.world.now();
+            let next = self.world.next_event().map_or(until, |at| at.min(until));
+            let (output, panics) = panics::collect(|| self.test.run(test.as_mut(), now, next));
+
+            // The members that the test has woken run at the time at which it stopped.
+            self.run_world(self.test.now());
+            self.world.check_panics("the test", &panics);
+            self.world.wake_clients();
+            self.run_world(self.test.now());
+
+            if output.is_some() {
+                return output;
+            }
+        }
+        None
+    }
+
+    fn run_world(&mut self, until: Mono) {
+        // Only invariants need the notifications.
+        while !self.world.run_until_notified(until) {
+            self.world.take_observations();
+        }
+    }
+}
+
+impl fmt::Debug for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Network")
+            .field("seed", &self.seed)
+            .field("now", &self.now())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The runtime of the test's own futures. It may run ahead of the world up to the world's next
+/// event, so it can jump to its own timers.
+struct TestRuntime {
+    runtime: Runtime,
+    /// The instant that corresponds to `Mono(0)`.
+    origin: Instant,
+    shared: Arc<Shared>,
+}
+
+impl TestRuntime {
+    fn new(shared: Arc<Shared>) -> Self {
+        // The members' clocks follow the runtime's whenever that jumps.
+        let origin = Arc::new(OnceLock::new());
+        let follow = {
+            let origin = Arc::clone(&origin);
+            let shared = Arc::clone(&shared);
+            move || shared.set_now(Mono(0) + origin.get_or_init(Instant::now).elapsed())
+        };
+        let runtime = paused_runtime().on_thread_unpark(follow).build();
+        let runtime = runtime.expect("the runtime needs no OS resources");
+
+        let origin = runtime.block_on(async { *origin.get_or_init(Instant::now) });
+        Self { runtime, origin, shared }
+    }
+
+    fn now(&self) -> Mono {
+        let _guard = self.runtime.enter();
+        Mono(0) + self.origin.elapsed()
+    }
+
+    fn has_tasks(&self) -> bool {
+        self.runtime.metrics().num_alive_tasks() > 0
+    }
+
+    /// Runs `test` from `now` on, until it completes, `next` is reached, or it needs a member to run.
+    /// Time advances in whole milliseconds.
+    fn run<F: Future>(&self, mut test: Pin<&mut F>, now: Mono, next: Mono) -> Option<F::Output> {
+        advance(&self.runtime, now.since(self.now()));
+        let next_tick = || Instant::now() + Duration::from_nanos(1);
+
+        self.runtime.block_on(async {
+            let deadline = next_tick().max(self.origin + next.since(Mono(0)));
+            let mut deadline = pin!(tokio::time::sleep_until(deadline));
+
+            // tokio defers some wake-ups until it next parks, and drops them if `block_on` returns
+            // first. So this never returns directly after polling the test.
+            let output = poll_fn(|cx| {
+                if deadline.as_mut().poll(cx).is_ready() {
+                    return Poll::Ready(None);
+                }
+
+                let output = test.as_mut().poll(cx).map(Some);
+                if self.shared.has_woken(cx.waker()) && next_tick() < deadline.deadline() {
+                    deadline.as_mut().reset(next_tick());
+                }
+                output
+            });
+
+            let output = output.await?;
+            tokio::task::yield_now().await;
+            Some(output)
+        })
+    }
+}

@@ -1,0 +1,201 @@
+//! The process of a client: a single-threaded tokio runtime, which the world runs in steps.
+
+use super::{
+    Service, Started, Virtual,
+    host::{Host, Output, lock},
+};
+use crate::world::quic::tls::TlsRng;
+use futures_util::FutureExt;
+use ifrit_core::Mono;
+use ifrit_driver::{Builder, Client, internals::NodeSlot};
+use ifrit_node::Node;
+use std::{
+    any::Any,
+    fmt,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::{
+    runtime::{self, Runtime},
+    task::JoinHandle,
+};
+
+/// Shortest time between two steps of a process: the resolution of tokio's timers.
+pub(crate) const TICK: Duration = Duration::from_millis(1);
+/// Longest time between two steps of a process with tasks of its own. A step without work takes
+/// about 2 µs, and this is of the order of a packet's latency.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(4);
+/// The same once its member has stopped, so that no packet can be waiting for those tasks.
+const STOPPED_POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+pub(in crate::world) struct ClientProcess {
+    pub(super) host: Arc<Host>,
+    /// Dropping it aborts all tasks.
+    runtime: Runtime,
+    tls_rng: TlsRng,
+    /// The time on the runtime's clock, before which there is no further step.
+    ready_at: Mono,
+    startup: Startup,
+    /// The place where the event loop expects its node, and the time at which that was created.
+    slot: Option<(NodeSlot, Mono)>,
+    /// The event loop's node, between steps.
+    node: Option<Box<Node>>,
+    /// Number of the scenario's messages that have no outcome yet.
+    pub(super) unsent: usize,
+}
+
+enum Startup {
+    Pending(JoinHandle<Started>),
+    /// The service's state is `None` once it has been taken.
+    Done(Client, Option<Box<dyn Any + Send>>),
+    Failed(String),
+}
+
+impl ClientProcess {
+    /// Creates a process, whose first step starts `service`.
+    pub(super) fn new(service: &Service, builder: Builder<Virtual>, tls_rng: TlsRng) -> Self {
+        let host = builder.runtime().host;
+        let runtime = paused_runtime().build().expect("the runtime needs no OS resources");
+
+        let guard = runtime.enter();
+        let startup = Startup::Pending(tokio::spawn(service.start(builder)));
+        drop(guard);
+
+        let ready_at = host.shared.now();
+        Self { host, runtime, tls_rng, ready_at, startup, slot: None, node: None, unsent: 0 }
+    }
+
+    /// Runs all tasks until they are idle.
+    pub(super) fn step(&mut self, now: Mono) {
+        // Wake-ups during the step need no further step.
+        self.host.is_woken.store(true, Relaxed);
+        if let Some((slot, _)) = &self.slot {
+            *lock(slot) = self.node.take();
+        }
+        lock(&self.host.state).fire_timers(now);
+
+        // A paused runtime advances its clock only when no task can run.
+        advance(&self.runtime, now.since(self.ready_at));
+        let idle = async { tokio::time::sleep(Duration::from_nanos(1)).await };
+        self.tls_rng.scope(|| self.runtime.block_on(idle));
+        self.ready_at = self.ready_at.max(now) + TICK;
+
+        if let Some(slot) = lock(&self.host.state).new_slot.take() {
+            self.slot = Some(slot);
+        }
+        self.node = self.slot.as_ref().and_then(|(slot, _)| lock(slot).take());
+        self.poll_startup();
+        self.host.is_woken.store(false, Relaxed);
+    }
+
+    fn poll_startup(&mut self) {
+        let Startup::Pending(task) = &mut self.startup else { return };
+        self.startup = match task.now_or_never() {
+            None => return,
+            Some(Ok(Ok((client, state)))) => Startup::Done(client, Some(state)),
+            Some(Ok(Err(error))) => Startup::Failed(error),
+            Some(Err(error)) => Startup::Failed(error.to_string()),
+        };
+    }
+
+    /// Returns the time of the next step, unless a packet or another member's task comes first.
+    pub(super) fn next_step(&self, now: Mono) -> Option<Mono> {
+        if self.host.is_woken.load(Relaxed) {
+            return Some(now.max(self.ready_at));
+        }
+
+        // tokio does not tell when its next timer is due. The event loop uses the world's timers, so
+        // only other tasks have to be polled. Most of their timers are set soon after it has run.
+        let state = lock(&self.host.state);
+        let tasks = self.runtime.metrics().num_alive_tasks();
+        let poll = (tasks > usize::from(self.node.is_some())).then(|| {
+            let has_stopped = self.slot.is_some() && !state.has_sockets();
+            let max = if has_stopped { STOPPED_POLL_INTERVAL_MAX } else { POLL_INTERVAL_MAX };
+            let last_step = self.ready_at - TICK;
+            last_step + (last_step.since(state.active_at) / 4).min(max)
+        });
+
+        let next = poll.into_iter().chain(state.next_deadline()).min()?;
+        Some(next.max(now).max(self.ready_at))
+    }
+
+    pub(super) fn take_outputs(&self) -> Vec<Output> {
+        core::mem::take(&mut lock(&self.host.state).outputs)
+    }
+
+    pub(in crate::world) fn receive(&self, from: SocketAddr, port: u16, bytes: &[u8]) {
+        lock(&self.host.state).receive(from, port, bytes);
+    }
+
+    pub(in crate::world) fn skew(&self, ahead_ms: i64) {
+        lock(&self.host.state).ahead_ms = ahead_ms;
+    }
+
+    /// Returns the node, unless the event loop has not started or has ended.
+    pub(in crate::world) fn node(&self) -> Option<&Node> {
+        self.node.as_deref()
+    }
+
+    /// Returns the time at which the node's monotonic clock read 0.
+    pub(super) fn booted_at(&self) -> Option<Mono> {
+        self.slot.as_ref().map(|(_, at)| *at)
+    }
+
+    /// Calls `act` on the node, whose event loop then takes a turn.
+    pub(in crate::world) fn with<T>(&mut self, act: impl FnOnce(&mut Node) -> T) -> Option<T> {
+        let node = self.node.as_mut()?;
+        let result = self.tls_rng.scope(|| act(node));
+        lock(&self.host.state).interrupt();
+        Some(result)
+    }
+
+    pub(super) fn client(&self) -> Option<&Client> {
+        match &self.startup {
+            Startup::Done(client, _) => Some(client),
+            Startup::Pending(_) | Startup::Failed(_) => None,
+        }
+    }
+
+    /// Returns the result of the service's start once it is known, but the state only once.
+    pub(super) fn take_started(&mut self) -> Option<Started> {
+        match &mut self.startup {
+            Startup::Pending(_) => None,
+            Startup::Done(client, state) => Some(Ok((client.clone(), state.take()?))),
+            Startup::Failed(error) => Some(Err(error.clone())),
+        }
+    }
+
+    /// Runs a task of the application with its client. Does nothing if there is none.
+    pub(super) fn spawn<F>(&self, task: impl FnOnce(Client) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(client) = self.client() {
+            self.runtime.spawn(task(client.clone()));
+            self.host.wake();
+        }
+    }
+}
+
+impl fmt::Debug for ClientProcess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientProcess").field("node", &self.node).finish_non_exhaustive()
+    }
+}
+
+/// Returns a builder of a runtime whose clock only advances when it is idle.
+pub(crate) fn paused_runtime() -> runtime::Builder {
+    let mut builder = runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    builder
+}
+
+/// Advances a paused runtime's clock without running any task.
+pub(crate) fn advance(runtime: &Runtime, span: Duration) {
+    if !span.is_zero() {
+        let _guard = runtime.enter();
+        // The first poll moves the clock, and the rest of the future only yields.
+        tokio::time::advance(span).now_or_never();
+    }
+}
