@@ -1,5 +1,5 @@
 //! Epochs never decrease, either in an observer's view or across a member's own restarts (R12,
-//! R15). Checks the views of at most 64 observers, round-robin.
+//! R15), unless its disk was erased. Checks the views of at most 64 observers, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -60,8 +60,10 @@ impl Epochs {
             let started = snapshot.truth.facts[member].started;
             let epoch = view.epoch();
 
-            let repeats = last.started != started && epoch == last.epoch;
-            if epoch < last.epoch || repeats {
+            let has_restarted = last.started != started;
+            let is_erased = has_restarted && snapshot.truth.facts[member].erased >= last.started;
+            let repeats = has_restarted && epoch == last.epoch;
+            if (epoch < last.epoch || repeats) && !is_erased {
                 let detail = format!("{member}'s own epoch went from {} to {epoch}", last.epoch);
                 findings.violation(Some(member), detail);
             }

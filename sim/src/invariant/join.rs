@@ -11,7 +11,7 @@
 //! A member has synced once it has a note for the current run of every correct member that the
 //! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, lost::findable_contacts};
 use crate::world::snapshot::Snapshot;
 use core::time::Duration;
 use ifrit_core::{Mono, view::State};
@@ -103,7 +103,7 @@ fn contacts(snapshot: &Snapshot<'_>, newcomer: usize, since: Mono) -> impl Itera
     let is_available = move |contact: &usize| {
         truth.is_steady(*contact, since) && truth.history.could_talk(newcomer, *contact, since)
     };
-    snapshot.world.contacts(newcomer).filter(is_available).take(CONTACTS_MAX)
+    findable_contacts(snapshot, newcomer).filter(is_available).take(CONTACTS_MAX)
 }
 
 impl Synced {

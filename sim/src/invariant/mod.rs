@@ -32,6 +32,7 @@ mod notes;
 mod notifications;
 mod overdue;
 mod provoked;
+pub(crate) mod recovery;
 mod ring_order;
 mod slow;
 mod spin;
@@ -86,6 +87,7 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("crash-detected", Box::<crash_detected::CrashDetected>::default()),
         ("audit-bound", Box::<audit_bound::AuditBound>::default()),
         ("join", Box::<join::Join>::default()),
+        ("recovery", Box::<recovery::Recovery>::default()),
         ("spread", Box::<spread::Spread>::default()),
         ("stays-dead", Box::<stays_dead::StaysDead>::default()),
         ("valid-accusations", Box::<valid_accusations::ValidAccusations>::default()),

@@ -5,7 +5,7 @@ use crate::{
     scenario::ppm,
     world::{
         World,
-        net::{Impairment, Latency, PathFault},
+        net::{Impairment, Latency, PathEffect, PathFault},
         snapshot::{GroundTruth, MemberConditions, MemberFacts, Period},
     },
 };
@@ -161,7 +161,26 @@ impl Disturbances {
         // The history records the whole delay, including the links' own latency.
         period.network.delay = latency.mean();
         self.mark_impaired(&period, truth, now);
+        truth.has_fault = self.has_fault();
         truth.history.record(now, period);
+    }
+
+    /// Returns `true` unless all that is active is latency, within the longest round trip.
+    fn has_fault(&self) -> bool {
+        let mut one_way = self.latency.maximum();
+        for Disturbance { members, kind, .. } in self.active.values() {
+            one_way += match kind {
+                // A packet may pass two such members.
+                DisturbanceKind::Delay(delay) if members.is_some() => *delay * 2,
+                DisturbanceKind::Delay(delay) => *delay,
+                DisturbanceKind::Path(fault) => match fault.effect {
+                    PathEffect::Steady(Impairment { loss: 0.0, delay }) => delay,
+                    _ => return true,
+                },
+                _ => return true,
+            };
+        }
+        self.loss > 0.0 || one_way * 2 > self.round_trip_max
     }
 
     /// Returns the active path faults with their ids.

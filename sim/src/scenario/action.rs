@@ -57,7 +57,13 @@ pub enum Action {
     Crash(Selector),
     /// Crashes processes, after which their hosts send their wills (R25).
     Kill(Selector),
-    /// Restarts crashed members.
+    /// Stops processes without leaving. Full nodes close their links first.
+    Stop(Selector),
+    /// Gives stopped members a new address.
+    Move(Selector),
+    /// Empties the disks of stopped members. They keep their identities.
+    Erase(Selector),
+    /// Restarts stopped members.
     Restart(Selector),
     /// Makes members leave gracefully.
     Leave(Selector),
@@ -155,6 +161,8 @@ pub enum Action {
         #[serde(rename = "for", default, with = "value::duration")]
         span: Option<Duration>,
     },
+    /// Silently drops all further packets of the members' current links. New links work.
+    Sever(Selector),
     /// Partitions the network into groups.
     Partition {
         /// The groups. All remaining members form an additional group.
@@ -192,6 +200,8 @@ pub enum Action {
         /// Number of members to copy.
         count: usize,
     },
+    /// Makes members use every way of reaching each other, once and without retrying.
+    Greet(Selector),
     /// Makes members publish a new value that replaces their previous value.
     Publish {
         /// The publishing members.
@@ -236,6 +246,9 @@ impl Action {
         match self {
             Self::Crash(_) => "crash",
             Self::Kill(_) => "kill",
+            Self::Stop(_) => "stop",
+            Self::Move(_) => "move",
+            Self::Erase(_) => "erase",
             Self::Restart(_) => "restart",
             Self::Leave(_) => "leave",
             Self::Join { .. } => "join",
@@ -246,12 +259,14 @@ impl Action {
             Self::Skew { .. } => "skew",
             Self::Loss { .. } => "loss",
             Self::Cut { .. } => "cut",
+            Self::Sever(_) => "sever",
             Self::Partition { .. } => "partition",
             Self::Certificate { .. } => "certificate",
             Self::Revoke { .. } => "revoke",
             Self::Rotate(_) => "rotate",
             Self::Tamper(_) => "tamper",
             Self::Twin { .. } => "twin",
+            Self::Greet(_) => "greet",
             Self::Publish { .. } => "publish",
             Self::Send { .. } => "send",
         }
@@ -262,6 +277,11 @@ impl Action {
         let (members, to) = match self {
             Self::Crash(selector)
             | Self::Kill(selector)
+            | Self::Stop(selector)
+            | Self::Move(selector)
+            | Self::Erase(selector)
+            | Self::Sever(selector)
+            | Self::Greet(selector)
             | Self::Restart(selector)
             | Self::Leave(selector)
             | Self::Rotate(selector)
@@ -315,7 +335,7 @@ impl Action {
 
     /// Returns `true` if the action is the application's work, rather than a fault.
     pub(crate) fn is_workload(&self) -> bool {
-        matches!(self, Self::Send { .. } | Self::Publish { .. })
+        matches!(self, Self::Send { .. } | Self::Publish { .. } | Self::Greet(_))
     }
 
     /// Returns the action's duration, if it ends on its own.

@@ -20,7 +20,7 @@ pub use action::{Action, At, Contacts, Selector};
 pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
-pub use generate::{generate, generated_name, generated_seed};
+pub use generate::{generate, generated_name, theme_names};
 pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
 
@@ -77,6 +77,12 @@ pub struct Scenario {
     pub stack: Stack,
     /// CPU time available to members, or `None` for unlimited.
     pub cpu: Option<Cpu>,
+    /// The members that all initial members have as seeds, instead of one other member each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub contacts: Vec<usize>,
+    /// Whether applications greet each member as soon as it is reported up.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub greet_on_up: bool,
     /// Network parameters set by the CA.
     #[serde(default)]
     pub network_params: NetworkParams,
@@ -178,6 +184,12 @@ pub struct LinkConditions {
     pub bandwidth: Option<u64>,
     /// Number of packets that a member's socket holds while the member is paused or busy.
     pub receive_buffer: Option<usize>,
+    /// Whether bare cores can send packets without a link (R27). Over TCP, they cannot.
+    #[serde(skip_serializing_if = "bool::clone")]
+    pub packets: bool,
+    /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
+    #[serde(skip_serializing_if = "bool::clone")]
+    pub idle_timeout: bool,
 }
 
 impl Default for LinkConditions {
@@ -189,6 +201,8 @@ impl Default for LinkConditions {
             reorder: 0.0,
             bandwidth: None,
             receive_buffer: None,
+            packets: true,
+            idle_timeout: true,
         }
     }
 }
@@ -257,7 +271,7 @@ impl Scenario {
         validate::parse(&path.display().to_string(), &Self::text(path)?, settings)
     }
 
-    /// Returns the text of a scenario file. `generated:SEED` denotes a randomly generated scenario,
+    /// Returns the text of a scenario file. `generated:SEED` and `generated:THEME:SEED` denote generated scenarios,
     /// and the name of a [bundled](BUNDLED) scenario denotes that scenario, unless such a file
     /// exists.
     ///
@@ -265,14 +279,14 @@ impl Scenario {
     /// Fails if the file cannot be read.
     pub fn text(path: &Path) -> Result<String, Error> {
         let file = path.display().to_string();
-        if let Some(seed) = generated_seed(&file) {
-            return Ok(generate(seed));
+        let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
+        if let Some(generated) = generate::by_name(&file) {
+            return generated.map_err(error);
         }
         if let Some(text) = bundled::find(&file).filter(|_| !path.is_file()) {
             return Ok(text.to_owned());
         }
 
-        let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
         let bytes = std::fs::read(path).map_err(|failure| {
             let hint = if path.exists() { String::new() } else { bundled::hint(&file) };
             error(format!("{failure}{hint}"))
@@ -350,6 +364,8 @@ impl Scenario {
             // Members with TLS always use real signatures.
             crypto: if self.stack == Stack::Core { self.crypto } else { Crypto::Real },
             stack: self.stack,
+            has_packets: self.links.packets,
+            has_idle_timeout: self.links.idle_timeout,
             has_audits: self.network_params.audits.unwrap_or(true),
             ..Setup::new(self.members, seed)
         }
@@ -364,6 +380,11 @@ impl Scenario {
             Start::Converged => self.converged_world(seed, newcomers)?,
             Start::Bootstrap => World::bootstrap(self.setup(seed, newcomers)),
         };
+
+        for member in (0..self.members).filter(|_| !self.contacts.is_empty()) {
+            let others = self.contacts.iter().copied().filter(|contact| *contact != member);
+            world.set_seeds(member, others.collect());
+        }
 
         world.net.conditions.latency = self.links.latency;
         world.net.conditions.loss_ppm = ppm(self.links.loss);

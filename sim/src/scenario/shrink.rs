@@ -141,6 +141,10 @@ fn links(scenario: &Scenario) -> Candidates {
         set("the receive buffer's limit", |to| to.links.receive_buffer = None),
         set("the links' latency", |to| to.links.latency = LinkConditions::default().latency),
         set("the CPU limit", |to| to.cpu = None),
+        set("the lack of packets", |to| to.links.packets = true),
+        set("the lack of an idle timeout", |to| to.links.idle_timeout = true),
+        set("greetings", |to| to.greet_on_up = false),
+        set("common contacts", |to| to.contacts.clear()),
     ];
     changes.into_iter().flatten().collect()
 }
@@ -235,6 +239,11 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
     match action {
         Action::Crash(members)
         | Action::Kill(members)
+        | Action::Stop(members)
+        | Action::Move(members)
+        | Action::Erase(members)
+        | Action::Sever(members)
+        | Action::Greet(members)
         | Action::Tamper(members)
         | Action::Rotate(members)
         | Action::Restart(members)

@@ -10,7 +10,7 @@ use crate::{
     world::{Cpu, Stack},
 };
 use core::time::Duration;
-use ifrit_core::{MESSAGE_MAX, VALUES_MAX};
+use ifrit_core::{MESSAGE_MAX, SEEDS_MAX, VALUES_MAX};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -19,8 +19,17 @@ const MEMBERS_MAX: usize = 1 << 20;
 const REPETITIONS_MAX: u128 = 1 << 20;
 
 /// Keys whose values are lists.
-const LISTS: &[&str] =
-    &["seeds", "adversary", "at", "groups", "between", "ids", "violations", "violations_allowed"];
+const LISTS: &[&str] = &[
+    "seeds",
+    "adversary",
+    "at",
+    "groups",
+    "between",
+    "contacts",
+    "ids",
+    "violations",
+    "violations_allowed",
+];
 /// Keys whose values name an enum variant.
 const STRINGS: &[&str] = &["start", "preset", "crypto", "stack", "contacts", "kind"];
 
@@ -88,6 +97,16 @@ impl Validator<'_> {
         self.ensure(has_buffer, "links.receive_buffer", "must be above 0")?;
         let has_speed = scenario.fault_trace.as_ref().is_none_or(|trace| trace.speed > 0.0);
         self.ensure(has_speed, "fault_trace.speed", "must be above 0")?;
+
+        let is_core = scenario.stack == Stack::Core;
+        let reason = "can be turned off only with `stack = \"core\"`";
+        self.ensure(is_core || scenario.links.packets, "links.packets", reason)?;
+        self.ensure(is_core || scenario.links.idle_timeout, "links.idle_timeout", reason)?;
+
+        self.at_most("contacts", scenario.contacts.len(), SEEDS_MAX)?;
+        for (i, contact) in scenario.contacts.iter().enumerate() {
+            self.at_most(&format!("contacts[{i}]"), *contact, scenario.members - 1)?;
+        }
 
         match scenario.cpu {
             Some(Cpu::Share(share)) => {

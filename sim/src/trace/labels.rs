@@ -11,6 +11,10 @@ pub(super) fn label(action: &Action, members: usize) -> String {
     match action {
         Action::Crash(_) => of("crash"),
         Action::Kill(_) => of("kill"),
+        Action::Stop(_) => of("stop"),
+        Action::Move(_) => of("new address"),
+        Action::Erase(_) => of("erased disk"),
+        Action::Sever(_) => of("severed links"),
         Action::Rotate(_) => "root rotation".into(),
         Action::Tamper(_) => of("tampering"),
         Action::Twin { .. } => of("twin"),
@@ -34,7 +38,7 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         }
         Action::Certificate { .. } => of("short-lived certificate"),
         Action::Revoke { .. } => of("revocation"),
-        Action::Publish { .. } | Action::Send { .. } => action.name().into(),
+        Action::Publish { .. } | Action::Send { .. } | Action::Greet(_) => action.name().into(),
     }
 }
 
@@ -54,6 +58,11 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         | Action::Certificate { .. } => true,
         Action::Crash(_)
         | Action::Kill(_)
+        | Action::Stop(_)
+        | Action::Move(_)
+        | Action::Erase(_)
+        | Action::Sever(_)
+        | Action::Greet(_)
         | Action::Rotate(_)
         | Action::Restart(_)
         | Action::Leave(_)

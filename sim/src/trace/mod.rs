@@ -125,7 +125,7 @@ pub struct Band {
 impl Band {
     /// Returns `true` if the band is the application's work, rather than a fault.
     pub fn is_workload(&self) -> bool {
-        matches!(self.kind.as_str(), "send" | "publish")
+        matches!(self.kind.as_str(), "send" | "publish" | "greet")
     }
 }
 

@@ -146,6 +146,7 @@ impl World {
         let now = self.now();
         self.schedule.stop(node);
         self.net.reset_endpoint(node);
+        self.greetings.on_exit(node);
 
         let process = &mut self.processes[node];
         process.uptime.stop(now);

@@ -25,6 +25,7 @@ mod converged;
 pub(crate) mod cpu;
 mod disk;
 mod event;
+pub(crate) mod greetings;
 pub(crate) mod interceptor;
 mod journal;
 pub(crate) mod net;
@@ -58,6 +59,7 @@ use self::{
     client::Clients,
     disk::Disk,
     event::EventKind,
+    greetings::Greetings,
     process::{Clock, IdleWakeups, Process, Program, Uptime, WakeTimer},
     record_store::RecordStore,
     schedule::Schedule,
@@ -211,6 +213,7 @@ pub struct World {
     /// Adversaries that crashed their own processes, with the crash times.
     crashed_adversaries: Vec<(Mono, usize)>,
     journal: Journal,
+    pub(crate) greetings: Greetings,
     /// Contains the clients' directories, so it is dropped after the processes.
     pub(crate) clients: Clients,
 }
@@ -265,6 +268,7 @@ impl World {
             observations: Vec::new(),
             crashed_adversaries: Vec::new(),
             journal: Journal::default(),
+            greetings: Greetings::default(),
             clients: Clients::new(quic_origin),
         }
     }
@@ -457,6 +461,11 @@ impl World {
     /// Returns `true` if the members' transport can send packets without a link.
     pub fn has_packets(&self) -> bool {
         self.setup.has_packets
+    }
+
+    /// Returns the spec from which the CA has created the network.
+    pub(crate) fn spec(&self) -> &NetworkSpec {
+        &self.setup.spec
     }
 
     /// Returns the network's keys, certificates and parameters.

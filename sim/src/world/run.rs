@@ -586,7 +586,9 @@ impl World {
 
     pub(super) fn observe(&mut self, observer: usize, notice: Notification) {
         self.digest_action(7, observer, notice.subject().as_ref(), &[]);
-        self.observations.push(Observation { at: self.now(), observer, notice });
+        if !self.greetings.consume(observer, &notice) {
+            self.observations.push(Observation { at: self.now(), observer, notice });
+        }
     }
 
     fn send_datagram(&mut self, node: usize, peer: usize, token: Option<u64>, bytes: &[u8]) {

@@ -41,7 +41,7 @@ fn lock_globals() -> MutexGuard<'static, ()> {
 /// Lazily runs `generated:SEED`, or a scenario file with each of its seeds.
 fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/bugs").join(name);
-    let is_file = scenario::generated_seed(name).is_none();
+    let is_file = !name.starts_with("generated:");
     let scenario = Scenario::read(if is_file { &path } else { Path::new(name) }, None)
         .expect("scenario is valid");
     let seeds = scenario.seeds.clone();
@@ -101,8 +101,9 @@ fn every_planted_bug_is_caught() {
             .iter()
             .filter(|(listed, _)| *listed == bug)
             .flat_map(|(_, names)| names.iter());
-        let names =
-            listed.map(|name| (*name).to_owned()).chain((0..more).map(scenario::generated_name));
+        let names = listed
+            .map(|name| (*name).to_owned())
+            .chain((0..more).map(|seed| scenario::generated_name(None, seed)));
         match names
             .into_iter()
             .find_map(|name| Some((with_bug(bug, || caught_by(outcomes(&name)))?, name)))
@@ -139,7 +140,7 @@ fn sweep_of_256_seeds_reaches_every_mark() {
     }
     let (mut seeds, mut failed) = (vec![0; Mark::ALL.len()], Vec::new());
     for seed in 0..SEEDS {
-        if let Some(reason) = caught_by(outcomes(&scenario::generated_name(seed))) {
+        if let Some(reason) = caught_by(outcomes(&scenario::generated_name(None, seed))) {
             println!("seed {seed}: {reason}");
             failed.push(seed);
         }

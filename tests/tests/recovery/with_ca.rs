@@ -3,8 +3,8 @@
 //! Real time is too noisy for the bound of 10 s. The limit is the application's instead: `joined()`
 //! must not give up.
 
-use crate::history::Dice;
 use futures_util::future::join_all;
+use ifrit_core::{Rng, RngSeed};
 use ifrit_tokio::{Client, ca};
 use std::{path::PathBuf, time::Duration};
 
@@ -12,6 +12,19 @@ const ANY: &str = "127.0.0.1:0";
 const EPISODES: usize = 2;
 /// Time after which a condition is assumed never to be met.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The random choices of one history.
+struct Dice(Rng);
+
+impl Dice {
+    fn new(seed: u64) -> Self {
+        Self(RngSeed([0; 32]).child(&seed.to_string()).rng())
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.0.below(choices.len() as u64) as usize]
+    }
+}
 
 /// Stops some or all members, and perhaps the CA, and starts some members again. Does so repeatedly.
 pub(crate) async fn check(seed: u64) -> Result<(), String> {

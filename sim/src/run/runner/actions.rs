@@ -4,7 +4,7 @@ use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Schedule
 use crate::{
     run::timeline::Occurrence,
     scenario::{Action, Contacts, Error, Selector},
-    world::net::PathEffect,
+    world::{World, net::PathEffect},
 };
 use core::time::Duration;
 use ifrit_core::{Command, Mono, internals::REVOKED_MAX, records::Cause};
@@ -33,7 +33,7 @@ impl Runner<'_> {
         let entry = &self.scenario.at[occurrence.entry];
         let facts = &self.state.truth.facts;
         let (pool, population) = match entry.action {
-            Action::Restart(_) => {
+            Action::Restart(_) | Action::Move(_) | Action::Erase(_) => {
                 let exited: Vec<_> =
                     (0..facts.len()).filter(|member| self.has_exited(*member)).collect();
                 let count = exited.len();
@@ -137,9 +137,14 @@ impl Runner<'_> {
             Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
             Action::Tamper(selector) => self.each(selector, occurrence, |runner, member, _| {
                 runner.state.world.tamper_with(member);
+                runner.has_lasting_fault = true;
                 runner.chooser.release(member);
                 true
             })?,
+            Action::Stop(selector) => self.each(selector, occurrence, Self::stop)?,
+            Action::Move(selector) => self.each(selector, occurrence, Self::change_address)?,
+            Action::Erase(selector) => self.each(selector, occurrence, Self::erase)?,
+            Action::Sever(selector) => self.each(selector, occurrence, Self::sever)?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
             Action::Join { count, contacts } => self.join(*count, *contacts, occurrence),
@@ -205,20 +210,39 @@ impl Runner<'_> {
                 members
             }
             Action::Publish { members, bytes } => {
-                // Publishing is not a disturbance either.
-                let chooser = self.chooser.clone();
-                let mut members = self.choose(members, occurrence, 0)?;
-                self.chooser = chooser;
+                let members = self.choose_workers(members, occurrence)?;
+                let value = vec![self.publications as u8; *bytes as usize];
+                self.publications += 1;
 
-                members.retain(|member| self.is_active(*member));
-                let value = vec![occurrence.nth as u8; *bytes as usize];
-                for member in &members {
-                    self.state.world.publish(*member, "value", Some(&value));
+                let RunState { world, truth, .. } = &mut self.state;
+                for member in members.iter().copied() {
+                    world.publish(member, "value", Some(&value));
+                    truth.facts[member].published = Some(world.now());
                 }
+                members
+            }
+            Action::Greet(selector) => {
+                let members = self.choose_workers(selector, occurrence)?;
+                self.state.world.greet_each_other(&members);
                 members
             }
         };
         Ok(vec![members])
+    }
+
+    /// Returns the selected members that are active. Work is not a disturbance, so they stay eligible
+    /// for other actions.
+    fn choose_workers(
+        &mut self,
+        selector: &Selector,
+        occurrence: Occurrence,
+    ) -> Result<Vec<usize>, Error> {
+        let chooser = self.chooser.clone();
+        let mut members = self.choose(selector, occurrence, 0)?;
+        self.chooser = chooser;
+
+        members.retain(|member| self.is_active(*member));
+        Ok(members)
     }
 
     /// Applies `action` to the selected members, and returns those on which it had an effect.
@@ -247,6 +271,15 @@ impl Runner<'_> {
     }
 
     pub(super) fn crash(&mut self, member: usize, now: Mono) -> bool {
+        self.end_process(member, now, World::crash)
+    }
+
+    fn stop(&mut self, member: usize, now: Mono) -> bool {
+        self.end_process(member, now, World::stop)
+    }
+
+    /// Ends a process without leaving, so that the other members have to detect it.
+    fn end_process(&mut self, member: usize, now: Mono, end: fn(&mut World, usize)) -> bool {
         if !self.state.truth.facts[member].is_running() || self.has_exited(member) {
             return false;
         }
@@ -258,10 +291,35 @@ impl Runner<'_> {
         self.stats.on_exit(member, true, truth, views, now);
         views.clear(member, now);
 
-        world.crash(member);
+        end(world, member);
         if let Some(twin) = world.twin_of(member) {
-            world.crash(twin);
+            end(world, twin);
         }
+        true
+    }
+
+    fn change_address(&mut self, member: usize, _: Mono) -> bool {
+        let has_exited = self.has_exited(member);
+        if has_exited {
+            self.state.world.change_address(member);
+            self.state.truth.facts[member].has_moved = true;
+        }
+        has_exited
+    }
+
+    fn erase(&mut self, member: usize, now: Mono) -> bool {
+        let has_exited = self.has_exited(member);
+        if has_exited {
+            self.state.world.erase_disk(member);
+            self.state.truth.facts[member].erased = Some(now);
+        }
+        has_exited
+    }
+
+    /// Severs a member's links. Probes still pass, so that is not a disturbance.
+    fn sever(&mut self, member: usize, _: Mono) -> bool {
+        self.state.world.sever(member);
+        self.chooser.release(member);
         true
     }
 
@@ -309,9 +367,12 @@ impl Runner<'_> {
         views.clear(member, now);
         views.set(member, member, true, now);
 
-        if let Some(real) = world.running_member(member) {
-            truth.facts[member].first_epoch = real.view().epoch();
-        }
+        // Without its disk, a member may start below its earlier epochs, until it hears of them (R15).
+        let fact = &mut truth.facts[member];
+        let epoch = world.member(member).view().epoch();
+        fact.first_epoch =
+            if fact.erased.is_some() { epoch.max(fact.last_epoch + 1) } else { epoch };
+        fact.published = None;
     }
 
     /// Starts a twin in the last unused process, so that newcomers keep their numbers. It is not a
@@ -336,6 +397,7 @@ impl Runner<'_> {
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].left = Some(now);
         self.stats.on_exit(member, false, truth, views, now);
+        truth.facts[member].last_epoch = world.member(member).view().epoch();
         world.start_leaving(member);
         true
     }
@@ -548,7 +610,9 @@ pub(super) fn has_effect(action: &Action, groups: &[Vec<usize>]) -> bool {
 /// Explains why an action affected none of its members.
 fn precondition(action: &Action) -> &'static str {
     match action {
-        Action::Restart(_) => "none of its members has crashed, or left at least 2 s earlier",
+        Action::Restart(_) | Action::Move(_) | Action::Erase(_) => {
+            "none of its members has stopped, crashed, or left at least 2 s earlier"
+        }
         Action::Heal {} => "there is no partition or cut",
         Action::Join { contacts: Contacts::Liars, .. } => "no Byzantine member runs as a contact",
         Action::Pause { .. } => "its members are stopped or already paused",

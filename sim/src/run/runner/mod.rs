@@ -112,6 +112,10 @@ pub(super) struct Runner<'a> {
     lists: u64,
     /// Whether the CA has rotated its root.
     is_rotated: bool,
+    /// Whether CPU time or bandwidth is limited, or an attacker tampers with packets.
+    has_lasting_fault: bool,
+    /// Number of values published so far, which makes each a new one.
+    publications: u64,
     events_before: u64,
     meter: Meter,
 }
@@ -169,6 +173,8 @@ impl<'a> Runner<'a> {
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
+            has_lasting_fault: scenario.cpu.is_some() || scenario.links.bandwidth.is_some(),
+            publications: 0,
             events_before: world.journal().events_handled(),
             meter,
             state: RunState { world, truth, views: Views::new(members), params },
@@ -284,8 +290,11 @@ impl<'a> Runner<'a> {
         Ok(self.finish())
     }
 
-    /// Tells the listener about an action, and the members of each of its selectors.
+    /// Records an action that has had an effect, with the members of each of its selectors.
     fn announce(&mut self, action: &Action, groups: &[Vec<usize>]) {
+        if !action.is_workload() {
+            self.state.truth.last_fault = self.state.world.now();
+        }
         if let Some(listener) = &mut self.options.listener {
             listener.on_action(&self.state.snapshot(), action, groups);
         }
@@ -327,6 +336,14 @@ impl<'a> Runner<'a> {
             });
             if let Some(listener) = &mut self.options.listener {
                 listener.on_notice(&self.state.snapshot(), &observed);
+            }
+
+            if let Notification::Up { member, .. } = &observed.notice
+                && self.scenario.greet_on_up
+                && self.is_active(observed.observer)
+            {
+                let world = &mut self.state.world;
+                world.greet_on_up(observed.observer, world.index(member));
             }
         }
     }
@@ -439,7 +456,9 @@ impl<'a> Runner<'a> {
         match scheduled {
             Scheduled::Occurrence(occurrence) => self.apply(occurrence)?,
             Scheduled::End(number) => {
-                self.disturbances.end(number, now);
+                if self.disturbances.end(number, now).is_some() {
+                    self.state.truth.last_fault = now;
+                }
             }
             Scheduled::Churn(cycle) => self.continue_churn(cycle),
             Scheduled::Expires(member, nth) if self.certificates[member] == nth => {
@@ -468,6 +487,7 @@ impl<'a> Runner<'a> {
     fn refresh(&mut self) {
         let RunState { world, truth, views, .. } = &mut self.state;
         self.disturbances.apply(world, truth);
+        truth.has_fault |= self.has_lasting_fault;
         truth.spread_lists();
         self.expected.recompute(truth, &self.disturbances.exempt, views, world.now());
     }

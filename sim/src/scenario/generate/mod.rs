@@ -3,6 +3,7 @@
 //!
 //! A seed identifies its scenario only as long as the random draws keep their order.
 
+mod recovery;
 mod themes;
 
 use crate::{
@@ -14,17 +15,37 @@ use core::time::Duration;
 use ifrit_core::params::Params;
 use std::fmt::Write as _;
 
-/// Returns the pseudo file name of a generated scenario: `generated:SEED`.
-pub fn generated_name(seed: u64) -> String {
-    format!("{NAME}{seed}")
+/// Returns the pseudo file name of a generated scenario: `generated:SEED` or `generated:THEME:SEED`.
+pub fn generated_name(theme: Option<&str>, seed: u64) -> String {
+    match theme {
+        Some(theme) => format!("{PREFIX}{theme}:{seed}"),
+        None => format!("{PREFIX}{seed}"),
+    }
 }
 
-/// Parses the seed from a `generated:SEED` name.
-pub fn generated_seed(name: &str) -> Option<u64> {
-    name.strip_prefix(NAME)?.parse().ok()
+/// Returns the names of the themes that a generated scenario can be asked to follow.
+pub fn theme_names() -> impl Iterator<Item = &'static str> {
+    themes::THEMES.iter().map(|(name, _)| *name)
 }
 
-const NAME: &str = "generated:";
+/// Generates the scenario with a pseudo file name. Returns `None` for any other name.
+pub(super) fn by_name(name: &str) -> Option<Result<String, String>> {
+    let rest = name.strip_prefix(PREFIX)?;
+    let Some((theme, seed)) = rest.split_once(':') else {
+        return Some(Ok(generate(rest.parse().ok()?)));
+    };
+
+    let seed = seed.parse().ok()?;
+    Some(match themes::THEMES.iter().find(|(name, _)| *name == theme) {
+        Some((_, theme)) => Ok(with_expectations(themes::scenario(seed, Some(*theme)))),
+        None => Err(format!(
+            "unknown theme `{theme}`; expected one of: {}",
+            Vec::from_iter(theme_names()).join(", ")
+        )),
+    })
+}
+
+const PREFIX: &str = "generated:";
 
 /// Generates the text of the scenario for `seed`.
 ///
@@ -38,7 +59,7 @@ const NAME: &str = "generated:";
 /// the rings tolerate, and accuracy does not depend on that bound. Every run must therefore pass,
 /// and a failing seed indicates a bug in the protocol, the simulator or a check.
 pub fn generate(seed: u64) -> String {
-    let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
+    let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed, None) };
     if seed % 8 >= 6 {
         text = text.replacen("[network_params]\n", "[network_params]\naudits = false\n", 1);
     }
@@ -48,8 +69,16 @@ pub fn generate(seed: u64) -> String {
         text = text.replacen("until = \"80s\"", "until = \"700s\"", 1);
     }
 
+    with_expectations(text)
+}
+
+/// Appends what the guarantees promise. Any `[expect]` table must be the last.
+fn with_expectations(mut text: String) -> String {
     let scenario = Scenario::parse("generated", &text, None).expect("generated scenario is valid");
-    text += "\n[expect]\n";
+    if !text.contains("[expect]") {
+        text += "\n[expect]\n";
+    }
+
     if meets_delta(&scenario) {
         text += "false_removals = 0\n";
     }

@@ -1,7 +1,7 @@
 //! Themed random scenarios. Unless a theme sets the number of rings, there are 23. Some small
 //! clusters, in which rings cost little, have the CA's default of 35.
 
-use super::{ScenarioRng, entry_at, line, links};
+use super::{ScenarioRng, entry_at, line, links, recovery};
 use crate::{adversary::STRATEGIES, rng, scenario::preset_name, world::quic::SENDING_STRATEGIES};
 use core::time::Duration;
 use ifrit_core::{
@@ -22,9 +22,32 @@ const COLLUDING: &[&str] = &[
 /// Strategies that hinder crash detection.
 const HIDING: &[&str] = &["ring-stripper", "mute-monitor", "late-answerer", "traffic-maker"];
 
-pub(super) fn scenario(seed: u64) -> String {
+pub(super) type Theme = fn(&mut Draft);
+
+/// All themes, by name.
+pub(super) const THEMES: &[(&str, Theme)] = &[
+    ("churn", churn),
+    ("colluders", colluders),
+    ("cpu", cpu),
+    ("expiry", expiry),
+    ("lifecycle", lifecycle),
+    ("node", node),
+    ("paths", paths),
+    ("pauses", pauses),
+    ("recovery", recovery::cores),
+    ("recovery-at-scale", recovery::at_scale),
+    ("recovery-of-clients", recovery::clients),
+    ("recovery-without-packets", recovery::without_packets),
+    ("regions", regions),
+    ("small", small),
+    ("sparse", sparse),
+    ("twins", twins),
+];
+
+/// Generates a scenario with the given theme, or with one that the seed chooses.
+pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x7468_656d_6573));
-    let themes: [fn(&mut Draft); 12] = [
+    let themes: [Theme; 12] = [
         colluders, colluders, colluders, small, small, pauses, pauses, churn, regions, cpu,
         lifecycle, node,
     ];
@@ -35,11 +58,16 @@ pub(super) fn scenario(seed: u64) -> String {
     let mut later = ScenarioRng(rng::mix(seed ^ 0x7370_6172_7365));
     let mut spec = crate::world::default_spec();
     if matches!(seed % 16, 9 | 13) {
-        theme = later.pick(&[sparse as fn(&mut Draft), sparse, expiry, twins]);
+        theme = later.pick(&[sparse as Theme, sparse, expiry, twins]);
         if later.below(3) == 0 {
             spec = NetworkSpec::default();
         }
+    } else if seed % 16 == 11 {
+        let (cores, clients) = (recovery::cores, recovery::clients);
+        theme =
+            later.pick(&[paths as Theme, paths, cores, cores, recovery::without_packets, clients]);
     }
+    let theme = given.unwrap_or(theme);
 
     let mut draft = Draft {
         rng,
@@ -65,16 +93,16 @@ pub(super) fn scenario(seed: u64) -> String {
     )
 }
 
-struct Draft {
-    rng: ScenarioRng,
-    members: u64,
-    preset: Preset,
+pub(super) struct Draft {
+    pub(super) rng: ScenarioRng,
+    pub(super) members: u64,
+    pub(super) preset: Preset,
     /// The network, except for its preset.
-    spec: NetworkSpec,
-    until_s: u64,
+    pub(super) spec: NetworkSpec,
+    pub(super) until_s: u64,
     /// Additional top-level keys.
-    keys: String,
-    tables: String,
+    pub(super) keys: String,
+    pub(super) tables: String,
 }
 
 impl Draft {
@@ -241,6 +269,44 @@ fn regions(draft: &mut Draft) {
         &format!("{{ latency = {{ members = {{ count = {far} }}, add = \"{add_ms}ms\" }} }}"),
     );
 
+    let at = 5 + draft.rng.below(20);
+    draft.crash(at);
+}
+
+/// Theme: some paths are cut, slow or lossy, perhaps during churn or with small buffers, and a member
+/// crashes.
+fn paths(draft: &mut Draft) {
+    draft.size(6, 24);
+    let limit = draft.rng.pick(&["", "", "receive_buffer = 4", "bandwidth = 20000"]);
+    line(&mut draft.tables, format_args!("\n[links]\n{limit}"));
+
+    for _ in 0..=draft.rng.below(3) {
+        let path = draft.rng.pick(&[
+            "members = { count = 1 }",
+            "from = { count = 1 }",
+            "to = { count = 2 }",
+            "from = { count = 2 }, to = { count = 2 }",
+            "between = [{ count = 1 }, { count = 1 }]",
+            "between = [{ fraction = 0.3 }, { fraction = 0.5 }]",
+        ]);
+        let (verb, effect) = draft.rng.pick(&[
+            ("cut", ""),
+            ("loss", ", rate = 0.15"),
+            ("loss", ", rate = 0.7"),
+            ("loss", ", rate = 1.0, burst = \"2s\", gap = \"4s\""),
+            ("latency", ", add = \"30ms\""),
+            ("latency", ", add = \"400ms\""),
+        ]);
+        let span = draft.rng.pick(&[", for = \"5s\"", ", for = \"15s\"", ""]);
+        let at = draft.rng.below(10);
+        draft.at(at, &format!("{{ {verb} = {{ {path}{effect}{span} }} }}"));
+    }
+
+    match draft.rng.below(3) {
+        0 => draft.at(2, "{ churn = { uptime = \"40s\", downtime = \"5s\", for = \"15s\" } }"),
+        1 => draft.pause(3_000),
+        _ => {}
+    }
     let at = 5 + draft.rng.below(20);
     draft.crash(at);
 }

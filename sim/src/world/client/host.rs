@@ -114,8 +114,14 @@ impl Host {
 #[derive(Debug)]
 pub(in crate::world) enum Output {
     Bound(SocketAddr),
-    Send { from: SocketAddr, to: SocketAddr, bytes: Vec<u8> },
+    Send {
+        from: SocketAddr,
+        to: SocketAddr,
+        bytes: Vec<u8>,
+    },
     Notify(Notification),
+    /// The greeting with this token has an outcome.
+    Greeted(u64, Result<(), String>),
 }
 
 #[derive(Debug)]

@@ -172,6 +172,7 @@ impl World {
                     client.unsent -= usize::from(matches!(notice, Notification::Sent { .. }));
                     self.observe(node, notice);
                 }
+                Output::Greeted(token, result) => _ = self.greetings.end(node, token, result),
             }
         }
 

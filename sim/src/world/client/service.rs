@@ -5,10 +5,22 @@ use super::{
     host::{Host, Output},
     process::ClientProcess,
 };
-use ifrit_core::{MemberId, Notification, Refused};
-use ifrit_driver::{Builder, Client, Handlers, MessageError, StartError};
-use std::{sync::Arc, time::Duration};
+use crate::world::greetings::BODY;
+use futures_util::{
+    TryFutureExt,
+    future::{try_join_all, try_join3},
+};
+use ifrit_core::{MemberId, Mono, Notification, Refused};
+use ifrit_driver::{
+    Broadcast, Broadcasts, Builder, Bytes, Client, Handlers, MessageError, StartError, Stopped,
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+/// The request for the owners of some keys.
+const OWNERS: &str = "owners";
+const OWNED_KEYS: u8 = 16;
+/// Time within which a broadcast reaches all members.
+const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of messages without an outcome. They all fit into the client's queue of calls, which
 /// keeps them in order.
 const UNSENT_MAX: usize = ifrit_driver::CALLS_MAX / 2;
@@ -17,14 +29,76 @@ pub(super) fn service() -> Service {
     Service::new(|builder| async { start(builder).await.map(|client| (client, ())) })
 }
 
-/// Starts a member that reports the messages that it receives.
+/// Starts a member that reports the messages that it receives, and responds to greetings.
 async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
     let host = builder.runtime().host;
-    let handlers = Handlers::new().on_message(move |context, body| {
-        notify(&host, Notification::Message { from: context.from, bytes: body[..].into() });
-        async {}
-    });
+    let handlers = Handlers::new()
+        .on_message(move |context, body| {
+            notify(&host, Notification::Message { from: context.from, bytes: body[..].into() });
+            async {}
+        })
+        .on_request(|context, body| async move {
+            if body == OWNERS { Ok(owners(&context.client()?).await?) } else { Ok(body) }
+        })
+        .on_stream(|_, mut stream| async move {
+            while let Ok(Some(message)) = stream.recv().await {
+                if stream.send(message).await.is_err() {
+                    break;
+                }
+            }
+        });
     builder.handlers(handlers).start().await
+}
+
+/// Returns the ids of the owners of some keys.
+async fn owners(client: &Client) -> Result<Bytes, Stopped> {
+    let owners = try_join_all((0..OWNED_KEYS).map(|key| client.owner([key]))).await?;
+    Ok(owners.iter().flatten().flat_map(|owner| owner.id.0).collect())
+}
+
+/// Sends a request, a message and a stream at once.
+async fn send_one_of_each(client: &Client, to: MemberId) -> Result<(), String> {
+    let request = client.request(to, BODY).map_err(|error| format!("request: {error}"));
+    let message = client.send(to, BODY).map_err(|error| format!("message: {error}"));
+    let echo = async {
+        let mut stream = client.open_stream(to).await?;
+        stream.send(BODY).await?;
+        stream.recv().await
+    };
+    let stream = echo.map_err(|error| format!("stream: {error}"));
+
+    let (_, (), echoed) = try_join3(request, message, stream).await?;
+    echoed.map(drop).ok_or_else(|| "stream: ended without an echo".to_owned())
+}
+
+async fn compare_owners(client: &Client, with: MemberId) -> Result<(), String> {
+    let theirs = client.request(with, OWNERS).await.map_err(|error| format!("request: {error}"))?;
+    let own = owners(client).await.map_err(|error| error.to_string())?;
+    if own == theirs { Ok(()) } else { Err("they disagree on the owner of a key".into()) }
+}
+
+/// Broadcasts `body`, and waits for the same from `peers` other members.
+async fn exchange_broadcasts(
+    client: &Client,
+    mut received: Broadcasts,
+    body: Bytes,
+    peers: usize,
+) -> Result<(), String> {
+    client.broadcast(body.clone()).await.map_err(|error| format!("broadcast: {error}"))?;
+
+    let mut authors = BTreeSet::new();
+    while authors.len() < peers {
+        match tokio::time::timeout(BROADCAST_TIMEOUT, received.next()).await {
+            Ok(Some(Broadcast::Message { author, body: theirs, .. })) if theirs == body => {
+                authors.insert(author);
+            }
+            Ok(Some(_)) => {}
+            Ok(None) | Err(_) => {
+                return Err(format!("it received {} of {peers} broadcasts", authors.len()));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn notify(host: &Host, notification: Notification) {
@@ -52,6 +126,33 @@ impl ClientProcess {
             notify(&host, Notification::Sent { to, token: 0, result });
         });
         Ok(())
+    }
+
+    /// Greets a member, and reports the outcome with `token`.
+    pub(in crate::world) fn greet(&self, token: u64, to: MemberId, compares_owners: bool) {
+        let host = Arc::clone(&self.host);
+        self.spawn(|client| async move {
+            let mut result = send_one_of_each(&client, to).await;
+            if compares_owners && result.is_ok() {
+                result = compare_owners(&client, to).await;
+            }
+            host.output(Output::Greeted(token, result));
+        });
+    }
+
+    /// Exchanges broadcasts with the `peers` that begin to do so at `round`, and reports the outcome
+    /// with `token`.
+    pub(in crate::world) fn exchange_broadcasts(&self, token: u64, round: Mono, peers: usize) {
+        let host = Arc::clone(&self.host);
+        self.spawn(|client| {
+            // All subscribe before anybody's task runs.
+            let received = client.broadcasts();
+            async move {
+                let body = Bytes::from(round.0.to_string());
+                let result = exchange_broadcasts(&client, received, body, peers).await;
+                host.output(Output::Greeted(token, result));
+            }
+        });
     }
 
     /// Begins to leave. Whether peers hear of it is for the invariants to judge.

@@ -19,6 +19,12 @@ pub struct MemberFacts {
     pub first_epoch: u64,
     /// Epoch of the member's latest note at the time of its last crash.
     pub last_epoch: u64,
+    /// Time at which the member's disk was last erased.
+    pub erased: Option<Mono>,
+    /// Whether the member has had more than one address.
+    pub has_moved: bool,
+    /// Time at which the member last published a value.
+    pub published: Option<Mono>,
     /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
     /// Time at which the member left, or by which all views had dropped it after its certificate
@@ -87,6 +93,11 @@ pub struct GroundTruth {
     /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if
     /// there is none.
     pub last_disturbance: Mono,
+    /// Time at which a fault last began or ended so far, or at which the run started.
+    pub last_fault: Mono,
+    /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
+    /// certificate, round trips above the ping timeout, or a limit on CPU time or bandwidth.
+    pub has_fault: bool,
     /// Whether the current partition still lets packets pass from earlier groups to later groups.
     pub oneway: bool,
     /// Time until which messages may take longer than Δ.
@@ -110,6 +121,9 @@ impl GroundTruth {
             joined: None,
             first_epoch: 0,
             last_epoch: 0,
+            erased: None,
+            has_moved: false,
+            published: None,
             crashed: None,
             left: None,
             disturbed_until: Mono(0),
@@ -129,6 +143,8 @@ impl GroundTruth {
             test_window: params.test_duration() + params.volley_duration(),
             history: History::new(members, params.ping_timeout),
             last_disturbance,
+            last_fault: now,
+            has_fault: false,
             oneway: false,
             slow_until: Mono(0),
             slowdown: 1,

@@ -58,6 +58,11 @@ const SETTINGS: &[&str] = &[
 const ACTIONS: &[&str] = &[
     "crash = WHO",
     "kill = WHO",
+    "stop = WHO",
+    "move = WHO",
+    "erase = WHO",
+    "sever = WHO",
+    "greet = WHO",
     "restart = WHO",
     "leave = WHO",
     "join = { count = COUNT }",

@@ -36,6 +36,8 @@ const FEATURES: &[Feature] = &[
     ("clock skew", |scenario| has(scenario, |action| matches!(action, Action::Skew { .. }))),
     ("short lease and certificates", |scenario| scenario.network_params.lease.is_some()),
     ("twins", |scenario| has(scenario, |action| matches!(action, Action::Twin { .. }))),
+    ("recovery", |scenario| scenario.greet_on_up),
+    ("cuts", |scenario| has(scenario, |action| matches!(action, Action::Cut { .. }))),
     ("QUIC and TLS", |scenario| scenario.stack == Stack::Node),
 ];
 

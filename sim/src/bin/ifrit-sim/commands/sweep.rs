@@ -5,6 +5,7 @@ use super::{
     jobs::{self, Job},
 };
 use anstream::println;
+use clap::builder::PossibleValuesParser;
 use ifrit_sim::{
     Outcome, excused_removals, run_command,
     scenario::{self, Scenario},
@@ -19,6 +20,9 @@ pub(crate) struct Args {
     /// Generate a random scenario for each seed. Other commands accept it as `generated:SEED`
     #[arg(long, requires = "seeds")]
     generated: bool,
+    /// Generate only scenarios of this theme. Other commands accept them as `generated:THEME:SEED`
+    #[arg(long, requires = "generated", value_parser = PossibleValuesParser::new(scenario::theme_names()))]
+    theme: Option<String>,
     /// Number of seeds, or a range such as `100..200` [default: each scenario's own seeds]
     #[arg(long, value_parser = seeds)]
     seeds: Option<Seeds>,
@@ -104,8 +108,11 @@ fn select_jobs(args: &Args) -> Result<Vec<Job>, String> {
     if args.generated
         && let Some(Seeds(seeds)) = &args.seeds
     {
-        let job =
-            |seed| Job { file: scenario::generated_name(seed).into(), seed, settings: settings() };
+        let job = |seed| Job {
+            file: scenario::generated_name(args.theme.as_deref(), seed).into(),
+            seed,
+            settings: settings(),
+        };
         jobs.extend(seeds.clone().map(job));
     }
 

@@ -1,0 +1,181 @@
+//! Recovery (R17): once faults have stopped, the cluster works as if they had never happened.
+//!
+//! - From then on, a greeting to a member that has just been reported up succeeds.
+//! - [`BOUND`] later, all running members are ready, list each other, and have each other's values.
+//!   Every other greeting succeeds too.
+//!
+//! The bound is that of the preset `lan` with up to 100 members, valid certificates and no attacker.
+//! Each member must have a way to the others. Members that stay away are left to
+//! [`crash-detected`](super::crash_detected).
+
+use super::{
+    Findings, Invariant,
+    lost::{Components, is_lost},
+};
+use crate::world::{greetings::Greeting, snapshot::Snapshot};
+use core::time::Duration;
+use ifrit_core::{Mono, params::Preset};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) const BOUND: Duration = Duration::from_secs(10);
+/// Time within which every greeting has an outcome.
+pub(crate) const OUTCOME_TIMEOUT: Duration = Duration::from_secs(30);
+const MEMBERS_MAX: usize = 100;
+/// The default patience of `lan`. A longer one makes every test take longer.
+const PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// Number of members whose values are compared per second, after all have been compared once.
+const READERS_PER_SECOND: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    /// The latest end of faults for which the views have been checked.
+    checked: Option<Mono>,
+    /// Number of failed greetings that have been judged.
+    judged: usize,
+    /// Per owner, the last time at which its values were waiting for their budget (R21).
+    delayed: BTreeMap<usize, Mono>,
+    /// Members already reported, so that each is reported only once.
+    reported: BTreeSet<usize>,
+}
+
+impl Invariant for Recovery {
+    fn was_exercised(&self, _: &Snapshot<'_>) -> bool {
+        self.checked.is_some()
+    }
+
+    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        if !has_bound(snapshot) {
+            return;
+        }
+        for owner in 0..snapshot.world.len() {
+            if snapshot.view(owner).is_some_and(|view| !view.values_delay().is_zero()) {
+                self.delayed.insert(owner, snapshot.now());
+            }
+        }
+
+        let failed = &snapshot.world.greetings.failed()[self.judged..];
+        self.judged += failed.len();
+        let Some(calm) = calm_since(snapshot) else { return };
+
+        self.check_greetings(snapshot, calm, failed, findings);
+        if snapshot.now() >= calm + BOUND {
+            self.check_views(snapshot, calm, findings);
+        }
+    }
+}
+
+impl Recovery {
+    fn check_greetings(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        calm: Mono,
+        failed: &[(Greeting, String)],
+        findings: &mut Findings,
+    ) {
+        let is_stuck = |greeting: &&Greeting| greeting.began + OUTCOME_TIMEOUT < snapshot.now();
+        let stuck = snapshot.world.greetings.pending().filter(is_stuck);
+        let stuck = stuck.map(|greeting| (greeting, "it has no outcome"));
+        let failed = failed.iter().map(|(greeting, reason)| (greeting, reason.as_str()));
+
+        for (&Greeting { from, to, began, is_on_up }, reason) in failed.chain(stuck) {
+            let is_due = began >= if is_on_up { calm } else { calm + BOUND };
+            let is_present = |member: usize| snapshot.truth.facts[member].is_present();
+            let is_expected = is_due && is_present(from) && to.is_none_or(is_present);
+            if !is_expected || !is_connected(snapshot, from, to) || !self.reported.insert(from) {
+                continue;
+            }
+
+            let what = match to {
+                Some(to) if is_on_up => format!("greet member {to} when that was reported up"),
+                Some(to) => format!("greet member {to}"),
+                None => "exchange broadcasts".into(),
+            };
+            let after = began.since(calm);
+            let detail = format!(
+                "member {from} failed to {what}, {after:.1?} after the last fault: {reason}"
+            );
+            findings.violation(Some(to.unwrap_or(from)), detail);
+        }
+    }
+
+    fn check_views(&mut self, snapshot: &Snapshot<'_>, calm: Mono, findings: &mut Findings) {
+        let is_first = self.checked.replace(calm) != Some(calm);
+        let readers = if is_first { snapshot.world.len() } else { READERS_PER_SECOND };
+        let readers: BTreeSet<_> = snapshot.round_robin(readers).collect();
+
+        let facts = &snapshot.truth.facts;
+        let present: Vec<_> =
+            (0..facts.len()).filter(|member| facts[*member].is_present()).collect();
+        for observer in present.iter().copied() {
+            let is_reader = readers.contains(&observer);
+            let fault = |member: &usize| {
+                let fault = self.fault(snapshot, observer, *member, is_reader)?;
+                is_connected(snapshot, observer, Some(*member)).then_some((*member, fault))
+            };
+
+            if !self.reported.contains(&observer)
+                && let Some((member, fault)) = present.iter().find_map(fault)
+            {
+                let after = snapshot.now().since(calm);
+                findings.violation(
+                    Some(member),
+                    format!("member {observer} {fault}, {after:.1?} after the last fault"),
+                );
+                self.reported.insert(observer);
+            }
+        }
+    }
+
+    /// Describes what `observer` has wrong about a running member, if anything.
+    fn fault(
+        &self,
+        snapshot: &Snapshot<'_>,
+        observer: usize,
+        member: usize,
+        checks_values: bool,
+    ) -> Option<String> {
+        let view = snapshot.view(observer)?;
+        if member == observer {
+            return (!view.is_ready()).then(|| "is not ready".into());
+        }
+        if !snapshot.views.live(observer, member) {
+            return Some(format!("does not list member {member}"));
+        }
+
+        let published = snapshot.truth.facts[member].published.filter(|_| checks_values)?;
+        let signed = self.delayed.get(&member).map_or(published, |at| published.max(*at));
+        let id = snapshot.world.id(member);
+        let is_stale = signed + BOUND <= snapshot.now()
+            && !view.values(&id).eq(snapshot.view(member)?.values(&id));
+        is_stale.then(|| format!("lacks the values of member {member}"))
+    }
+}
+
+/// Returns `true` if the guarantee has a bound for this network.
+fn has_bound(snapshot: &Snapshot<'_>) -> bool {
+    snapshot.world.spec().preset == Preset::Lan
+        && snapshot.params.patience <= PATIENCE_MAX
+        && snapshot.world.len() <= MEMBERS_MAX
+        && snapshot.truth.facts.iter().all(|fact| fact.correct)
+}
+
+/// Returns the time at which the last fault ended, unless one is in progress or about to begin.
+fn calm_since(snapshot: &Snapshot<'_>) -> Option<Mono> {
+    let truth = snapshot.truth;
+    let soon = snapshot.world.wall() + snapshot.params.max_clock_skew;
+    let is_expiring = truth.facts.iter().any(|fact| fact.expires.is_some_and(|at| at <= soon));
+
+    let pauses = truth.facts.iter().map(|fact| fact.paused_until);
+    (!truth.has_fault && !is_expiring).then(|| pauses.fold(truth.last_fault, Mono::max))
+}
+
+/// Returns `true` if `member` has a way to `other`, or to all running members.
+fn is_connected(snapshot: &Snapshot<'_>, member: usize, other: Option<usize>) -> bool {
+    let components = Components::of(snapshot);
+    let has_way =
+        |other: usize| !components.are_disconnected(member, other) && !is_lost(snapshot, other);
+
+    let facts = &snapshot.truth.facts;
+    let mut present = (0..facts.len()).filter(|other| facts[*other].is_present());
+    has_way(member) && other.map_or_else(|| present.all(has_way), has_way)
+}
