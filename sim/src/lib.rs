@@ -70,10 +70,10 @@
 //! cargo run --release --bin ifrit-sim -- search --for 1h --seed 7        # stops at the first counterexample
 //! ifrit-sim search --for 1h --finds 100 --json                           # collects counterexamples
 //! ifrit-sim search --without clocks                                      # excludes clock skew
-//! ifrit-sim search --show PLAN                                           # describes a counterexample
+//! ifrit-sim run find-7-1234.toml                                         # explains a counterexample
 //! ```
 //!
-//! Any new record type must be added to [`search`].
+//! Any new record type must be added to [`scenario::attack`] and [`search`].
 //!
 //! # Use several machines
 //! `--shard I/N` runs one of N shards of a sweep. It exits with status 1 if a check fails.

@@ -1,9 +1,12 @@
 //! Checks the outcome of a run against the scenario's expectations.
 
 use super::{Outcome, Verdict, Violation, messages::MessageTotals, outcome::round};
-use crate::{numbers::plural, scenario::Expect};
+use crate::{numbers::plural, scenario::Expect, world::Snapshot};
 use core::{fmt::Display, time::Duration};
-use ifrit_core::internals::MESSAGE_DIAL_TIMEOUT;
+use ifrit_core::{
+    internals::MESSAGE_DIAL_TIMEOUT,
+    view::{State, View},
+};
 use serde::{Deserialize, Serialize};
 
 /// The start of the [detail](super::Violation::detail) of an expectation that the run could neither
@@ -50,8 +53,9 @@ pub(super) fn evaluate(
     expect: &Expect,
     mut outcome: Outcome,
     extra: Extra,
+    snapshot: &Snapshot<'_>,
 ) -> (Outcome, Vec<Expectation>) {
-    let expectations = compare(expect, &outcome, extra);
+    let expectations = compare(expect, &outcome, extra, snapshot);
     let missed: Vec<_> = expectations.iter().filter(|expectation| !expectation.holds).collect();
 
     let is_allowed = |name: &String| {
@@ -70,7 +74,12 @@ pub(super) fn evaluate(
 }
 
 /// Compares each of the scenario's expectations with the observed value.
-fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation> {
+fn compare(
+    expect: &Expect,
+    outcome: &Outcome,
+    extra: Extra,
+    snapshot: &Snapshot<'_>,
+) -> Vec<Expectation> {
     let mut checks = Checks::default();
     checks.removals(expect, outcome);
     if let Some(max) = expect.detected_by_all {
@@ -79,6 +88,7 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     }
     checks.convergence(expect, outcome, extra);
     checks.view_sizes(expect, outcome);
+    checks.pairs(expect, snapshot);
     checks.messages(expect, extra);
     checks.transitions(expect, outcome, extra);
     checks.traffic(expect, outcome, extra);
@@ -157,6 +167,33 @@ impl Checks {
         }
     }
 
+    fn pairs(&mut self, expect: &Expect, snapshot: &Snapshot<'_>) {
+        let view = |member: usize| {
+            let is_member = member < snapshot.world.len();
+            Some(is_member.then(|| snapshot.world.running_member(member))??.view())
+        };
+        let is_down = |member| not_exercised(&format!("member {member} is not running"));
+
+        if let Some([observer, member]) = expect.knows {
+            let fault = match view(observer) {
+                Some(own) => ignorance(snapshot, own, member, view(member)),
+                None => Some(is_down(observer)),
+            };
+            let limit = format!("{observer} knows {member}");
+            self.add("knows", fault.is_none(), limit, fault.unwrap_or_else(|| "it does".into()));
+        }
+
+        if let Some(pair @ [first, second]) = expect.equal_digests {
+            let (holds, seen) = match pair.map(|member| view(member).map(|view| view.digest())) {
+                [Some(one), Some(other)] if one == other => (true, "equal".into()),
+                [Some(_), Some(_)] => (false, "different".into()),
+                [None, _] => (false, is_down(first)),
+                [_, None] => (false, is_down(second)),
+            };
+            self.add("equal_digests", holds, format!("{first} and {second}"), seen);
+        }
+    }
+
     fn messages(&mut self, expect: &Expect, extra: Extra) {
         let Some(min) = expect.messages_delivered else { return };
         let MessageTotals { requested, delivered, failed, undeliverable, wrong } = extra.messages;
@@ -205,6 +242,29 @@ impl Checks {
             );
         }
     }
+}
+
+/// Describes what a view has wrong about `member`, whose own view exists if it is running.
+fn ignorance(
+    snapshot: &Snapshot<'_>,
+    view: View<'_>,
+    member: usize,
+    its_own: Option<View<'_>>,
+) -> Option<String> {
+    if member >= snapshot.world.len() {
+        return Some(not_exercised(&format!("there is no member {member}")));
+    }
+
+    let id = snapshot.world.id(member);
+    let is_listed = view.state_of(&id).is_some_and(State::is_live);
+    let fault = match its_own {
+        _ if id == view.me() && !(view.joined() && view.has_all_values()) => "is not ready",
+        None if is_listed => "still lists it",
+        Some(_) if !is_listed => "does not list it",
+        Some(own) if !view.values(&id).eq(own.values(&id)) => "lacks its values",
+        _ => return None,
+    };
+    Some(fault.into())
 }
 
 fn within(max: Duration) -> String {

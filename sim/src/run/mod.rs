@@ -18,9 +18,12 @@ mod messages;
 mod meter;
 mod outcome;
 mod runner;
+mod script;
 mod selector;
 mod stats;
 mod timeline;
+
+pub(crate) use {runner::Runner, script::CERTIFICATE_AGE};
 
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;

@@ -5,9 +5,10 @@ use crate::{
     scenario::{Action, At, Scenario},
 };
 use core::time::Duration;
+use std::collections::BTreeSet;
 
-/// A single occurrence of a timeline entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A single occurrence of a timeline entry. Occurrences are ordered as they happen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Occurrence {
     /// Time since the start of the run.
     pub(super) t: Duration,
@@ -17,95 +18,119 @@ pub(super) struct Occurrence {
     pub(super) nth: u64,
 }
 
-/// Returns all occurrences in chronological order.
-pub(super) fn occurrences(scenario: &Scenario, rng: CounterRng) -> Vec<Occurrence> {
-    let mut occurrences: Vec<_> = scenario
-        .at
-        .iter()
-        .enumerate()
-        .flat_map(|(entry, at)| {
-            occurrence_times(at, entry, scenario.until, rng)
-                .into_iter()
-                .zip(0..)
-                .map(move |(t, nth)| Occurrence { t, entry, nth })
-        })
-        .collect();
-
-    occurrences.sort_by_key(|occurrence| (occurrence.t, occurrence.entry, occurrence.nth));
-    occurrences
+/// The occurrences of a run that have not happened yet.
+#[derive(Debug)]
+pub(super) struct Timeline<'a> {
+    scenario: &'a Scenario,
+    rng: CounterRng,
+    /// The next occurrence of each entry.
+    next: BTreeSet<Occurrence>,
 }
 
-/// Returns the total number of members and twins that start during the run.
-pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usize {
-    let joins = occurrences.iter().map(|occurrence| match scenario.at[occurrence.entry].action {
-        Action::Join { count, .. } | Action::Twin { count } => count,
-        _ => 0,
-    });
-    joins.sum()
-}
-
-/// Returns the time at which the last fault or time-limited adversary ends.
-pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) -> Duration {
-    let faults =
-        occurrences.iter().filter(|occurrence| !scenario.at[occurrence.entry].action.is_workload());
-    let ends = faults.map(|occurrence| match &scenario.at[occurrence.entry].action {
-        // Certificate expiry is a separate disturbance that the runner schedules. It lasts until
-        // peers may drop the member.
-        Action::Certificate { .. } => occurrence.t,
-        Action::Churn { span: None, .. } => scenario.until,
-        action => occurrence.t + action.span().unwrap_or_default(),
-    });
-
-    let stops = scenario.adversary.iter().filter_map(|adversary| adversary.until);
-    ends.chain(stops).max().unwrap_or_default().min(scenario.until)
-}
-
-fn occurrence_times(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Vec<Duration> {
-    let end = at.until.unwrap_or(end);
-    if let Some(period) = at.period {
-        let times = core::iter::successors(Some(at.t), |t| t.checked_add(period));
-        return times.take_while(|t| *t < end).collect();
+impl<'a> Timeline<'a> {
+    pub(super) fn new(scenario: &'a Scenario, rng: CounterRng) -> Self {
+        let mut timeline = Self { scenario, rng, next: BTreeSet::new() };
+        timeline.next = (0..scenario.at.len()).filter_map(|at| timeline.after(at, None)).collect();
+        timeline
     }
-    let Some(every) = at.every else { return vec![at.t] };
 
-    let mut times = Vec::new();
-    let mut t = at.t;
-    for n in 0.. {
-        t += exponential_duration(every, rng.bits(Decision::Arrival, entry, 0, n));
-        if t >= end {
-            break;
-        }
-        times.push(t);
+    pub(super) fn next_at(&self) -> Option<Duration> {
+        self.next.first().map(|occurrence| occurrence.t)
     }
-    times
+
+    /// Removes and returns the next occurrence, if it is due by `t`.
+    pub(super) fn pop(&mut self, t: Duration) -> Option<Occurrence> {
+        let occurrence = *self.next.first().filter(|occurrence| occurrence.t <= t)?;
+        self.next.remove(&occurrence);
+        self.next.extend(self.after(occurrence.entry, Some(occurrence)));
+        Some(occurrence)
+    }
+
+    /// Drops the remaining occurrences of an entry.
+    pub(super) fn end(&mut self, entry: usize) {
+        self.next.retain(|occurrence| occurrence.entry != entry);
+    }
+
+    /// Returns the total number of members and twins that start during the run.
+    pub(super) fn newcomers(&self) -> usize {
+        let counts = self.scenario.at.iter().map(|at| at.action.newcomers()).enumerate();
+        let joins = counts.filter(|(_, count)| *count > 0);
+        joins.map(|(entry, count)| count * self.occurrences(entry).count()).sum()
+    }
+
+    /// Returns the time at which the last fault or time-limited adversary ends.
+    pub(super) fn last_disturbance(&self) -> Duration {
+        let scenario = self.scenario;
+        let faults = scenario.at.iter().enumerate().filter(|(_, at)| at.action.is_fault());
+        let ends = faults.filter_map(|(entry, at)| {
+            let last = self.occurrences(entry).last()?.t;
+            Some(match &at.action {
+                // Certificate expiry is a separate disturbance that the runner schedules. It lasts
+                // until peers may drop the member.
+                Action::Certificate { .. } => last,
+                Action::Churn { span: None, .. } => scenario.until,
+                action => last + action.span().unwrap_or_default(),
+            })
+        });
+
+        let stops = scenario.adversary.iter().filter_map(|adversary| adversary.until);
+        ends.chain(stops).max().unwrap_or_default().min(scenario.until)
+    }
+
+    fn occurrences(&self, entry: usize) -> impl Iterator<Item = Occurrence> {
+        core::iter::successors(self.after(entry, None), move |last| self.after(entry, Some(*last)))
+    }
+
+    /// Returns the occurrence of an entry that follows `last`, or else its first.
+    fn after(&self, entry: usize, last: Option<Occurrence>) -> Option<Occurrence> {
+        let At { t, every, period, until, .. } = self.scenario.at[entry];
+        let nth = last.map_or(0, |last| last.nth + 1);
+
+        let t = match (every, period, last) {
+            (Some(mean), ..) => {
+                let bits = self.rng.bits(Decision::Arrival, entry, 0, nth);
+                last.map_or(t, |last| last.t) + exponential_duration(mean, bits)
+            }
+            (None, Some(period), _) => last.map_or(t, |last| last.t + period),
+            (None, None, _) => return last.is_none().then_some(Occurrence { t, entry, nth }),
+        };
+        (t < until.unwrap_or(self.scenario.until)).then_some(Occurrence { t, entry, nth })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Returns the seconds at which each of two copies of an entry occurs.
+    fn times(at: &At) -> [Vec<f64>; 2] {
+        let mut scenario = Scenario::new("x".into(), 1, Duration::from_secs(9999));
+        scenario.at = vec![at.clone(); 2];
+        let mut timeline = Timeline::new(&scenario, CounterRng::new(1));
+
+        let mut times = [Vec::new(), Vec::new()];
+        while let Some(occurrence) = timeline.pop(Duration::MAX) {
+            times[occurrence.entry].push(occurrence.t.as_secs_f64());
+        }
+        times
+    }
+
     #[test]
     fn repeating_entry_matches_rate_and_time_window() {
         let s = Duration::from_secs;
-        let at = At { every: Some(s(2)), until: Some(s(2010)), ..At::once(s(10), Action::Heal {}) };
-        let times = occurrence_times(&at, 0, s(9999), CounterRng::new(1));
-        assert!((900..1100).contains(&times.len()), "{}", times.len());
-        assert!(times.is_sorted() && times[0] > s(10) && times[times.len() - 1] < s(2010));
-        assert_ne!(
-            times,
-            occurrence_times(&at, 1, s(9999), CounterRng::new(1)),
-            "entries are sampled independently"
-        );
-        assert_eq!(
-            occurrence_times(&At { every: None, ..at }, 0, s(9999), CounterRng::new(1)),
-            [s(10)]
-        );
+        let once = At::once(s(10), Action::Heal {});
+        assert_eq!(times(&once)[0], [10.0]);
+
+        let [first, second] = times(&At { every: Some(s(2)), until: Some(s(2010)), ..once });
+        assert!((900..1100).contains(&first.len()), "{}", first.len());
+        assert!(first.is_sorted() && first[0] > 10.0 && first[first.len() - 1] < 2010.0);
+        assert_ne!(first, second, "entries are sampled independently");
     }
 
     #[test]
     fn periodic_entry_starts_at_its_time_and_excludes_its_end() {
         let s = Duration::from_secs;
         let at = At { period: Some(s(2)), until: Some(s(7)), ..At::once(s(1), Action::Heal {}) };
-        assert_eq!(occurrence_times(&at, 0, s(60), CounterRng::new(1)), [s(1), s(3), s(5)]);
+        assert_eq!(times(&at)[0], [1.0, 3.0, 5.0]);
     }
 }

@@ -1,6 +1,6 @@
 //! The entries of a scenario's timeline.
 
-use super::{Line, is_default, value};
+use super::{Line, attack::Act, is_default, value};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -74,6 +74,9 @@ pub enum Action {
         /// The pool from which their contacts are chosen.
         #[serde(default, skip_serializing_if = "is_default")]
         contacts: Contacts,
+        /// Their contacts, instead of a choice from a pool.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        through: Vec<usize>,
     },
     /// Makes members crash and restart, each at its own exponentially distributed times.
     Churn {
@@ -178,9 +181,12 @@ pub enum Action {
     Certificate {
         /// The members that receive a certificate.
         members: Selector,
-        /// Validity period of the certificates, starting when they are issued.
+        /// Time until the certificates expire.
         #[serde(with = "value::duration")]
         valid: Duration,
+        /// Time for which they have already been valid by then.
+        #[serde(default, with = "value::duration", skip_serializing_if = "is_default")]
+        age: Duration,
     },
     /// Revokes members and delivers the new revocation list to other members, as an operator would.
     Revoke {
@@ -194,11 +200,17 @@ pub enum Action {
     /// Makes an on-path attacker without a key delay, replay and forge the packets of the selected
     /// members.
     Tamper(Selector),
-    /// Starts a second, unmodified copy of random members, which makes them Byzantine. Later
+    /// Starts a second, unmodified copy of members, which makes them Byzantine. Later
     /// partitions separate the two.
-    Twin {
-        /// Number of members to copy.
-        count: usize,
+    Twin(Selector),
+    /// Makes a [scripted](super::attack::SCRIPTED) attacker take a step.
+    Attack {
+        /// The attacker.
+        by: usize,
+        /// The recipients.
+        to: Vec<usize>,
+        /// What the attacker does.
+        act: Act,
     },
     /// Makes members use every way of reaching each other, once and without retrying.
     Greet(Selector),
@@ -265,7 +277,8 @@ impl Action {
             Self::Revoke { .. } => "revoke",
             Self::Rotate(_) => "rotate",
             Self::Tamper(_) => "tamper",
-            Self::Twin { .. } => "twin",
+            Self::Twin(_) => "twin",
+            Self::Attack { .. } => "attack",
             Self::Greet(_) => "greet",
             Self::Publish { .. } => "publish",
             Self::Send { .. } => "send",
@@ -284,6 +297,7 @@ impl Action {
             | Self::Greet(selector)
             | Self::Restart(selector)
             | Self::Leave(selector)
+            | Self::Twin(selector)
             | Self::Rotate(selector)
             | Self::Tamper(selector) => return vec![(String::new(), selector)],
             Self::Partition { groups, .. } => {
@@ -293,7 +307,7 @@ impl Action {
                     .map(|(i, group)| (format!(".groups[{i}]"), group))
                     .collect();
             }
-            Self::Join { .. } | Self::Twin { .. } | Self::Heal {} => (None, None),
+            Self::Join { .. } | Self::Attack { .. } | Self::Heal {} => (None, None),
             Self::Latency { .. } | Self::Loss { .. } | Self::Cut { .. } => {
                 return self.paths().map(PathKeys::selectors).unwrap_or_default();
             }
@@ -333,9 +347,21 @@ impl Action {
         }
     }
 
-    /// Returns `true` if the action is the application's work, rather than a fault.
-    pub(crate) fn is_workload(&self) -> bool {
-        matches!(self, Self::Send { .. } | Self::Publish { .. } | Self::Greet(_))
+    /// Returns `false` if the action is an application's work, or a step of an attack.
+    pub(crate) fn is_fault(&self) -> bool {
+        !matches!(
+            self,
+            Self::Send { .. } | Self::Publish { .. } | Self::Greet(_) | Self::Attack { .. }
+        )
+    }
+
+    /// Returns the number of new processes that the action starts.
+    pub(crate) fn newcomers(&self) -> usize {
+        match self {
+            Self::Join { count, .. } | Self::Twin(Selector::Count(count)) => *count,
+            Self::Twin(Selector::Ids(ids)) => ids.len(),
+            _ => 0,
+        }
     }
 
     /// Returns the action's duration, if it ends on its own.

@@ -22,6 +22,8 @@ pub struct Expect {
     pub view_min: Option<f64>,
     #[serde(deserialize_with = "value::non_negative")]
     pub view_max: Option<f64>,
+    pub knows: Option<[usize; 2]>,
+    pub equal_digests: Option<[usize; 2]>,
     pub messages_delivered: Option<u64>,
     pub transitions_healthy: Option<u64>,
     pub disturbed_transitions_max: Option<u64>,
@@ -52,6 +54,8 @@ impl Expect {
             not_converged,
             view_min,
             view_max,
+            knows,
+            equal_digests,
             messages_delivered,
             transitions_healthy,
             disturbed_transitions_max,

@@ -4,6 +4,7 @@
 //! error reports the file, line and key.
 
 mod action;
+pub mod attack;
 mod bundled;
 mod document;
 mod expect;
@@ -207,6 +208,9 @@ impl Default for LinkConditions {
     }
 }
 
+/// The strategy of an adversary that leaves its members correct, as the control of a study.
+pub const NO_STRATEGY: &str = "none";
+
 /// A group of colluding Byzantine members.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -254,6 +258,32 @@ impl PartialEq for Line {
 }
 
 impl Scenario {
+    /// Creates a scenario in which nothing happens.
+    pub(crate) fn new(name: String, members: usize, until: Duration) -> Self {
+        Self {
+            file: format!("{name}.toml"),
+            source: Source::default(),
+            format: 1,
+            name,
+            members,
+            seeds: default_seeds(),
+            until,
+            start: Start::default(),
+            preset: default_preset(),
+            crypto: Crypto::default(),
+            stack: Stack::default(),
+            cpu: None,
+            contacts: Vec::new(),
+            greet_on_up: false,
+            network_params: NetworkParams::default(),
+            links: LinkConditions::default(),
+            adversary: Vec::new(),
+            at: Vec::new(),
+            fault_trace: None,
+            expect: Expect::default(),
+        }
+    }
+
     /// Reads and validates a scenario file. `members` overrides the member count in the file. See
     /// [`Scenario::text`] for the paths that are not files.
     ///

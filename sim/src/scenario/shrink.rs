@@ -244,6 +244,7 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
         | Action::Erase(members)
         | Action::Sever(members)
         | Action::Greet(members)
+        | Action::Twin(members)
         | Action::Tamper(members)
         | Action::Rotate(members)
         | Action::Restart(members)
@@ -262,7 +263,7 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
         }
         Action::Churn { members, .. } => members.as_mut(),
         Action::Partition { groups, .. } => groups.first_mut(),
-        Action::Join { .. } | Action::Twin { .. } | Action::Heal {} => None,
+        Action::Join { .. } | Action::Attack { .. } | Action::Heal {} => None,
     }
 }
 

@@ -1,13 +1,13 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Action, Adversary, At, Error, Expect, PathKeys, Scenario, Selector, Setting, Source,
-    document::Document,
+    Action, Adversary, At, Contacts, Error, Expect, NO_STRATEGY, PathKeys, Scenario, Selector,
+    Setting, Source, attack::SCRIPTED, document::Document,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
     invariant,
-    world::{Cpu, Stack},
+    world::{Cpu, SENDING_STRATEGIES, Stack},
 };
 use core::time::Duration;
 use ifrit_core::{MESSAGE_MAX, SEEDS_MAX, VALUES_MAX};
@@ -27,11 +27,19 @@ const LISTS: &[&str] = &[
     "between",
     "contacts",
     "ids",
+    "through",
+    "to",
+    "disable",
+    "accuse",
+    "alarm",
+    "knows",
+    "equal_digests",
     "violations",
     "violations_allowed",
 ];
 /// Keys whose values name an enum variant.
-const STRINGS: &[&str] = &["start", "preset", "crypto", "stack", "contacts", "kind"];
+const STRINGS: &[&str] =
+    &["start", "preset", "crypto", "stack", "contacts", "kind", "epoch", "withhold"];
 
 /// The only key that all format versions share.
 #[derive(Deserialize)]
@@ -104,9 +112,8 @@ impl Validator<'_> {
         self.ensure(is_core || scenario.links.idle_timeout, "links.idle_timeout", reason)?;
 
         self.at_most("contacts", scenario.contacts.len(), SEEDS_MAX)?;
-        for (i, contact) in scenario.contacts.iter().enumerate() {
-            self.at_most(&format!("contacts[{i}]"), *contact, scenario.members - 1)?;
-        }
+        let are_initial = scenario.contacts.iter().all(|contact| *contact < scenario.members);
+        self.ensure(are_initial, "contacts", "must be among the initial members")?;
 
         match scenario.cpu {
             Some(Cpu::Share(share)) => {
@@ -139,16 +146,26 @@ impl Validator<'_> {
     }
 
     fn adversary(&self, key: &str, adversary: &Adversary) -> Result<(), Error> {
-        let Some(strategy) = adversary::strategy(&adversary.strategy) else {
-            let known: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
-            return Err(self.document.unknown_value(
-                &format!("{key}.strategy"),
-                &adversary.strategy,
-                &known,
-            ));
+        let params = match adversary::strategy(&adversary.strategy) {
+            Some(strategy) => strategy.params,
+            None if [SCRIPTED, NO_STRATEGY].contains(&adversary.strategy.as_str()) => &[],
+            None => {
+                let names = STRATEGIES.iter().map(|strategy| strategy.name);
+                return Err(self.document.unknown_value(
+                    &format!("{key}.strategy"),
+                    &adversary.strategy,
+                    &Vec::from_iter(names.chain([SCRIPTED, NO_STRATEGY])),
+                ));
+            }
         };
 
-        let mut known: Vec<_> = strategy.params.iter().map(|(name, ..)| *name).collect();
+        let is_supported = self.scenario.stack == Stack::Core
+            || adversary.strategy == NO_STRATEGY
+            || SENDING_STRATEGIES.contains(&adversary.strategy.as_str());
+        let reason = "reads or filters messages, which only `stack = \"core\"` allows";
+        self.ensure(is_supported, &format!("{key}.strategy"), reason)?;
+
+        let mut known: Vec<_> = params.iter().map(|(name, ..)| *name).collect();
         known.retain(|name| !PLACEMENT_PARAMS.contains(name));
         known.extend(PLACEMENT_PARAMS);
         if let Some(name) = adversary.params.keys().find(|name| !known.contains(&name.as_str())) {
@@ -170,10 +187,7 @@ impl Validator<'_> {
             self.ensure(!interval.is_zero(), &key, "must be above 0")?;
 
             let span = at.until.unwrap_or(self.scenario.until) - at.t;
-            let joins = match at.action {
-                Action::Join { count, .. } | Action::Twin { count } => count.max(1),
-                _ => 1,
-            };
+            let joins = at.action.newcomers().max(1);
             let repetitions = (span.as_nanos() / interval.as_nanos()).saturating_mul(joins as u128);
             let reason = format!(
                 "is too short: at most {REPETITIONS_MAX} repetitions or joins are supported"
@@ -193,13 +207,32 @@ impl Validator<'_> {
 
     fn action(&self, key: &str, action: &Action) -> Result<(), Error> {
         match *action {
-            Action::Join { count, .. } => {
-                self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?
+            Action::Join { count, contacts, ref through } => {
+                self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?;
+
+                let key = format!("{key}.through");
+                let is_clear = through.is_empty() || contacts == Contacts::default();
+                self.ensure(is_clear, &key, "contradicts `contacts`")?;
+                self.at_most(&key, through.len(), SEEDS_MAX)?;
+                self.members(&key, through)?;
             }
-            Action::Twin { count } => {
+            Action::Twin(ref selector) => {
                 let reason = "cannot copy a client's directory: use `stack = \"node\"`";
                 self.ensure(self.scenario.stack != Stack::Client, key, reason)?;
-                self.at_most(&format!("{key}.count"), count, self.scenario.members)?
+                let has_number = !matches!(selector, Selector::Fraction(_));
+                self.ensure(has_number, key, "requires `count` or `ids`")?;
+            }
+            Action::Attack { by, ref to, ref act } => {
+                let is_scripted = |adversary: &Adversary| {
+                    adversary.strategy == SCRIPTED
+                        && matches!(&adversary.members, Selector::Ids(ids) if ids.contains(&by))
+                };
+                let reason = format!("must be among the `ids` of an adversary with `{SCRIPTED}`");
+                let attackers = &self.scenario.adversary;
+                self.ensure(attackers.iter().any(is_scripted), &format!("{key}.by"), &reason)?;
+
+                self.members(&format!("{key}.to"), to)?;
+                self.members(&format!("{key}.act"), &act.members())?;
             }
             Action::Publish { bytes, .. } => {
                 let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
@@ -300,6 +333,9 @@ impl Validator<'_> {
         let is_possible = expect.converged_within.is_none() || expect.not_converged != Some(true);
         self.ensure(is_possible, "expect.not_converged", "contradicts `converged_within`")?;
 
+        self.members("expect.knows", expect.knows.as_slice().as_flattened())?;
+        self.members("expect.equal_digests", expect.equal_digests.as_slice().as_flattened())?;
+
         self.invariants("expect.violations", &expect.violations)?;
         self.invariants("expect.violations_allowed", &expect.violations_allowed)
     }
@@ -333,14 +369,18 @@ impl Validator<'_> {
             Selector::Fraction(_) => Ok(()),
             Selector::Ids(ids) => {
                 self.ensure(!ids.is_empty(), &format!("{key}.ids"), "must not be empty")?;
-
-                let last = self.member_count() - 1;
-                let Some(i) = ids.iter().position(|id| *id > last) else { return Ok(()) };
-                let reason =
-                    format!("there is no member {}: members are numbered 0 to {last}", ids[i]);
-                Err(self.document.error(&format!("{key}.ids[{i}]"), reason))
+                self.members(&format!("{key}.ids"), ids)
             }
         }
+    }
+
+    /// Checks that a list names only members that may exist.
+    fn members(&self, key: &str, ids: &[usize]) -> Result<(), Error> {
+        let last = self.member_count() - 1;
+        let Some(i) = ids.iter().position(|id| *id > last) else { return Ok(()) };
+
+        let reason = format!("there is no member {}: members are numbered 0 to {last}", ids[i]);
+        Err(self.document.error(&format!("{key}[{i}]"), reason))
     }
 
     /// Returns an upper bound on the number of members, including those that join later.

@@ -48,19 +48,26 @@ pub(super) mod duration {
     }
 }
 
-/// A signed number of milliseconds, written as a duration.
+/// A signed number of milliseconds or an `Option` of one, written as a duration.
 pub(super) mod signed_ms {
     use super::*;
 
-    pub(crate) fn serialize<S: Serializer>(ms: &i64, serializer: S) -> Result<S::Ok, S::Error> {
-        let sign = if *ms < 0 { "-" } else { "" };
-        let magnitude = format_duration(Duration::from_millis(ms.unsigned_abs()));
-        serializer.serialize_str(&format!("{sign}{magnitude}"))
+    pub(crate) fn serialize<S: Serializer>(
+        ms: &(impl Copy + Into<Option<i64>>),
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let format = |ms: i64| {
+            let sign = if ms < 0 { "-" } else { "" };
+            format!("{sign}{}", format_duration(Duration::from_millis(ms.unsigned_abs())))
+        };
+        (*ms).into().map(format).serialize(serializer)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: From<i64>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
         let expected = r#"a duration in quotes, such as "5s" or "-2m""#;
-        deserializer.deserialize_str(Parsed(expected, parse))
+        deserializer.deserialize_str(Parsed(expected, |text| parse(text).map(T::from)))
     }
 
     fn parse(text: &str) -> Option<i64> {

@@ -2,7 +2,7 @@
 //! is broken: see [`HarmKind`].
 //!
 //! ```text
-//!   seed ──► Plan (random or mutated) ─────────► play: a small world with the real core ──► Harm? ──► shrink, describe
+//!   seed ──► Plan (random or mutated) ─────────► Scenario ──► play: a small world ──► Harm? ──► shrink ──► Find
 //!               ▲                                          │
 //!               └────────── plans with the highest score ◄─┘
 //! ```
@@ -14,24 +14,27 @@
 //!   repeatedly. Other steps crash, pause, isolate, copy or add members, or let certificates expire.
 //! * `roles` determines which members are Byzantine and which are *covered* by the guarantees: the
 //!   correct members that keep running and stay connected, however many attackers precede them.
-//! * `play` runs a plan and assigns it a *score*, based on the age of accusations that the victim
+//! * `stage` translates a plan into a scenario with [scripted](crate::scenario::attack) attackers.
+//! * `play` runs that scenario and assigns it a *score*, based on the age of accusations that the victim
 //!   has no reason to rebut, and on how close a view came to missing a deadline. [`Search`] mutates
 //!   the highest-scoring plans, which lets it find multi-step attacks.
 //!
-//! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`, and
-//! reproduce a counterexample with `ifrit-sim search --show PLAN`.
+//! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`. It writes
+//! each [`Find`] as a scenario file.
 
-mod describe;
 mod plan;
 mod play;
 mod roles;
+mod stage;
 
-pub use describe::show;
 pub use plan::{Exclude, Plan, PlanError};
 pub use play::{Harm, HarmKind};
 
-use crate::rng::{Rng, mix};
-use play::Networks;
+use crate::{
+    rng::{Rng, mix},
+    scenario::Scenario,
+};
+use stage::Networks;
 
 /// Number of plans kept for mutation. A larger population is more diverse, but each plan is mutated
 /// less often.
@@ -39,6 +42,22 @@ const POPULATION_MAX: usize = 64;
 /// Number of runs without a counterexample after which the population is discarded, to escape local
 /// optima.
 const GENERATION: u64 = 6_000;
+
+/// A counterexample to a guarantee.
+#[derive(Clone, Debug)]
+pub struct Find {
+    /// What goes wrong.
+    pub harm: Harm,
+    /// A scenario that fails because of it, with its one seed.
+    pub scenario: Scenario,
+}
+
+impl Find {
+    /// Returns the text of a scenario file.
+    pub fn to_toml(&self) -> String {
+        format!("# Found by the search: {}.\n{}", self.harm, self.scenario.to_toml())
+    }
+}
 
 /// The state of an attack search.
 #[derive(Debug)]
@@ -110,26 +129,22 @@ impl Search {
         plan
     }
 
-    /// Runs a given plan. Faster than [`play()`] for many plans, because networks are reused.
-    pub fn play(&mut self, plan: &Plan) -> Option<Harm> {
-        play::play(plan, &mut self.networks).harm
+    /// Runs a given plan, and returns it as a counterexample if it does harm.
+    pub fn play(&mut self, plan: &Plan) -> Option<Find> {
+        let result = play::play(plan, &mut self.networks);
+        Some(Find { harm: result.harm?, scenario: result.scenario })
     }
 
     /// Simplifies a plan, one step at a time, as long as it does the same kind of harm.
     pub fn shrink(&mut self, mut plan: Plan) -> Plan {
-        let kind = self.play(&plan).map(|harm| harm.kind);
+        let kind = self.play(&plan).map(|find| find.harm.kind);
         let mut harms =
-            |simpler: &Plan| self.play(simpler).is_some_and(|harm| Some(harm.kind) == kind);
+            |simpler: &Plan| self.play(simpler).is_some_and(|find| Some(find.harm.kind) == kind);
         while let Some(simpler) = plan.simplifications().into_iter().find(&mut harms) {
             plan = simpler;
         }
         plan
     }
-}
-
-/// Runs a single plan and returns the resulting harm, if any.
-pub fn play(plan: &Plan) -> Option<Harm> {
-    play::play(plan, &mut Networks::new()).harm
 }
 
 #[cfg(test)]
@@ -148,10 +163,34 @@ mod tests {
     }
 
     #[test]
+    fn written_scenario_repeats_the_run_of_its_plan() {
+        let mut rng = Rng(1);
+        let mut networks = Networks::new();
+        for _ in 0..40 {
+            let played = play::play(&Plan::random(&mut rng), &mut networks);
+            let text = played.scenario.to_toml();
+            let scenario = Scenario::parse("find.toml", &text, None).expect(&text);
+
+            let mut digest = Digest(0);
+            let options = crate::Options { listener: Some(&mut digest) };
+            crate::run(&scenario, scenario.seeds[0], options).expect(&text);
+            assert_eq!(digest.0, played.digest, "{text}");
+        }
+    }
+
+    struct Digest(u64);
+
+    impl crate::Listener for Digest {
+        fn on_second(&mut self, snapshot: &crate::world::Snapshot<'_>, _: &crate::Expected) {
+            self.0 = snapshot.world.digest();
+        }
+    }
+
+    #[test]
     fn plan_without_steps_does_no_harm() {
         for world in ["000000000", "3b1011030", "470021021", "630044301", "900001001"] {
             let plan: Plan = world.parse().expect("plan is valid");
-            assert_eq!(play(&plan), None, "{}", show(&plan, true).0);
+            assert_eq!(play::play(&plan, &mut Networks::new()).harm, None, "{plan}");
         }
     }
 }

@@ -44,7 +44,7 @@ pub(super) const STEP: [u8; 10] = [
     6,  // WHO: the acting or affected member
     4,  // NEAR: the message sent to the target group
     4,  // FAR: the message sent to all other members
-    5,  // GROUP: the target group; see `Playout::sides`
+    5,  // GROUP: the target group; see `Writer::sides`
     6,  // EPOCH of a note, target of an accusation, age of a replayed record, or what is withheld
     5,  // DATE of a note, or ring of an accusation. With EPOCH, the type of a frame
     4,  // MORE: the mask of a note and the number of notes, or the subject of a frame
@@ -264,7 +264,7 @@ impl fmt::Display for Plan {
 
 /// Error returned when parsing an invalid plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid plan for this version; copy the whole plan from the search output")]
+#[error("invalid plan for this version")]
 pub struct PlanError;
 
 fn parse_genes<const N: usize>(text: &str, tables: [u8; N]) -> Result<[u8; N], PlanError> {

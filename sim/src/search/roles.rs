@@ -49,6 +49,17 @@ impl Roles {
         roles
     }
 
+    /// Returns the number of members, including those that join later.
+    pub(super) fn members(&self) -> usize {
+        self.rings[0].len()
+    }
+
+    /// Returns the correct members that the plan adds.
+    pub(super) fn newcomers(&self) -> impl Iterator<Item = usize> {
+        let first = self.liars.len() + self.correct.len();
+        (first..self.members()).filter(|member| !self.is_byzantine(*member))
+    }
+
     pub(super) fn is_byzantine(&self, member: usize) -> bool {
         self.liars.contains(&member) || self.fresh.contains(&member)
     }

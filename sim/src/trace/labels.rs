@@ -38,7 +38,9 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         }
         Action::Certificate { .. } => of("short-lived certificate"),
         Action::Revoke { .. } => of("revocation"),
-        Action::Publish { .. } | Action::Send { .. } | Action::Greet(_) => action.name().into(),
+        Action::Publish { .. } | Action::Send { .. } | Action::Greet(_) | Action::Attack { .. } => {
+            action.name().into()
+        }
     }
 }
 
@@ -63,6 +65,7 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         | Action::Erase(_)
         | Action::Sever(_)
         | Action::Greet(_)
+        | Action::Attack { .. }
         | Action::Rotate(_)
         | Action::Restart(_)
         | Action::Leave(_)

@@ -123,9 +123,9 @@ pub struct Band {
 }
 
 impl Band {
-    /// Returns `true` if the band is the application's work, rather than a fault.
+    /// Returns `true` if the band is an application's work or an attacker's steps, rather than a fault.
     pub fn is_workload(&self) -> bool {
-        matches!(self.kind.as_str(), "send" | "publish" | "greet")
+        matches!(self.kind.as_str(), "send" | "publish" | "greet" | "attack")
     }
 }
 

@@ -264,7 +264,7 @@ impl Listener for TraceRecorder {
     fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) {
         let members = &groups.concat()[..];
         let now_s = self.seconds(snapshot.now()).into();
-        if action.is_workload() {
+        if !action.is_fault() {
             let workload = self.workloads.entry(action.name());
             workload.or_insert_with(|| Workload::new(now_s)).add(now_s, members);
             return;

@@ -2,7 +2,10 @@
 
 use crate::names::Bug;
 use crate::{lock_globals, with_bug};
-use ifrit_sim::search::{Exclude, Search, play};
+use ifrit_sim::{
+    Options, Scenario,
+    search::{Exclude, Search},
+};
 
 /// Maximum number of runs per search. The number needed is printed; if plan generation changes,
 /// another seed may be faster.
@@ -14,7 +17,12 @@ fn assert_finds(bug: Bug, seed: u64, without: Exclude) {
     let found = with_bug(bug, || (0..RUNS).find_map(|_| search.step()));
     let plan = found.unwrap_or_else(|| panic!("{bug:?}: no counterexample found in {RUNS} runs"));
     println!("{bug:?}: {plan} after {} runs", search.runs());
-    assert_eq!(play(&plan), None, "{plan} also fails without the bug");
+
+    let text = with_bug(bug, || search.play(&plan)).expect("runs are deterministic").to_toml();
+    let scenario = Scenario::parse("find.toml", &text, None).expect(&text);
+    let run = || ifrit_sim::run(&scenario, scenario.seeds[0], Options::default()).expect(&text);
+    assert!(!with_bug(bug, run).passed(), "the scenario does not reproduce the find:\n{text}");
+    assert!(run().passed(), "it also fails without the bug: {:?}\n{text}", run().violations);
 }
 
 #[test]

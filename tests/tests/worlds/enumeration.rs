@@ -5,10 +5,10 @@
 //! The ring is *distant*, *far*, *near*, *victim* and two more members. *far* and *near* are
 //! Byzantine. *distant* has no link to the victim, and its clock is 3 s ahead.
 
-use ifrit_sim::search::{Exclude, Search, show};
+use ifrit_sim::search::{Exclude, Search};
 use std::num::NonZero;
 
-/// The world and the moves are written as the genes of a plan. `search --show` describes them.
+/// The world and the moves are written as the genes of a plan.
 const WORLD: &str = "500001400";
 
 /// The genes of each move, except for its time.
@@ -59,15 +59,23 @@ fn no_sequence_of_moves_breaks_a_guarantee() {
         failed.extend(harmful);
     }
     if let Some(first) = failed.first() {
-        panic!("{}", show(&first.parse().expect("genes are valid"), false).0);
+        assert_harmless(first);
+    }
+}
+
+/// Panics with a scenario if the plan does harm.
+fn assert_harmless(plan: &str) {
+    let plan = plan.parse().expect("genes are valid");
+    if let Some(find) = Search::new(0, Exclude::default()).play(&plan) {
+        panic!("{}", find.to_toml());
     }
 }
 
 fn harmful(plans: &[String]) -> Vec<String> {
     let mut search = Search::new(0, Exclude::default());
     let harms = |plan: &&String| {
-        let harm = search.play(&plan.parse().expect("genes are valid"));
-        harm.inspect(|harm| println!("{:?}: ifrit-sim search --show {plan}", harm.kind)).is_some()
+        let find = search.play(&plan.parse().expect("genes are valid"));
+        find.inspect(|find| println!("{plan}: {}", find.harm)).is_some()
     };
     plans.iter().filter(harms).cloned().collect()
 }
@@ -75,21 +83,18 @@ fn harmful(plans: &[String]) -> Vec<String> {
 /// Found by the search: after a crash loop, the only monitor had no link and was not allowed to dial.
 #[test]
 fn r5_dial_backoff_does_not_delay_detection() {
-    let (story, harm) = show(&"570100000.00000000a0.d200000044".parse().unwrap(), false);
-    assert_eq!(harm, None, "{story}");
+    assert_harmless("570100000.00000000a0.d200000044");
 }
 
 /// Found by the search: the only monitor paused once, and kept the long timeouts of that moment.
 #[test]
 fn r34_timeout_of_a_dial_falls_with_the_slowdown() {
     let plan = "131380001.d100000001.0202200003.k020000000.0210020102.l020000060";
-    let (story, harm) = show(&plan.parse().unwrap(), false);
-    assert_eq!(harm, None, "{story}");
+    assert_harmless(plan);
 }
 
 /// Found by the search: a dial from before the last restart was still running, and prevented another.
 #[test]
 fn r5_delayed_dial_does_not_extend_the_detection_bound() {
-    let (story, harm) = show(&"622904100.d500000002.c010000000.k000000000".parse().unwrap(), false);
-    assert_eq!(harm, None, "{story}");
+    assert_harmless("622904100.d500000002.c010000000.k000000000");
 }

@@ -7,7 +7,7 @@ use crate::{
     world::{World, net::PathEffect},
 };
 use core::time::Duration;
-use ifrit_core::{Command, Mono, internals::REVOKED_MAX, records::Cause};
+use ifrit_core::{Command, Mono, Wall, internals::REVOKED_MAX, records::Cause};
 use std::collections::BTreeSet;
 
 impl Runner<'_> {
@@ -147,9 +147,13 @@ impl Runner<'_> {
             Action::Sever(selector) => self.each(selector, occurrence, Self::sever)?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
-            Action::Join { count, contacts } => self.join(*count, *contacts, occurrence),
-            Action::Twin { count } => {
-                self.each(&Selector::Count(*count), occurrence, Self::twin)?
+            Action::Join { count, contacts, through } => {
+                self.join(*count, *contacts, through, occurrence)
+            }
+            Action::Twin(selector) => self.each(selector, occurrence, Self::twin)?,
+            Action::Attack { by, to, act } => {
+                let has_acted = self.script.act(&mut self.state.world, *by, to, act);
+                Vec::from_iter(has_acted.then_some(*by))
             }
             Action::Heal {} => self.heal(),
             Action::Pause { members, span } => {
@@ -173,10 +177,10 @@ impl Runner<'_> {
                 }
                 return Ok(groups);
             }
-            Action::Certificate { members, valid } => {
+            Action::Certificate { members, valid, age } => {
                 let members = self.choose(members, occurrence, 0)?;
                 for member in &members {
-                    self.renew_certificate(*member, *valid);
+                    self.renew_certificate(*member, *valid, *age);
                 }
                 members
             }
@@ -379,6 +383,10 @@ impl Runner<'_> {
     /// member of its own, so the ground truth never counts it as started.
     fn twin(&mut self, member: usize, _: Mono) -> bool {
         let RunState { world, truth, .. } = &mut self.state;
+        if world.twin_of(member).is_some() {
+            return false;
+        }
+
         let is_unused = |twin: &usize| world.identity(*twin) == world.id(*twin);
         let twin = (0..world.len()).rfind(is_unused).expect("each twin has a process");
 
@@ -402,7 +410,13 @@ impl Runner<'_> {
         true
     }
 
-    fn join(&mut self, count: usize, contacts: Contacts, occurrence: Occurrence) -> Vec<usize> {
+    fn join(
+        &mut self,
+        count: usize,
+        contacts: Contacts,
+        through: &[usize],
+        occurrence: Occurrence,
+    ) -> Vec<usize> {
         let now = self.state.world.now();
         let members: Vec<_> = (self.next_newcomer..self.next_newcomer + count).collect();
 
@@ -428,6 +442,10 @@ impl Runner<'_> {
             let mut contacts = self.chooser.sample(place(occurrence, i), &pool, wanted + 1);
             contacts.retain(|contact| contact != member);
             contacts.truncate(wanted);
+            if !through.is_empty() {
+                let exists = |contact: &usize| *contact < self.state.world.len();
+                contacts = through.iter().copied().filter(exists).collect();
+            }
 
             self.state.world.set_seeds(*member, contacts);
             self.start(*member, now);
@@ -520,10 +538,12 @@ impl Runner<'_> {
         members
     }
 
-    fn renew_certificate(&mut self, member: usize, valid: Duration) {
+    fn renew_certificate(&mut self, member: usize, valid: Duration, age: Duration) {
         let now = self.state.world.now();
-        self.state.world.renew_certificate(member, valid);
-        self.state.truth.facts[member].expires = Some(self.state.world.wall() + valid);
+        let wall = self.state.world.wall();
+        let issued = Wall(wall.0.saturating_sub(age.as_millis() as u64));
+        self.state.world.certify(member, issued, wall + valid);
+        self.state.truth.facts[member].expires = Some(wall + valid);
 
         // Counting this certificate cancels what was scheduled for earlier ones.
         self.certificates[member] += 1;

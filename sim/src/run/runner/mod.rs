@@ -15,19 +15,22 @@ use super::{
     messages::Messages,
     meter::{Meter, peak_rss_bytes},
     outcome::round,
+    script::Script,
     selector::Chooser,
     stats::Stats,
-    timeline::{self, Occurrence},
+    timeline::Timeline,
 };
 use crate::{
     adversary::{self, StrategyInput},
     invariant::{self, Finding, Findings, Invariant, UNDETECTED},
     rng::{CounterRng, Decision},
-    scenario::{Action, Adversary, Error, Scenario, Selector, Start, preset_name},
+    scenario::{
+        Action, Adversary, Error, NO_STRATEGY, Scenario, Selector, Start, attack::SCRIPTED,
+        preset_name,
+    },
     world::{
         Observation, World,
         queue::Queue,
-        quic::{self, Stack},
         snapshot::{GroundTruth, Snapshot, Views},
     },
 };
@@ -75,7 +78,6 @@ struct ActiveInvariant {
 
 #[derive(Debug)]
 enum Scheduled {
-    Occurrence(Occurrence),
     /// The disturbance with this id ends.
     End(u64),
     /// A member under churn crashes or restarts.
@@ -87,13 +89,18 @@ enum Scheduled {
 }
 
 #[derive(Debug)]
-pub(super) struct Runner<'a> {
+pub(crate) struct Runner<'a> {
     scenario: &'a Scenario,
     options: Options<'a>,
     seed: u64,
     state: RunState,
     origin: Mono,
+    timeline: Timeline<'a>,
+    /// What earlier entries have left to do.
     scheduled: Queue<Scheduled>,
+    /// Time at which the invariants next inspect the whole world.
+    next_second: Mono,
+    script: Script,
     chooser: Chooser,
     messages: Messages,
     disturbances: Disturbances,
@@ -127,21 +134,28 @@ impl<'a> Runner<'a> {
         options: Options<'a>,
     ) -> Result<Self, Error> {
         let meter = Meter::start();
-        let rng = CounterRng::new(seed);
-        let occurrences = timeline::occurrences(scenario, rng);
-        let newcomers = timeline::newcomers(scenario, &occurrences);
-
+        let newcomers = Timeline::new(scenario, CounterRng::new(seed)).newcomers();
         let world = scenario.world(seed, newcomers)?;
+
+        let active = |(name, invariant)| ActiveInvariant { name, invariant, kept: 0 };
+        let invariants = invariant::all().into_iter().map(active).collect();
+        Ok(Self { meter, invariants, ..Self::unchecked(scenario, seed, world, options)? })
+    }
+
+    /// Creates a runner that checks no invariants. `world` must be the scenario's for that seed.
+    pub(crate) fn unchecked(
+        scenario: &'a Scenario,
+        seed: u64,
+        world: World,
+        options: Options<'a>,
+    ) -> Result<Self, Error> {
+        let rng = CounterRng::new(seed);
+        let timeline = Timeline::new(scenario, rng);
         let members = world.len();
         let origin = world.now();
         let params = world.params();
 
-        let mut scheduled = Queue::default();
-        for occurrence in &occurrences {
-            scheduled.push(origin + occurrence.t, Scheduled::Occurrence(*occurrence));
-        }
-
-        let calm = timeline::last_disturbance(scenario, &occurrences);
+        let calm = timeline.last_disturbance();
         let calm = if calm.is_zero() { Mono(0) } else { origin + calm };
         let truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
 
@@ -150,7 +164,10 @@ impl<'a> Runner<'a> {
             options,
             seed,
             origin,
-            scheduled,
+            timeline,
+            scheduled: Queue::default(),
+            next_second: origin + SECOND,
+            script: Script::default(),
             chooser: Chooser::new(rng, members).reserving(scenario),
             messages: Messages::default(),
             disturbances: Disturbances::new(
@@ -162,10 +179,7 @@ impl<'a> Runner<'a> {
             expected: Expected::new(members),
             stats: Stats::new(members),
             held_out: HeldOutCounter::new(origin),
-            invariants: invariant::all()
-                .into_iter()
-                .map(|(name, invariant)| ActiveInvariant { name, invariant, kept: 0 })
-                .collect(),
+            invariants: Vec::new(),
             violations: Vec::new(),
             excused: Vec::new(),
             next_newcomer: scenario.members,
@@ -176,7 +190,7 @@ impl<'a> Runner<'a> {
             has_lasting_fault: scenario.cpu.is_some() || scenario.links.bandwidth.is_some(),
             publications: 0,
             events_before: world.journal().events_handled(),
-            meter,
+            meter: Meter::start(),
             state: RunState { world, truth, views: Views::new(members), params },
         };
         runner.begin(rng)?;
@@ -200,8 +214,11 @@ impl<'a> Runner<'a> {
         self.stats.begin(&self.state.views, &self.state.world);
 
         for (table, adversary) in self.scenario.adversary.iter().enumerate() {
-            self.corrupt(adversary, table, rng)?;
+            if adversary.strategy != NO_STRATEGY {
+                self.corrupt(adversary, table, rng)?;
+            }
         }
+        self.script.begin(&mut self.state.world);
         self.refresh();
 
         if let Some(listener) = &mut self.options.listener {
@@ -215,16 +232,6 @@ impl<'a> Runner<'a> {
         let error = |key: &str, reason| {
             self.scenario.error(entry.line, &format!("adversary[{table}].{key}"), reason)
         };
-
-        let strategy = adversary::strategy(&entry.strategy)
-            .ok_or_else(|| error("strategy", "unknown strategy".into()))?;
-        if self.scenario.stack != Stack::Core && !quic::SENDING_STRATEGIES.contains(&strategy.name)
-        {
-            return Err(error(
-                "strategy",
-                "reads or filters messages, which only `stack = \"core\"` allows".into(),
-            ));
-        }
 
         let world = &self.state.world;
         let ids: Vec<_> = (0..world.len()).map(|member| world.id(member)).collect();
@@ -255,7 +262,13 @@ impl<'a> Runner<'a> {
                 from,
                 seed: rng.bits(Decision::Liar, table, me, 0),
             };
-            let inner = (strategy.make)(input).map_err(|reason| error("params", reason))?;
+            let inner = match adversary::strategy(&entry.strategy) {
+                Some(strategy) => {
+                    (strategy.make)(input).map_err(|reason| error("params", reason))?
+                }
+                None if entry.strategy == SCRIPTED => self.script.interceptor(&input),
+                None => return Err(error("strategy", "unknown strategy".into())),
+            };
 
             world.corrupt(me, Box::new(ActivePeriod::new(inner, from, until)));
             self.state.truth.facts[me].correct = false;
@@ -268,31 +281,49 @@ impl<'a> Runner<'a> {
     }
 
     pub(super) fn run(mut self) -> Result<Outcome, Error> {
-        let end = self.origin + self.scenario.until;
-        let mut next_second = self.origin + SECOND;
+        self.run_until(self.origin + self.scenario.until)?;
+        Ok(self.finish())
+    }
 
+    /// Runs up to and including the world time `end`.
+    pub(crate) fn run_until(&mut self, end: Mono) -> Result<(), Error> {
         while self.state.world.now() < end {
-            let next = self.scheduled.next_at().unwrap_or(Mono::NEVER);
-            let at = end.min(next_second).min(next);
+            let entry = self.timeline.next_at().map(|t| self.origin + t);
+            let at = entry.into_iter().chain(self.scheduled.next_at()).fold(end, Mono::min);
+            let at = at.min(self.next_second);
             while !self.state.world.run_until_notified(at) {
                 self.take_notices();
             }
 
-            while let Some((_, scheduled)) = self.scheduled.pop(at) {
-                self.handle(scheduled)?;
+            while let Some(occurrence) = self.timeline.pop(at.since(self.origin)) {
+                self.apply(occurrence)?;
+                self.settle();
             }
-            if at == next_second {
+            while let Some((_, scheduled)) = self.scheduled.pop(at) {
+                self.handle(scheduled);
+                self.settle();
+            }
+
+            if at == self.next_second {
                 self.every_second();
-                next_second = at + SECOND;
+                self.next_second = at + SECOND;
             }
         }
+        Ok(())
+    }
 
-        Ok(self.finish())
+    pub(crate) fn snapshot(&self) -> Snapshot<'_> {
+        self.state.snapshot()
+    }
+
+    /// Drops the remaining occurrences of a timeline entry.
+    pub(crate) fn end_entry(&mut self, entry: usize) {
+        self.timeline.end(entry);
     }
 
     /// Records an action that has had an effect, with the members of each of its selectors.
     fn announce(&mut self, action: &Action, groups: &[Vec<usize>]) {
-        if !action.is_workload() {
+        if action.is_fault() {
             self.state.truth.last_fault = self.state.world.now();
         }
         if let Some(listener) = &mut self.options.listener {
@@ -451,10 +482,9 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn handle(&mut self, scheduled: Scheduled) -> Result<(), Error> {
+    fn handle(&mut self, scheduled: Scheduled) {
         let now = self.state.world.now();
         match scheduled {
-            Scheduled::Occurrence(occurrence) => self.apply(occurrence)?,
             Scheduled::End(number) => {
                 if self.disturbances.end(number, now).is_some() {
                     self.state.truth.last_fault = now;
@@ -475,12 +505,12 @@ impl<'a> Runner<'a> {
             }
             Scheduled::Expires(..) | Scheduled::Forgotten(..) => {}
         }
+    }
 
+    /// Takes in a change, including the notifications of members that have just started or stopped.
+    fn settle(&mut self) {
         self.refresh();
-        // Process any notifications from members that just started or stopped before the next
-        // event.
         self.take_notices();
-        Ok(())
     }
 
     /// Updates the disturbances, the ground truth and the expected views after a change.
@@ -578,7 +608,8 @@ impl<'a> Runner<'a> {
             bytes_per_records: if records == 0 { 0.0 } else { bytes / records as f64 },
         };
 
-        let (outcome, checks) = evaluate(&self.scenario.expect, outcome, extra);
+        let (outcome, checks) =
+            evaluate(&self.scenario.expect, outcome, extra, &self.state.snapshot());
         if let Some(listener) = &mut self.options.listener {
             listener.on_end(&self.state.snapshot(), checks);
         }

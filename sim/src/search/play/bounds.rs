@@ -11,10 +11,14 @@ impl Playout<'_> {
     /// Returns `true` if some view has yet to meet a bound, and records the harm if it is overdue.
     /// The share of a bound that has elapsed adds to the score.
     pub(super) fn check_bounds(&mut self, observers: &[usize]) -> bool {
-        let at = self.world.now().since(self.start);
-        let started = |newcomer: &usize| self.world.running_member(*newcomer).is_some();
-        let members: Vec<_> =
-            self.roles.covered.iter().copied().chain(self.newcomers().filter(started)).collect();
+        let started = |newcomer: &usize| self.world().running_member(*newcomer).is_some();
+        let members: Vec<_> = self
+            .roles
+            .covered
+            .iter()
+            .copied()
+            .chain(self.roles.newcomers().filter(started))
+            .collect();
 
         let mut is_pending = false;
         for observer in members {
@@ -26,7 +30,7 @@ impl Playout<'_> {
 
                 is_pending = true;
                 if elapsed >= bound {
-                    self.result.harm.get_or_insert(Harm { at, observer, subject, kind });
+                    self.harm.get_or_insert(Harm { observer, subject, kind });
                 } else {
                     let share = elapsed.as_millis() * 4000 / bound.as_millis();
                     self.deadline_score = self.deadline_score.max(share as u32);
@@ -43,7 +47,7 @@ impl Playout<'_> {
         subject: usize,
         hops: &BTreeMap<usize, u32>,
     ) -> Option<(HarmKind, Duration, Duration)> {
-        let world = &self.world;
+        let world = self.world();
         let params = world.params();
         let now = world.now();
         let view = world.member(observer).view();
@@ -53,7 +57,7 @@ impl Playout<'_> {
         let crashed = self.roles.correct.iter().filter(|member| self.has_crashed(**member)).count();
         let detection = params.detection * crashed.max(1) as u32 + params.delta * 4;
         let spread = |hops: u32| detection + (params.ping_interval() + params.delta * 4) * hops;
-        let calm = now.since(self.disturbed);
+        let calm = now.since(self.disturbed());
         let has_values = self.plan.world[plan::VALUES] > 0;
 
         if subject == observer {
@@ -100,11 +104,9 @@ impl Playout<'_> {
 
     /// Returns `true` if a process runs with the identity of `member`.
     fn runs(&self, member: usize) -> bool {
-        let has_id = |process: &usize| self.world.identity(*process) == self.ids[member];
-        [member, self.ids.len()]
-            .into_iter()
-            .filter(has_id)
-            .any(|process| self.world.running_member(process).is_some())
+        let world = self.world();
+        let mut processes = [member].into_iter().chain(world.twin_of(member));
+        processes.any(|process| world.running_member(process).is_some())
     }
 
     fn has_crashed(&self, member: usize) -> bool {

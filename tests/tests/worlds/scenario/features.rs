@@ -35,7 +35,7 @@ const FEATURES: &[Feature] = &[
     ("35 rings", |scenario| network(scenario).rings == 35),
     ("clock skew", |scenario| has(scenario, |action| matches!(action, Action::Skew { .. }))),
     ("short lease and certificates", |scenario| scenario.network_params.lease.is_some()),
-    ("twins", |scenario| has(scenario, |action| matches!(action, Action::Twin { .. }))),
+    ("twins", |scenario| has(scenario, |action| matches!(action, Action::Twin(_)))),
     ("recovery", |scenario| scenario.greet_on_up),
     ("cuts", |scenario| has(scenario, |action| matches!(action, Action::Cut { .. }))),
     ("QUIC and TLS", |scenario| scenario.stack == Stack::Node),

@@ -1,12 +1,13 @@
-//! `search`: searches for attacks that break a guarantee. `search --show PLAN` replays a
-//! counterexample.
+//! `search`: searches for attacks that break a guarantee, and writes them as scenarios.
 
-use super::{CommandResult, progress};
+use super::{CommandResult, file::save, progress};
 use anstream::println;
-use ifrit_sim::search::{self, Exclude, Plan, Search};
+use ifrit_sim::search::{Exclude, Search};
 use serde::Serialize;
 use std::{
+    fs,
     num::NonZero,
+    path::PathBuf,
     sync::{
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
         mpsc::{self, RecvTimeoutError, SyncSender},
@@ -36,9 +37,9 @@ pub(crate) struct Args {
     /// pauses, expiry, twins, severed links, values)
     #[arg(long, value_delimiter = ',')]
     without: Vec<Exclusion>,
-    /// Run a plan found by an earlier search and print each member's observations
-    #[arg(long, value_name = "PLAN", conflicts_with_all = ["span", "jobs", "finds", "without"])]
-    show: Option<Plan>,
+    /// Directory for the counterexamples, which are written as scenario files
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    out: PathBuf,
     /// Print one JSON line per counterexample, followed by a summary line
     #[arg(long)]
     json: bool,
@@ -56,8 +57,11 @@ struct Counterexample {
     /// Runs and seconds needed to find the counterexample, excluding shrinking.
     runs: u64,
     seconds: f64,
-    plan: String,
-    story: String,
+    harm: String,
+    /// The scenario file.
+    file: PathBuf,
+    #[serde(skip)]
+    text: String,
 }
 
 /// Final summary line of the JSON output.
@@ -69,11 +73,7 @@ struct Summary {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    if let Some(plan) = &args.show {
-        let (story, harm) = search::show(plan, true);
-        println!("{story}");
-        return Ok(harm.is_none());
-    }
+    fs::create_dir_all(&args.out).map_err(|error| format!("{}: {error}", args.out.display()))?;
 
     let jobs =
         args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get)).max(1);
@@ -87,6 +87,11 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let runs = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
     let mut finds = 0;
+    let mut saved = Ok(());
+    let mut report = |found: Counterexample| {
+        let result = bar.suspend(|| save_and_print(args, found));
+        saved = saved.clone().and(result);
+    };
 
     thread::scope(|scope| {
         let (tx, rx) = mpsc::sync_channel(jobs);
@@ -102,7 +107,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
             match rx.recv_timeout(TICK) {
                 Ok(counterexample) => {
                     finds += 1;
-                    bar.suspend(|| print(args, &counterexample));
+                    report(counterexample);
                 }
                 Err(RecvTimeoutError::Timeout) => bar.set_position(runs.load(Relaxed)),
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -113,13 +118,14 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         // Also shrink and print plans that were found just before the deadline.
         for counterexample in rx.iter().take(args.finds - finds) {
             finds += 1;
-            bar.suspend(|| print(args, &counterexample));
+            report(counterexample);
         }
 
         // Drop the receiver so that threads with further counterexamples do not block forever.
         drop(rx);
     });
     bar.finish_and_clear();
+    saved?;
 
     let summary =
         Summary { runs: runs.load(Relaxed), seconds: started.elapsed().as_secs_f64(), finds };
@@ -151,30 +157,35 @@ fn search_until_stopped(
 
         let seconds = now().duration_since(started).as_secs_f64();
         let plan = search.shrink(plan);
-        let story = search::show(&plan, false).0;
+        let mut find = search.play(&plan).expect("shrinking keeps the harm");
+
+        let runs = search.runs();
+        find.scenario.name = format!("find-{seed}-{runs}");
+        let file = format!("{}.toml", find.scenario.name).into();
+        let harm = find.harm.to_string();
 
         let counterexample =
-            Counterexample { seed, runs: search.runs(), seconds, plan: plan.to_string(), story };
+            Counterexample { seed, runs, seconds, harm, file, text: find.to_toml() };
         if tx.send(counterexample).is_err() {
             return;
         }
     }
 }
 
-fn print(args: &Args, counterexample: &Counterexample) {
-    if args.json {
-        println!("{}", line(counterexample));
-        return;
-    }
+fn save_and_print(args: &Args, mut found: Counterexample) -> Result<(), String> {
+    found.file = args.out.join(&found.file);
+    save(&found.file, |out| out.write_all(found.text.as_bytes()))?;
 
-    println!(
-        "A guarantee was broken (seed {}, after {} runs and {:.1} s):\n{}\n  show it: ifrit-sim search --show {}\n",
-        counterexample.seed,
-        counterexample.runs,
-        counterexample.seconds,
-        counterexample.story,
-        counterexample.plan
-    );
+    let Counterexample { seed, runs, seconds, harm, file, .. } = &found;
+    if args.json {
+        println!("{}", line(&found));
+    } else {
+        println!(
+            "A guarantee was broken (seed {seed}, after {runs} runs and {seconds:.1} s): {harm}"
+        );
+        println!("  reproduce: ifrit-sim run {}\n", file.display());
+    }
+    Ok(())
 }
 
 fn line(value: &impl Serialize) -> String {
