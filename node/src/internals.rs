@@ -18,7 +18,7 @@ pub use crate::{
     transport::provider,
     types::{
         addr::{canonical, host_of, own_addrs},
-        tags::is_unprintable,
+        tags::{escaped, is_unprintable},
         text::{format_duration, some_of},
     },
 };

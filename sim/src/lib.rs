@@ -121,11 +121,11 @@ pub mod world;
 
 pub use self::{
     duration::parse_duration,
-    report::{excused_removals, report_page, report_summary, run_command},
+    report::{Plot, Series, excused_removals, report_page, report_summary, run_command},
     run::{
-        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NOT_EXERCISED,
-        NetworkSummary, Options, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
-        Violation, run,
+        CrashDetection, Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener,
+        NOT_EXERCISED, NetworkSummary, Options, Outcome, Rates, RecordCounts, Traffic, Transitions,
+        Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,
     testing::{MessageFormat, Transcript, letter, letters},

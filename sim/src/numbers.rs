@@ -57,13 +57,18 @@ pub(crate) fn members(count: usize) -> String {
 
 /// Formats a count followed by a pluralised noun: `1 event`, `2 events`.
 pub(crate) fn plural(count: usize, noun: &str) -> String {
-    let suffix = if count == 1 { "" } else { "s" };
+    let suffix = match count {
+        1 => "",
+        _ if noun.ends_with("sh") => "es",
+        _ => "s",
+    };
     format!("{} {noun}{suffix}", self::count(count as u64))
 }
 
 /// Formats a member list: `member 3`, `members 3 and 7`, `members 1, 2, 3 and 40 more`.
-pub(crate) fn member_list(listed: &[usize], total: usize) -> String {
+pub(crate) fn member_list(listed: &[usize]) -> String {
     const SHOWN: usize = 6;
+    let total = listed.len();
     let shown: Vec<_> = listed.iter().take(SHOWN).map(usize::to_string).collect();
     let more = total.saturating_sub(shown.len());
 
@@ -91,14 +96,8 @@ mod tests {
             [0.0, 812.0, 1240.0, 45_600.0, 3.1e6].map(bytes),
             ["0 B", "812 B", "1.24 kB", "45.6 kB", "3.10 MB"]
         );
-        assert_eq!(
-            [member_list(&[3], 1), member_list(&[3, 7], 2)],
-            ["member 3", "members 3 and 7"]
-        );
-        assert_eq!(
-            member_list(&(0..64).collect::<Vec<_>>(), 500),
-            "members 0, 1, 2, 3, 4, 5 and 494 more"
-        );
-        assert_eq!(member_list(&[], 1), "1 member");
+        assert_eq!([member_list(&[3]), member_list(&[3, 7])], ["member 3", "members 3 and 7"]);
+        assert_eq!(member_list(&Vec::from_iter(0..500)), "members 0, 1, 2, 3, 4, 5 and 494 more");
+        assert_eq!(member_list(&[]), "0 members");
     }
 }

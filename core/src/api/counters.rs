@@ -55,6 +55,8 @@ pub struct Counters {
     pub answer_batches: u64,
     /// Accusations received, by outcome.
     pub accusations_received: AccusationCounts,
+    /// Notes signed, including rebuttals.
+    pub notes: u64,
     /// Rebuttals signed.
     pub rebuttals: u64,
     /// Synchronisations started (R13).

@@ -69,6 +69,7 @@ impl Protocol {
             mark!(R3Answer);
             self.counters.rebuttals += 1;
         }
+        self.counters.notes += 1;
         self.counters.signed += 1;
 
         let is_later_version = self.handshakes.speaks_later_version();

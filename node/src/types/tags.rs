@@ -165,7 +165,7 @@ pub fn is_unprintable(c: char) -> bool {
 }
 
 /// Escapes text received from a peer, so that it is safe to print on one line in a terminal or log.
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     let escape =
         |c: char| if is_unprintable(c) { c.escape_default().collect() } else { String::from(c) };
     text.chars().map(escape).collect()

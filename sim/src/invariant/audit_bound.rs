@@ -34,9 +34,10 @@ impl Invariant for AuditBound {
         };
 
         for (observer, subject) in self.overdue.update(snapshot, listed, |_, _| true, is_overdue) {
-            let detail =
-                format!("{observer} still lists {subject} more than {bound:?} after it crashed");
-            findings.violation(Some(subject), detail);
+            let detail = format!(
+                "member {observer} still lists member {subject} more than {bound:?} after it crashed"
+            );
+            findings.pair(observer, subject, detail);
         }
     }
 
@@ -63,11 +64,11 @@ impl Invariant for AuditBound {
         let age = snapshot.world.clocks(observation.observer).wall.since(run);
         if !is_answered && age > YOUNG_RUN * snapshot.truth.slowdown {
             let detail = format!(
-                "{} lists {subject} {:?} after it crashed",
+                "member {} lists member {subject} {:.1?} after it crashed",
                 observation.observer,
                 observation.at.since(crashed)
             );
-            findings.violation(Some(subject), detail);
+            findings.pair(observation.observer, subject, detail);
         }
     }
 }

@@ -28,8 +28,8 @@ impl Invariant for Blame {
         let observer = observation.observer;
         let facts = &snapshot.truth.facts;
         if facts[peer].correct && facts[observer].correct && facts[observer].revoked.is_none() {
-            let detail = format!("{observer} blames correct member {peer}: {fault}");
-            findings.violation(Some(peer), detail);
+            let detail = format!("member {observer} blames correct member {peer}: {fault}");
+            findings.pair(observer, peer, detail);
         }
     }
 }

@@ -17,7 +17,9 @@ impl Invariant for Bounds {
                 if count > max {
                     findings.violation(
                         Some(member),
-                        format!("{member} stores {count} {name}, exceeding the limit of {max}"),
+                        format!(
+                            "member {member} stores {count} {name}, exceeding the limit of {max}"
+                        ),
                     );
                 }
             }

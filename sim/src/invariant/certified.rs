@@ -13,9 +13,10 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
     let StoredRecords { observer, view, member, .. } = stored;
     let der = view.certificate(member)?;
     let Some(subject) = snapshot.world.find(member) else {
-        let detail =
-            format!("{observer} has {member} in its view, but that member was never enrolled");
-        return Some(Finding { member: Some(*observer), detail });
+        let detail = format!(
+            "member {observer} has {member} in its view, but that member was never enrolled"
+        );
+        return Some(Finding::new(Some(*observer), detail));
     };
 
     let issued = snapshot.world.certificate(subject);
@@ -35,7 +36,7 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
     }
 
     let detail = format!(
-        "{observer} stores a certificate for {subject} that does not belong to that member"
+        "member {observer} stores a certificate for member {subject} that does not belong to that member"
     );
-    Some(Finding { member: Some(subject), detail })
+    Some(Finding::pair(*observer, subject, detail))
 }

@@ -25,7 +25,7 @@ impl Invariant for Confirmed {
             && snapshot.truth.facts[observer].correct
         {
             let detail = format!(
-                "{observer} joined through only {contacts} of {} required contacts",
+                "member {observer} joined through only {contacts} of {} required contacts",
                 snapshot.params.contacts
             );
             findings.violation(Some(observer), detail);

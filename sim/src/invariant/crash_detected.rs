@@ -50,10 +50,10 @@ impl Invariant for CrashDetected {
 
         for (observer, subject) in self.overdue.update(snapshot, listed, can_learn, is_overdue) {
             let detail = format!(
-                "{observer} still considers {subject} live more than {:?} after it departed",
+                "member {observer} still lists member {subject} more than {:?} after it departed",
                 bound(subject)
             );
-            findings.violation(Some(subject), detail);
+            findings.pair(observer, subject, detail);
         }
     }
 }

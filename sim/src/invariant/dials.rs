@@ -33,8 +33,8 @@ impl Invariant for Dials {
             let fact = &snapshot.truth.facts[from];
             let restarted = fact.started.is_some_and(|started| started >= self.checked_at);
             if dials > allowed && !restarted && fact.correct {
-                let detail = format!("{from} dialled {to} {dials} times in {span:?}");
-                findings.violation(Some(from), detail);
+                let detail = format!("member {from} dialled member {to} {dials} times in {span:?}");
+                findings.pair(from, to, detail);
             }
         }
 

@@ -136,7 +136,7 @@ impl DisabledRings {
                 .map(|accuser| (accuser, self.ring_order.between(ring, accuser, member).collect()))
                 .collect();
             let detail = format!(
-                "{member} disabled ring {ring} without cause; accusers and skipped members: {skipped:?}"
+                "member {member} disabled ring {ring} without cause; accusers and skipped members: {skipped:?}"
             );
             findings.violation(Some(member), detail);
         }

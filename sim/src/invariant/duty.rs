@@ -89,9 +89,9 @@ impl Duty {
             };
             if self.is_ready(closest, snapshot) {
                 let detail = format!(
-                    "{observer} has no accusation against {subject} on ring {ring}; {closest} should have issued one"
+                    "member {observer} has no accusation against member {subject} on ring {ring}; member {closest} should have issued one"
                 );
-                findings.violation(Some(closest), detail);
+                findings.pair(closest, subject, detail);
             }
         }
     }

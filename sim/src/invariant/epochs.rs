@@ -64,7 +64,8 @@ impl Epochs {
             let is_erased = has_restarted && snapshot.truth.facts[member].erased >= last.started;
             let repeats = has_restarted && epoch == last.epoch;
             if (epoch < last.epoch || repeats) && !is_erased {
-                let detail = format!("{member}'s own epoch went from {} to {epoch}", last.epoch);
+                let detail =
+                    format!("member {member}'s own epoch went from {} to {epoch}", last.epoch);
                 findings.violation(Some(member), detail);
             }
 
@@ -91,10 +92,10 @@ impl Epochs {
             let before = stored.by_subject.insert(subject, member.epoch).unwrap_or(0);
             if member.epoch < before {
                 let detail = format!(
-                    "{observer}'s stored epoch for {subject} decreased from {before} to {}",
+                    "member {observer}'s stored epoch for member {subject} decreased from {before} to {}",
                     member.epoch
                 );
-                findings.violation(Some(subject), detail);
+                findings.pair(observer, subject, detail);
             }
         }
     }

@@ -23,7 +23,7 @@ impl Invariant for EqualRoots {
             let equal_roots = first_view.digest() == second_view.digest();
             if equal_roots != equal_records {
                 let detail = format!(
-                    "{first} and {second} have equal records: {equal_records}, equal roots: {equal_roots}"
+                    "members {first} and {second} have equal records: {equal_records}, equal roots: {equal_roots}"
                 );
                 findings.violation(Some(first), detail);
             }

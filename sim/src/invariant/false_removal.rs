@@ -55,11 +55,13 @@ impl Invariant for FalseRemoval {
         };
 
         let excuse = if is_excused { "; round trips exceed the ping timeout" } else { "" };
-        let detail = format!("{observer} falsely reports it as down; {predecessors}{excuse}");
+        let detail = format!(
+            "member {observer} falsely reports member {subject} down; {predecessors}{excuse}"
+        );
         if is_excused {
             findings.excused(Some(subject), detail);
         } else {
-            findings.violation(Some(subject), detail);
+            findings.pair(observer, subject, detail);
         }
     }
 }

@@ -30,6 +30,6 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
     }
 
     let issued = note.issued().0 as i64 - true_time.0 as i64;
-    let detail = format!("{observer} stores a note from {owner} dated {issued} ms from now");
-    Some(Finding { member: snapshot.world.find(&owner), detail })
+    let detail = format!("member {observer} stores a note from {owner} dated {issued} ms from now");
+    Some(Finding::new(snapshot.world.find(&owner), detail))
 }

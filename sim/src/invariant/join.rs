@@ -12,7 +12,7 @@
 //! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
 
 use super::{Findings, Invariant, lost::findable_contacts};
-use crate::world::snapshot::Snapshot;
+use crate::{numbers, world::snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{Mono, view::State};
 use std::collections::BTreeMap;
@@ -63,12 +63,15 @@ impl Invariant for Join {
                     let Some(contact) = contacts(snapshot, *newcomer, since).next() else {
                         return true;
                     };
-                    Some(format!("has not synced with {contact} within the detection bound"))
+                    Some((
+                        contact,
+                        format!("has not synced with member {contact} within the detection bound"),
+                    ))
                 }
             };
 
-            if let Some(fault) = fault {
-                findings.violation(Some(*newcomer), format!("{newcomer} {fault}"));
+            if let Some((member, fault)) = fault {
+                findings.pair(*newcomer, member, format!("member {newcomer} {fault}"));
             }
             false
         });
@@ -142,8 +145,8 @@ impl Synced {
         })
     }
 
-    /// Describes what is wrong with the view of `newcomer`, if anything.
-    fn fault(&self, snapshot: &Snapshot<'_>, newcomer: usize) -> Option<String> {
+    /// Describes what is wrong with the view of `newcomer`, and returns a member that it has wrong.
+    fn fault(&self, snapshot: &Snapshot<'_>, newcomer: usize) -> Option<(usize, String)> {
         let Self { at, contact, .. } = self;
         let truth = snapshot.truth;
 
@@ -158,15 +161,17 @@ impl Synced {
         let is_revived =
             |member: &&usize| snapshot.views.live(newcomer, **member) && is_same_run(**member);
 
-        let missing: Vec<_> = self.live.iter().filter(is_missing).collect();
-        let revived: Vec<_> = self.down.iter().filter(is_revived).collect();
-        if missing.is_empty() && revived.is_empty() {
-            return None;
-        }
+        let missing: Vec<_> = self.live.iter().filter(is_missing).copied().collect();
+        let revived: Vec<_> = self.down.iter().filter(is_revived).copied().collect();
+        let (fault, members) = if missing.is_empty() {
+            ("lists the crashed", revived)
+        } else {
+            ("does not list", missing)
+        };
 
+        let first = *members.first()?;
+        let members = numbers::member_list(&members);
         let after = snapshot.now().since(*at);
-        Some(format!(
-            "lacks {missing:?} and lists the dead {revived:?}, {after:?} after syncing with {contact}"
-        ))
+        Some((first, format!("{fault} {members}, {after:.1?} after syncing with member {contact}")))
     }
 }

@@ -26,8 +26,11 @@ impl Invariant for LeastFixpoint {
             for suspicion in &suspicions {
                 if let Some(problem) = self.find_inconsistency(snapshot, &view, suspicion) {
                     let subject = snapshot.world.index(&suspicion.member.id);
-                    findings
-                        .violation(Some(subject), format!("{observer} on {subject}: {problem}"));
+                    findings.pair(
+                        observer,
+                        subject,
+                        format!("member {observer}, about member {subject}: {problem}"),
+                    );
                 }
             }
 
@@ -35,7 +38,7 @@ impl Invariant for LeastFixpoint {
             let least = self.least_fixpoint(snapshot, &view, &suspicions);
             if down != least {
                 let detail = format!(
-                    "{observer} considers {down:?} skippable, but its records support {least:?}"
+                    "member {observer} considers members {down:?} skippable, but its records support {least:?}"
                 );
                 findings.violation(Some(observer), detail);
             }

@@ -21,7 +21,7 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
 
     let StoredRecords { observer, member: owner, .. } = stored;
     let detail = format!(
-        "{observer} stores a note from {owner} that enables rings {enabled:?} and out-of-range rings {beyond:?} (k = {k})"
+        "member {observer} stores a note from {owner} that enables rings {enabled:?} and out-of-range rings {beyond:?} (k = {k})"
     );
-    Some(Finding { member: snapshot.world.find(owner), detail })
+    Some(Finding::new(snapshot.world.find(owner), detail))
 }

@@ -125,12 +125,18 @@ pub struct Findings {
 impl Findings {
     /// Reports a violation, with the affected member and a description.
     pub fn violation(&mut self, member: Option<usize>, detail: impl Into<String>) {
-        self.violations.push(Finding { member, detail: detail.into() });
+        self.violations.push(Finding::new(member, detail));
+    }
+
+    /// Reports a violation in what `observer` knows or does about `member`. Reports explain it from
+    /// the observer's view.
+    pub fn pair(&mut self, observer: usize, member: usize, detail: impl Into<String>) {
+        self.violations.push(Finding::pair(observer, member, detail));
     }
 
     /// Reports an excused violation. `detail` should state the excuse.
     pub fn excused(&mut self, member: Option<usize>, detail: impl Into<String>) {
-        self.excused.push(Finding { member, detail: detail.into() });
+        self.excused.push(Finding::new(member, detail));
     }
 }
 
@@ -139,11 +145,41 @@ impl Findings {
 pub struct Finding {
     /// The affected member, if any.
     pub member: Option<usize>,
-    /// Description of the violation.
+    /// The member whose view of it is at fault, if any.
+    pub observer: Option<usize>,
+    /// Description of the violation, which names both.
     pub detail: String,
 }
 
+impl Finding {
+    pub(crate) fn new(member: Option<usize>, detail: impl Into<String>) -> Self {
+        Self { member, observer: None, detail: detail.into() }
+    }
+
+    pub(crate) fn pair(observer: usize, member: usize, detail: impl Into<String>) -> Self {
+        Self { member: Some(member), observer: Some(observer), detail: detail.into() }
+    }
+}
+
 impl Snapshot<'_> {
+    /// Describes how the records of two members with different digests differ.
+    pub(crate) fn difference(&self, first: usize, second: usize) -> Finding {
+        let records = |observer, member| {
+            let view = self.view(observer)?;
+            let id = self.world.id(member);
+            Some((view.note(&id).map(<[u8]>::to_vec), view.member(&id)?.state))
+        };
+        let differs = |member: &usize| records(first, *member) != records(second, *member);
+
+        let both = format!("members {first} and {second}");
+        match (0..self.world.len()).find(differs) {
+            Some(member) => {
+                Finding::pair(first, member, format!("{both} disagree about member {member}"))
+            }
+            None => Finding::pair(first, second, format!("{both} have different digests")),
+        }
+    }
+
     fn view(&self, member: usize) -> Option<View<'_>> {
         self.world.running_member(member).map(|member| member.view())
     }
@@ -182,7 +218,7 @@ impl Snapshot<'_> {
     }
 
     /// Returns the members that match `predicate`, as a bitset like a row of the views.
-    fn bits(&self, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<u64> {
+    pub(crate) fn bits(&self, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<u64> {
         let mut bits = vec![0; self.world.len().div_ceil(64)];
         for (member, fact) in self.truth.facts.iter().enumerate() {
             bits[member / 64] |= u64::from(predicate(fact)) << (member % 64);

@@ -55,7 +55,7 @@ impl Invariant for NoteRate {
             let notes = counters.signed - counters.accusations - counters.answer_batches;
             if u128::from(notes) > allowed {
                 let detail = format!(
-                    "{member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}"
+                    "member {member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}"
                 );
                 findings.violation(Some(member), detail);
             }

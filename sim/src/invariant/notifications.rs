@@ -20,9 +20,9 @@ impl Invariant for Notifications {
                 if state.is_some_and(State::is_live) != reported_live {
                     let reported = if reported_live { "live" } else { "out" };
                     let detail = format!(
-                        "{observer} was notified that {subject} is {reported}, but its view has {state:?}"
+                        "member {observer} was notified that member {subject} is {reported}, but its view has {state:?}"
                     );
-                    findings.violation(Some(subject), detail);
+                    findings.pair(observer, subject, detail);
                 }
             }
         }

@@ -94,7 +94,7 @@ impl Recovery {
             let detail = format!(
                 "member {from} failed to {what}, {after:.1?} after the last fault: {reason}"
             );
-            findings.violation(Some(to.unwrap_or(from)), detail);
+            findings.pair(from, to.unwrap_or(from), detail);
         }
     }
 
@@ -117,8 +117,9 @@ impl Recovery {
                 && let Some((member, fault)) = present.iter().find_map(fault)
             {
                 let after = snapshot.now().since(calm);
-                findings.violation(
-                    Some(member),
+                findings.pair(
+                    observer,
+                    member,
                     format!("member {observer} {fault}, {after:.1?} after the last fault"),
                 );
                 self.reported.insert(observer);

@@ -44,7 +44,7 @@ impl Invariant for Slow {
 
             if is_established && is_pinging && is_silent {
                 let detail = format!(
-                    "{member} did not report that its round trips take longer than {:?}",
+                    "member {member} did not report that its round trips take longer than {:?}",
                     snapshot.params.slow_rtt()
                 );
                 findings.violation(Some(member), detail);

@@ -21,8 +21,9 @@ impl Invariant for Spin {
             let wakeups = snapshot.world.idle_wakeups(member);
             let is_spinning = wakeups >= SPIN_THRESHOLD && snapshot.truth.facts[member].correct;
             if is_spinning && self.reported.insert(member) {
-                let detail =
-                    format!("{member} requested {wakeups} consecutive wakeups with nothing to do");
+                let detail = format!(
+                    "member {member} requested {wakeups} consecutive wakeups with nothing to do"
+                );
                 findings.violation(Some(member), detail);
             }
         }

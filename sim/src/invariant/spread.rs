@@ -59,12 +59,15 @@ impl Spread {
                     continue;
                 }
 
-                let record = if sample.are_accused { "valid accusation" } else { "note" };
+                let record =
+                    if sample.are_accused { "valid accusation against" } else { "note of" };
                 let source = sample.source;
                 let age = now.since(sample.taken);
-                let detail =
-                    format!("{observer} is missing the {record} that {source} had {age:?} ago");
-                findings.violation(snapshot.world.find(&subject), detail);
+                let subject = snapshot.world.index(&subject);
+                let detail = format!(
+                    "member {observer} is missing the {record} member {subject} that member {source} had {age:?} ago"
+                );
+                findings.pair(observer, subject, detail);
             }
         }
     }

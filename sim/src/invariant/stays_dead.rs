@@ -33,10 +33,10 @@ impl Invariant for StaysDead {
         {
             self.dead.remove(&subject);
             let detail = format!(
-                "{} reports it as up after it was down in every view",
+                "member {} reports member {subject} up after it was down in every view",
                 observation.observer
             );
-            findings.violation(Some(subject), detail);
+            findings.pair(observation.observer, subject, detail);
         }
     }
 

@@ -39,11 +39,10 @@ impl Invariant for StaysListed {
         };
 
         for (observer, subject) in self.overdue.update(snapshot, missing, counts, is_overdue) {
-            let state = world.sees(observer, subject).map(|view| view.state);
             let detail = format!(
-                "{observer} has not considered {subject} live for more than {bound:?}: {state:?}"
+                "member {observer} has not listed member {subject} for more than {bound:?}"
             );
-            findings.violation(Some(subject), detail);
+            findings.pair(observer, subject, detail);
         }
     }
 }

@@ -46,9 +46,9 @@ impl Invariant for ValidAccusations {
         let ring = accusation.ring;
         let mut blame = |reason: &str| {
             let detail = format!(
-                "{observer} considers {accuser}'s accusation against {accused} on ring {ring} valid, but {reason}"
+                "member {observer} considers member {accuser}'s accusation against member {accused} on ring {ring} valid, but {reason}"
             );
-            findings.violation(Some(accused), detail);
+            findings.pair(observer, accused, detail);
         };
 
         if !suspicion.member.mask.enabled(ring) {

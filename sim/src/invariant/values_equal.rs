@@ -86,8 +86,10 @@ impl ValuesEqual {
             let hops = hops.get_or_insert_with(|| hops_to(snapshot, owner, now - per_hop));
             let Some(bound) = hops[reader].map(|hops| per_hop * hops) else { continue };
             if age > bound && is_steady(reader, now - bound) && self.reported.insert(owner) {
-                let detail = format!("{reader} is missing values signed more than {bound:?} ago");
-                findings.violation(Some(owner), detail);
+                let detail = format!(
+                    "member {reader} is missing values that member {owner} signed more than {bound:?} ago"
+                );
+                findings.pair(reader, owner, detail);
             }
         }
     }
@@ -102,7 +104,8 @@ impl ValuesEqual {
                 && started.is_some_and(|at| at + bound < snapshot.now())
                 && snapshot.truth.is_steady(member, snapshot.now() - bound);
             if is_late && self.reported.insert(member) {
-                let detail = format!("{member} does not have all values {bound:?} after it joined");
+                let detail =
+                    format!("member {member} does not have all values {bound:?} after it joined");
                 findings.violation(Some(member), detail);
             }
         }
@@ -186,8 +189,11 @@ impl Invariant for ValuesEqual {
                     && snapshot.view(*member).is_some_and(|view| !are_equal(&own, &view, &id))
             };
             let stale: Vec<usize> = members.iter().copied().filter(is_stale).collect();
-            if !stale.is_empty() {
-                findings.violation(Some(owner), format!("{stale:?} are missing its latest values"));
+            if let Some(first) = stale.first() {
+                let stale = crate::numbers::member_list(&stale);
+                let detail =
+                    format!("the latest values of member {owner} have not reached {stale}");
+                findings.pair(*first, owner, detail);
             }
         }
     }
@@ -206,7 +212,7 @@ fn check_pair(snapshot: &Snapshot<'_>, first: usize, second: usize, findings: &m
         let is_same_version = version(&first_view, &id) == version(&second_view, &id);
         if is_same_version && !are_equal(&first_view, &second_view, &id) {
             let detail = format!(
-                "{first} and {second} have different values for {owner} with the same version"
+                "members {first} and {second} have different values of member {owner} with the same version"
             );
             findings.violation(Some(owner), detail);
         }

@@ -1,9 +1,6 @@
 //! Grid charts: the accusation matrix and the heat maps of view errors.
 
-use super::{
-    scale::Scale,
-    time::{self, Lanes, WIDTH},
-};
+use super::{scale::Scale, time};
 use crate::{
     numbers,
     trace::{Edge, HeatMap, Trace},
@@ -14,7 +11,7 @@ use std::fmt::Write as _;
 /// Number of colour steps.
 const STEPS: usize = 7;
 /// Height of a heat map with many rows.
-const TALL: f64 = 300.0;
+const TALL: f64 = 200.0;
 /// Row height in a heat map with few rows.
 const ROW: f64 = 18.0;
 /// Side length of the matrix.
@@ -29,10 +26,10 @@ pub(super) fn heat(trace: &Trace) -> Markup {
     let has_errors = |heat: &HeatMap| heat.cells.iter().flatten().any(|cell| *cell > 0);
     html! {
         @if has_errors(&trace.observers) || has_errors(&trace.subjects) {
-            (map(trace, &trace.observers, "Wrong views: one row per observer", "of its view is wrong"))
-            (map(trace, &trace.subjects, "Misjudged members: one row per subject", "of the observers are wrong about it"))
+            (map(trace, &trace.observers, "by observer", "of its view is wrong"))
+            (map(trace, &trace.subjects, "by subject", "of the observers are wrong about it"))
             p.legend {
-                "fraction of wrong pairs in the row:"
+                "fraction of wrong pairs in the row, excused or not:"
                 @for step in 0..STEPS {
                     span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { rect class={ "h" (step) } width="26" height="14" {} } (name(step)) }
                 }
@@ -54,11 +51,8 @@ fn name(step: usize) -> &'static str {
 }
 
 fn map(trace: &Trace, heat: &HeatMap, title: &str, measure: &str) -> Markup {
-    let lanes = Lanes::new(trace);
-    let time = time::scale(trace);
-    let rows = heat.cells.len();
-    let top = 20.0 + lanes.height() + 30.0;
-    let bottom = top + (rows as f64 * ROW).min(TALL);
+    let top = 30.0;
+    let bottom = top + (heat.cells.len() as f64 * ROW).min(TALL);
     let members = Scale { from: 0.0, to: trace.header.members as f64, start: top, end: bottom };
 
     let worst = heat.cells.iter().flatten().max().copied().unwrap_or(0);
@@ -67,25 +61,23 @@ fn map(trace: &Trace, heat: &HeatMap, title: &str, measure: &str) -> Markup {
         per_row => format!("; {per_row} members per row"),
     };
 
-    html! {
-        figure {
-            svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label={ (title) ". At worst " (f64::from(worst) / 10.0) " % " (measure) "." } {
-                rect.sheet x=(time.start) y=(top) width=(time.end - time.start) height=(bottom - top) {}
-                (lanes.draw(20.0, &[(top, bottom)]))
-                (time::axis(time, top, bottom))
-                (time::name(time, bottom, "virtual time, seconds"))
-                @for (step, path) in paths(heat, time, members).iter().enumerate() {
-                    @if !path.is_empty() { path class={ "h" (step) } d=(path) {} }
-                }
-                @for tick in members.ticks(5) {
-                    @if tick < members.to {
-                        text.tick x=(time.start - 8.0) y=(members.at(tick) + 9.0) text-anchor="end" { (time::label(tick)) }
-                    }
-                }
-                text.axis-name x="4" y=(top - 10.0) { (title) (grouping) }
+    let label = format!("Wrong pairs {title}. At worst {} % {measure}.", f64::from(worst) / 10.0);
+    time::chart(trace, &label, |time| {
+        let content = html! {
+            rect.sheet x=(time.start) y=(top) width=(time.end - time.start) height=(bottom - top) {}
+            (time::axis(time, top, bottom))
+            @for (step, path) in paths(heat, time, members).iter().enumerate() {
+                @if !path.is_empty() { path class={ "h" (step) } d=(path) {} }
             }
-        }
-    }
+            @for tick in members.ticks(heat.cells.len().min(5)) {
+                @if tick < members.to {
+                    text.tick x=(time.start - 8.0) y=(members.at(tick) + 9.0) text-anchor="end" { (time::label(tick)) }
+                }
+            }
+            text.axis-name x="4" y=(top - 10.0) { (title) (grouping) }
+        };
+        (content, bottom)
+    })
 }
 
 /// Returns one SVG path per colour step, covering all its cells. Cells adjacent in time are merged

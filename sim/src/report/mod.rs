@@ -6,19 +6,22 @@
 
 mod curves;
 mod grid;
+mod plot;
 mod ring;
+mod rows;
 mod scale;
 mod tables;
 mod terminal;
 mod time;
 mod words;
 
+pub use plot::{Plot, Series};
 pub use terminal::{excused_removals, report_summary};
 pub use words::run_command;
 
 use crate::{
     numbers,
-    trace::{Trace, WrongPair},
+    trace::{Explanation, Trace},
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -36,26 +39,26 @@ pub fn report_page(trace: &Trace) -> String {
         header {
             @if is_pass { div.verdict.pass { "✓ pass" } } @else { div.verdict.fail { "✗ fail" } }
             h1 { (header.name) }
+            p.outcome { (words::headline(trace)) }
             p.soft {
                 (numbers::members(header.members)) " · seed " (header.seed) " · "
                 (numbers::seconds(header.until_s)) " of virtual time · digest "
                 code { (outcome.digest) } " · ifrit-sim " (header.version)
             }
+            p.soft { (outcome.network) @for condition in &header.conditions { " · " (condition) } }
             div.command { code { (words::command(trace)) } }
         }
         @if let Some(description) = crate::scenario::description(&header.scenario) {
             p.shows { (description) }
         }
         section { (tables::expectations(trace)) }
-        @if let Some(pair) = &trace.wrong_pair {
-            section { h2 { "What went wrong" } (wrong_pair(trace, pair)) }
+        @if !trace.explanations.is_empty() {
+            section { h2 { "What went wrong" } @for it in &trace.explanations { (explanation(trace, it)) } }
         }
+        section { h2 { "What applications saw" } (curves::charts(trace)) }
         section { h2 { "What happened" } (sentences(&words::story(trace))) }
-        section { h2 { "Convergence" } figure { (curves::convergence(trace)) } }
-        section { h2 { "Rings" } (ring::diagrams(trace)) }
-        section { h2 { "Accusations" } (grid::accusations(trace)) }
         section { h2 { "Wrong views" } (grid::heat(trace)) }
-        section { h2 { "Traffic" } figure { (curves::traffic(trace)) } }
+        section { h2 { "Accusations" } (grid::accusations(trace)) (ring::diagrams(trace)) }
         section { h2 { "Violations" } (tables::violations(trace)) }
         section { h2 { "Removed members" } (tables::removals(trace)) }
         section { h2 { "Statistics" } (tables::stats(trace)) }
@@ -82,16 +85,13 @@ fn document(title: &str, body: &Markup) -> String {
     page.into_string()
 }
 
-fn wrong_pair(trace: &Trace, pair: &WrongPair) -> Markup {
-    let faults = words::faults_before(trace, pair);
+fn explanation(trace: &Trace, explanation: &Explanation) -> Markup {
     html! {
-        p { strong { (words::wrong_pair(pair)) } }
-        p.soft { (words::knowledge(pair)) ":" }
-        ul {
-            li { (pair.explanation.conclusion) }
-            @for finding in &pair.explanation.findings { li { (finding) } }
+        p { strong { (words::violation(&explanation.witness)) } }
+        @for (heading, items) in words::explanation(trace, explanation) {
+            p.soft { (heading) ":" }
+            ul { @for item in items { li { (item) } } }
         }
-        @if !faults.is_empty() { p.soft { "faults until then:" } (sentences(&faults)) }
     }
 }
 

@@ -42,14 +42,21 @@ const CLASSES: [(&str, &str); 6] = [
     ("disturbed", "temporarily disturbed"),
 ];
 
-/// Renders the ring diagrams and their legend.
+/// Renders the diagrams of the rings that have accusations, and their legend.
 pub(super) fn diagrams(trace: &Trace) -> Markup {
     let summaries: BTreeMap<_, _> =
         trace.members.iter().map(|summary| (summary.member, summary)).collect();
     let used = |class: &str| summaries.values().any(|summary| self::class(summary) == class);
 
+    let is_used = |ring: &&Ring| trace.edges.iter().any(|edge| edge.rings.contains(&ring.ring));
+    let rings = Vec::from_iter(trace.rings.iter().filter(is_used));
+    if rings.is_empty() {
+        return html! {};
+    }
+
     html! {
-        div.pair { @for ring in &trace.rings { (diagram(trace, ring, &summaries)) } }
+        p.soft { "Of the " (numbers::plural(trace.header.rings.into(), "ring")) ", these have the most accusations:" }
+        div.pair.rings { @for ring in rings { (diagram(trace, ring, &summaries)) } }
         p.legend {
             @for (class, meaning) in CLASSES {
                 @if used(class) {
@@ -107,7 +114,7 @@ fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
             }
             figcaption {
                 "Ring " (ring.ring) ": " (numbers::members(ring.order.len())) " in clockwise order; "
-                @if chords.is_empty() { "no accusations" } @else { (numbers::plural(chords.len(), "accuser/accused pair")) }
+                (numbers::plural(chords.len(), "accuser/accused pair"))
                 @if chords.len() > CHORDS { ", of which " (CHORDS) " are drawn" }
             }
         }

@@ -20,7 +20,7 @@ impl Scale {
 
     /// Returns about `wanted` round tick values within the range.
     pub(super) fn ticks(&self, wanted: usize) -> Vec<f64> {
-        let step = nice((self.to - self.from) / wanted as f64);
+        let step = nice((self.to - self.from) / wanted.max(1) as f64);
         let first = (self.from / step).ceil() as i64;
         (first..)
             .map(|n| n as f64 * step)

@@ -193,6 +193,11 @@ fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
         ("sent per member per second: mean", numbers::bytes(bytes.mean)),
         ("sent per member per second: p99", numbers::bytes(bytes.p99)),
         ("sent per member per second: max", numbers::bytes(bytes.max)),
+        ("largest kinds of traffic", outcome.traffic.shares()),
+        ("accusations by correct members", numbers::count(outcome.records.accusations)),
+        ("accusations that reached a correct accused", numbers::count(outcome.records.accused)),
+        ("rebuttals", numbers::count(outcome.records.rebuttals)),
+        ("notes", numbers::count(outcome.records.notes)),
         (
             "CPU time per member per virtual second",
             or_dash(outcome.cpu_us_per_member_per_s, |us| format!("{us:.0} µs")),

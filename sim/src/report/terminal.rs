@@ -1,14 +1,18 @@
-//! Terminal summary of a run. At most 80 columns wide, it starts with the verdict and ends with the
-//! command that reproduces the run.
+//! Terminal summary of a run. It starts with the outcome, and ends with the command that reproduces
+//! the run. All other lines are wrapped at 80 columns.
 
-use super::words;
+use super::{
+    rows::{Row, rows},
+    words,
+};
 use crate::{
     numbers,
     run::{Expectation, Violation},
-    trace::{Band, MemberSummary, Sample, SubjectState, Trace},
+    trace::{Explanation, MemberSummary, Sample, SubjectState, Trace},
     world::snapshot::Excuse,
 };
 use anstyle::{AnsiColor, Style};
+use ifrit_node::internals::escaped;
 use std::{collections::BTreeMap, fmt::Display};
 
 const GOOD: Style = AnsiColor::Green.on_default().bold();
@@ -22,39 +26,31 @@ const WIDTH: usize = 80;
 const LEFT: usize = 10;
 /// Width of the timeline.
 const LINE: usize = 66;
-/// Maximum number of lines in each section.
-const EVENTS: usize = 6;
-const VIOLATIONS: usize = 5;
+/// Maximum number of the worst affected members that are listed.
 const WORST: usize = 3;
-/// Maximum number of members listed for an event.
-const NAMED: usize = 3;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// Returns a short, coloured summary of the run. Print it with `anstream`, which strips colours
 /// when writing to a file.
 pub fn report_summary(trace: &Trace) -> String {
-    let mut lines = vec![verdict(trace), escape(&trace.outcome.network.to_string()), String::new()];
-    lines.extend(trace.expectations.iter().map(expectation));
-    if !trace.expectations.is_empty() {
-        lines.push(String::new());
-    }
-    lines.extend(timeline(trace));
-    lines.push(String::new());
-
     let outcome = &trace.outcome;
-    lines.extend(violations(&outcome.violations, BAD, "✗", "violation"));
-    lines.extend(wrong_pair(trace));
-    lines.extend(violations(&outcome.excused, DIM, "·", "excused violation"));
-    lines.extend(excused_removals(&outcome.excused_removals).map(|line| paint(DIM, line)));
-    if !outcome.not_exercised.is_empty() {
-        let names = escape(&outcome.not_exercised.join(" · "));
-        lines.push(paint(DIM, format!("not exercised: {names}")));
-    }
+    let paragraphs =
+        [heading(trace), trace.expectations.iter().map(expectation).collect(), timeline(trace)];
+    let mut paragraphs = Vec::from(paragraphs);
 
-    lines.extend(worst(trace));
-    lines.push(stats(trace));
-    lines.push(format!("{}  {}", paint(DIM, "rerun"), escape(&words::command(trace))));
-    lines.join("\n") + "\n"
+    paragraphs.extend(explanations(trace));
+    let is_allowed = |violation: &&Violation| {
+        let name = &violation.invariant;
+        !name.starts_with("expect.")
+            && trace.explanations.iter().all(|it| it.witness.invariant != *name)
+    };
+    paragraphs.push(tolerated("allowed", outcome.violations.iter().filter(is_allowed)));
+    paragraphs.push(tolerated("excused", outcome.excused.iter()));
+    paragraphs.push(worst(trace));
+    paragraphs.push(stats(trace));
+
+    paragraphs.retain(|lines| !lines.is_empty());
+    Vec::from_iter(paragraphs.iter().map(|lines| lines.join("\n") + "\n")).join("\n")
 }
 
 /// Returns a one-line summary of the excused removals, if there were any.
@@ -68,89 +64,115 @@ fn paint(style: Style, text: impl Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// Escapes control characters, so that text from a file cannot control the terminal.
-fn escape(text: &str) -> String {
-    let safe =
-        |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(safe).collect()
-}
+/// Escapes `text`, and breaks it between words. The first line starts at the column `first`, without
+/// an indent of its own, and the others at `rest`.
+fn wrap(text: &str, first: usize, rest: usize) -> String {
+    let mut wrapped = String::new();
+    let mut column = first;
 
-fn truncate(text: &str, width: usize) -> String {
-    let text = escape(text);
-    if text.chars().count() <= width {
-        return text;
+    // A unit stays with its number.
+    let text = escaped(text).replace(" %", "\u{a0}%").replace(" s ", "\u{a0}s ");
+    for word in text.split(' ') {
+        let len = word.chars().count();
+        if wrapped.is_empty() {
+            column += len;
+        } else if column + 1 + len > WIDTH {
+            wrapped += &format!("\n{:rest$}", "");
+            column = rest + len;
+        } else {
+            wrapped.push(' ');
+            column += 1 + len;
+        }
+        wrapped += word;
     }
-    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+    wrapped.replace('\u{a0}', " ")
 }
 
-fn verdict(trace: &Trace) -> String {
+/// Wraps `text` as a paragraph with a hanging indent.
+fn indented(text: &str, indent: usize) -> String {
+    format!("{:indent$}{}", "", wrap(text, indent, indent + 2))
+}
+
+fn heading(trace: &Trace) -> Vec<String> {
     let header = &trace.header;
     let outcome = &trace.outcome;
     let verdict = if outcome.passed() { paint(GOOD, "✓ PASS") } else { paint(BAD, "✗ FAIL") };
-    let took =
-        format!("{} in {}", numbers::seconds(header.until_s), numbers::seconds(outcome.wall_s));
-    let rest = format!("seed {} · {} · {took}", header.seed, numbers::members(header.members));
+    let run = format!(
+        "{} · seed {} · {} · {} in {}",
+        header.name,
+        header.seed,
+        numbers::members(header.members),
+        numbers::seconds(header.until_s),
+        numbers::seconds(outcome.wall_s)
+    );
 
-    let name = truncate(&header.name, WIDTH.saturating_sub(12 + rest.chars().count()));
-    format!("{verdict}  {}  {rest}", paint(BOLD, name))
+    let mut lines =
+        vec![format!("{verdict}  {}", paint(BOLD, wrap(&words::headline(trace), 8, 8)))];
+    let facts = [run, outcome.network.to_string(), header.conditions.join(" · ")];
+    lines.extend(facts.iter().filter(|fact| !fact.is_empty()).map(|fact| indented(fact, 0)));
+    lines
 }
 
 fn expectation(expectation: &Expectation) -> String {
     let sign = if expectation.holds { paint(GOOD, "✓") } else { paint(BAD, "✗") };
-    let name = truncate(&expectation.name.replace('_', " "), 26);
-    let limit = truncate(&expectation.limit, 12);
-    let seen = truncate(&expectation.seen, 36);
+    let name = escaped(&expectation.name);
+    let limit = escaped(&expectation.limit);
+    let seen = wrap(&expectation.seen, 44, 44);
     let seen = if expectation.holds { seen } else { paint(BAD, seen) };
     format!("  {sign} {name:<26} {limit:<12} {seen}")
 }
 
-/// Renders the events, view sizes and view errors over time.
+/// Renders the events, and what applications saw over time.
 fn timeline(trace: &Trace) -> Vec<String> {
-    let mut lines: Vec<_> =
-        trace.bands.iter().take(EVENTS).map(|band| event(trace, band)).collect();
-    if trace.bands.len() > EVENTS {
-        let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
-        lines.push(paint(DIM, format!("{:LEFT$}… and {more}", "")));
-    }
+    let mut lines: Vec<_> = rows(trace).iter().map(|row| event(trace, row)).collect();
 
     let columns = columns(trace);
-    let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
-    lines.push(format!("{:<LEFT$}{}", "view", views(&columns)));
-    lines.push(format!("{:<LEFT$}{}", "wrong", wrong(&columns, most)));
+    let peak = |value: fn(&Sample) -> f64| trace.samples.iter().map(value).fold(0.0, f64::max);
+    let wrong = peak(|sample| sample.wrong as f64);
+    let excused = peak(|sample| sample.excused as f64);
+
+    let mut chart =
+        |name: &str, bars: String| lines.push(format!("{name:<LEFT$}{}", bars.trim_end()));
+    chart("view", views(&columns));
+    chart("wrong", bars(&columns, BAD, wrong.max(excused), |sample| sample.wrong as f64));
+    if excused > 0.0 {
+        chart("excused", bars(&columns, DIM, wrong.max(excused), |sample| sample.excused as f64));
+    }
+    let traffic = peak(|sample| sample.bytes.mean);
+    chart("traffic", bars(&columns, Style::new(), traffic, |sample| sample.bytes.mean));
 
     let end = numbers::seconds(trace.header.until_s);
     let room = LINE - 1;
     lines.push(paint(DIM, format!("{:LEFT$}0{end:>room$}", "")));
 
-    let sizes = trace.outcome.view;
-    let size = if sizes.min == sizes.max {
-        sizes.min.to_string()
-    } else {
-        format!("{} to {}", sizes.min, sizes.max)
+    let pairs = |count: f64| numbers::plural(count as usize, "wrong pair");
+    let at_worst = match (wrong > 0.0, excused > 0.0) {
+        (false, false) => "never wrong".into(),
+        (true, false) => format!("peak of {}", pairs(wrong)),
+        (false, true) => format!("peak of {}, all excused", pairs(excused)),
+        (true, true) => {
+            format!("peak of {}, and {} excused", pairs(wrong), numbers::count(excused as u64))
+        }
     };
-    let at_worst = if most == 0 {
-        "never wrong".into()
-    } else {
-        format!("peak of {}", numbers::plural(most as usize, "wrong pair"))
-    };
-    lines.push(format!(
-        "{:LEFT$}final view size: {size}, expected: {}; {at_worst}",
-        "", sizes.expected
+    let sizes = words::view_sizes(trace);
+    let expected = trace.outcome.view.expected;
+    lines.push(indented(
+        &format!("final view size: {sizes}, expected: {expected}; {at_worst}"),
+        LEFT,
     ));
     lines
 }
 
-/// Returns the worst sample for each column, or `None` for columns past the end of the run.
-fn columns(trace: &Trace) -> Vec<Option<&Sample>> {
+/// Returns the samples in each column.
+fn columns(trace: &Trace) -> Vec<Vec<&Sample>> {
     let end = trace.header.until_s;
-    let mut columns = vec![None; LINE];
+    let mut columns = vec![Vec::new(); LINE];
     for (at, sample) in trace.samples.iter().enumerate() {
         let from = if at == 0 { 0.0 } else { sample.at_s };
         let until = trace.samples.get(at + 1).map_or(sample.at_s, |next| next.at_s - 1e-9);
-        for place in &mut columns[column(from, end)..=column(until, end)] {
-            if place.is_none_or(|current: &Sample| sample.wrong > current.wrong) {
-                *place = Some(sample);
-            }
+        let first = column(from, end);
+        for samples in &mut columns[first..=column(until, end).max(first)] {
+            samples.push(sample);
         }
     }
     columns
@@ -160,132 +182,98 @@ fn column(at: f64, end: f64) -> usize {
     ((at / end * LINE as f64) as usize).min(LINE - 1)
 }
 
-/// Renders the smallest view in each column, relative to the expected size.
-fn views(columns: &[Option<&Sample>]) -> String {
-    let mut text = String::new();
-    for sample in columns {
-        let Some(sample) = sample else {
-            text.push(' ');
-            continue;
+/// Renders the smallest view in each column, relative to the largest expected size.
+fn views(columns: &[Vec<&Sample>]) -> String {
+    let bar = |samples: &Vec<&Sample>| {
+        let share = |sample: &&Sample| {
+            f64::from(sample.view.min) / f64::from(sample.expected.max.max(sample.view.max).max(1))
         };
-
-        if sample.wrong == 0 {
-            text += &paint(GOOD, BARS[7]);
-        } else {
-            // The full bar is reserved for accurate views.
-            let share = f64::from(sample.view.min) / f64::from(sample.expected.max.max(1));
-            let level = ((share * 7.0) as usize).min(6);
-            text += &paint(FAULT, BARS[level]);
-        }
-    }
-    text
-}
-
-fn wrong(columns: &[Option<&Sample>], most: u64) -> String {
-    let level = |wrong: u64| ((wrong as f64 / most as f64).sqrt() * 7.0).ceil() as usize;
-    columns
-        .iter()
-        .map(|sample| match sample {
+        match samples.iter().map(share).reduce(f64::min) {
             None => " ".into(),
-            Some(sample) if sample.wrong == 0 => paint(DIM, '·'),
-            Some(sample) => paint(BAD, BARS[level(sample.wrong).min(7)]),
-        })
-        .collect()
-}
-
-/// Renders an event on the timeline, placing its label wherever it fits.
-fn event(trace: &Trace, band: &Band) -> String {
-    let end = trace.header.until_s;
-    let until = band.until_s.unwrap_or(end);
-    let from = column(band.from_s, end);
-    let to = column(until, end);
-
-    let is_moment = until <= band.from_s;
-    let marks = if is_moment { "▼".to_owned() } else { "━".repeat(to - from + 1) };
-    let style = if band.kind == "lie" { BAD } else { FAULT };
-    let marks = paint(style, marks);
-
-    let whom = if band.struck == 0 || band.struck > NAMED {
-        String::new()
-    } else {
-        format!(" ({})", numbers::member_list(&band.members, band.struck))
-    };
-    let words =
-        escape(&format!("{} {}{whom}", band.label, numbers::time_range(band.from_s, until)));
-
-    let last = if is_moment { from } else { to };
-    let left = LEFT + from;
-    let right = WIDTH - (LEFT + last) - 2;
-    if words.chars().count() <= right {
-        format!("{:left$}{marks} {words}", "")
-    } else if words.chars().count() < left {
-        let room = left - 1;
-        format!("{words:>room$} {marks}")
-    } else {
-        format!("{:left$}{marks}\n{:LEFT$}{}", "", "", truncate(&words, WIDTH - LEFT))
-    }
-}
-
-fn violations(violations: &[Violation], style: Style, sign: &str, noun: &str) -> Vec<String> {
-    if violations.is_empty() {
-        return Vec::new();
-    }
-
-    let mut lines =
-        vec![paint(style, format!("{sign} {}", numbers::plural(violations.len(), noun)))];
-    for violation in violations.iter().take(VIOLATIONS) {
-        let about = violation.member.map_or(String::new(), |member| format!("member {member}: "));
-        let text = format!(
-            "{} {}: {about}{}",
-            numbers::seconds(violation.at_s),
-            violation.invariant,
-            violation.detail
-        );
-        lines.push(format!("  {}", truncate(&text, WIDTH - 2)));
-    }
-
-    if violations.len() > VIOLATIONS {
-        lines.push(paint(DIM, format!("  … and {} more", violations.len() - VIOLATIONS)));
-    }
-    lines.push(String::new());
-    lines
-}
-
-/// Explains one wrong view of a failed run.
-fn wrong_pair(trace: &Trace) -> Vec<String> {
-    let Some(pair) = &trace.wrong_pair else { return Vec::new() };
-    let mut lines = vec![paint(BOLD, wrap(&words::wrong_pair(pair), 0))];
-
-    lines.push(paint(DIM, format!("  {}", words::knowledge(pair))));
-    lines.push(wrap(&pair.explanation.conclusion, 4));
-    lines.extend(pair.explanation.findings.iter().map(|finding| wrap(finding, 4)));
-
-    let faults = words::faults_before(trace, pair);
-    if !faults.is_empty() {
-        lines.push(paint(DIM, "  faults until then"));
-    }
-    lines.extend(faults.iter().map(|fault| wrap(&format!("{}: {}", fault.when, fault.text), 4)));
-
-    lines.push(String::new());
-    lines
-}
-
-/// Indents `text`, and breaks it between words. Continuation lines are indented further.
-fn wrap(text: &str, indent: usize) -> String {
-    let mut lines = Vec::new();
-    let mut line = " ".repeat(indent);
-
-    for word in escape(text).split(' ') {
-        if line.chars().count() + word.chars().count() > WIDTH {
-            lines.push(line.trim_end().to_owned());
-            line = " ".repeat(indent + 2);
+            Some(_) if samples.iter().all(|sample| (sample.wrong, sample.excused) == (0, 0)) => {
+                paint(GOOD, BARS[7])
+            }
+            // The full bar is reserved for accurate views.
+            Some(share) => paint(FAULT, BARS[((share * 7.0) as usize).min(6)]),
         }
-        line += word;
-        line.push(' ');
+    };
+    columns.iter().map(bar).collect()
+}
+
+/// Renders the peak of a value in each column, on a square-root scale that ends at `most`.
+fn bars(columns: &[Vec<&Sample>], style: Style, most: f64, value: fn(&Sample) -> f64) -> String {
+    let bar = |samples: &Vec<&Sample>| match samples.iter().copied().map(value).reduce(f64::max) {
+        None => " ".into(),
+        Some(0.0) => paint(DIM, '·'),
+        Some(peak) => paint(style, BARS[(((peak / most).sqrt() * 7.0) as usize).min(7)]),
+    };
+    columns.iter().map(bar).collect()
+}
+
+/// Renders a row of events on the timeline, placing its label wherever it fits.
+fn event(trace: &Trace, row: &Row<'_>) -> String {
+    let end = trace.header.until_s;
+    let mut marks = [' '; LINE];
+    for band in &row.bands {
+        let until = band.until_s.unwrap_or(end).max(band.from_s);
+        let mark = if until == band.from_s { '▼' } else { '━' };
+        marks[column(band.from_s, end)..=column(until, end)].fill(mark);
     }
 
-    lines.push(line.trim_end().to_owned());
-    lines.join("\n")
+    let marks = String::from_iter(marks);
+    let left = LEFT + marks.chars().take_while(|mark| *mark == ' ').count();
+    let right = WIDTH - left - marks.trim().chars().count();
+    let marks = paint(if row.is_adversary() { BAD } else { FAULT }, marks.trim());
+
+    let words = format!("{}: {}", row.when(), row.label);
+    let label = escaped(&words);
+    if label.chars().count() < right {
+        format!("{:left$}{marks} {label}", "")
+    } else if label.chars().count() < left {
+        let room = left - 1;
+        format!("{label:>room$} {marks}")
+    } else {
+        format!("{}\n{:left$}{marks}", indented(&words, LEFT), "")
+    }
+}
+
+/// Explains each failed check that has a witness. Checks with the same witness share a paragraph.
+fn explanations(trace: &Trace) -> Vec<Vec<String>> {
+    let event = |it: &Explanation| (it.witness.at_s, it.witness.observer, it.witness.member);
+    let mut paragraphs = Vec::new();
+
+    for group in trace.explanations.chunk_by(|a, b| event(a) == event(b)) {
+        let mut lines = Vec::new();
+        for Explanation { witness, .. } in group {
+            let all =
+                trace.outcome.violations.iter().filter(|it| it.invariant == witness.invariant);
+            let text = words::violation(witness) + &others(all.count());
+            lines.push(format!("{} {}", paint(BAD, "✗"), paint(BOLD, wrap(&text, 2, 2))));
+        }
+
+        for (heading, items) in words::explanation(trace, &group[0]) {
+            lines.push(paint(DIM, indented(&heading, 2)));
+            lines.extend(items.iter().map(|item| indented(item, 4)));
+        }
+        paragraphs.push(lines);
+    }
+    paragraphs
+}
+
+/// Mentions the further violations of a check that has `count` in all.
+fn others(count: usize) -> String {
+    if count > 1 { format!(" (and {} more)", count - 1) } else { String::new() }
+}
+
+/// Lists the first violation of each invariant, for those that do not fail the run.
+fn tolerated<'a>(why: &str, violations: impl Iterator<Item = &'a Violation>) -> Vec<String> {
+    let mut by_name = BTreeMap::new();
+    for violation in violations {
+        by_name.entry(&violation.invariant).or_insert((violation, 0)).1 += 1;
+    }
+
+    let line = |(first, count)| format!("· {why}: {}{}", words::violation(first), others(count));
+    by_name.into_values().map(|entry| paint(DIM, indented(&line(entry), 0))).collect()
 }
 
 /// Lists falsely removed members, followed by members whose views were wrong for longer than the
@@ -297,7 +285,7 @@ fn worst(trace: &Trace) -> Vec<String> {
         let first = numbers::seconds(removal.first_s.into());
         let why = removal.cause();
         lines.push(format!(
-            "  member {}: falsely removed by {by}, first at {first}, {why}",
+            "member {}: falsely removed by {by}, first at {first}, {why}",
             removal.subject
         ));
     }
@@ -310,9 +298,7 @@ fn worst(trace: &Trace) -> Vec<String> {
         trace.members.iter().filter(|summary| summary.wrong_s > median).collect();
     outliers.sort_by_key(|summary| std::cmp::Reverse(summary.wrong_s));
     for MemberSummary { member, wrong_s, .. } in outliers {
-        lines.push(format!(
-            "  member {member}: view was wrong for {wrong_s} s (median: {median} s)"
-        ));
+        lines.push(format!("member {member}: view was wrong for {wrong_s} s (median: {median} s)"));
     }
 
     if lines.is_empty() {
@@ -320,22 +306,27 @@ fn worst(trace: &Trace) -> Vec<String> {
     }
 
     let mut section = vec![paint(DIM, "worst affected")];
-    section.extend(lines.iter().take(WORST).map(|line| truncate(line, WIDTH)));
-    section.push(String::new());
+    section.extend(lines.iter().take(WORST).map(|line| indented(line, 2)));
     section
 }
 
-fn stats(trace: &Trace) -> String {
+fn stats(trace: &Trace) -> Vec<String> {
     let outcome = &trace.outcome;
     let bytes = outcome.traffic.bytes_per_member_per_s;
-    let detection = match outcome.detection.all_s {
-        Some(all_s) => format!(" · crash detected by all in {}", numbers::seconds(all_s)),
-        None => String::new(),
-    };
+    let [mean, max] = [bytes.mean, bytes.max].map(numbers::bytes);
 
-    format!(
-        "{}/s sent per member, max {}/s{detection}",
-        numbers::bytes(bytes.mean),
-        numbers::bytes(bytes.max)
-    )
+    let facts = [
+        words::crashes(trace),
+        excused_removals(&outcome.excused_removals),
+        Some(format!("signed: {}", words::records(trace))),
+        Some(format!("sent per member: {mean}/s, at most {max}/s; {}", outcome.traffic.shares())),
+    ];
+    let mut lines = Vec::from_iter(facts.iter().flatten().map(|fact| indented(fact, 0)));
+
+    if !outcome.not_exercised.is_empty() {
+        let names = outcome.not_exercised.join(", ");
+        lines.push(paint(DIM, indented(&format!("not exercised: {names}"), 0)));
+    }
+    lines.push(format!("{}  {}", paint(DIM, "rerun"), escaped(&words::command(trace))));
+    lines
 }

@@ -1,15 +1,12 @@
 //! Prose description of a run.
 
+use super::rows::rows;
 use crate::{
     numbers,
-    trace::{Band, Edge, SubjectState, Trace, WrongPair, WrongPairKind},
+    run::{CrashDetection, Violation},
+    trace::{Band, Explanation, SubjectState, Trace},
 };
 use std::collections::BTreeSet;
-
-/// Maximum number of events described.
-const EVENTS: usize = 12;
-/// Maximum number of faults listed before a wrong view.
-const FAULTS_BEFORE: usize = 5;
 
 /// A sentence about a point or interval in the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +22,10 @@ fn untimed(text: String) -> Sentence {
 
 /// Describes the events of the run, their consequences and the final state.
 pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
-    let end = trace.header.until_s;
-    let mut timed: Vec<_> =
-        trace.bands.iter().take(EVENTS).map(|band| (band.from_s, event(band, end))).collect();
+    let mut timed: Vec<_> = rows(trace)
+        .into_iter()
+        .map(|row| (row.from_s, Sentence { when: row.when(), text: format!("{}.", row.label) }))
+        .collect();
     let states = [
         SubjectState::Healthy,
         SubjectState::Gone,
@@ -40,61 +38,136 @@ pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
 
     let mut story = vec![untimed(setting(trace))];
     story.extend(timed.into_iter().map(|(_, sentence)| sentence));
-    if trace.bands.len() > EVENTS {
-        let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
-        story.push(untimed(format!("… and {more}.")));
-    }
-    story.push(untimed(accused(trace)));
+    story.push(untimed(format!("Correct members signed {}.", records(trace))));
     story.push(untimed(views(trace)));
     story
 }
 
-/// Says who was wrong about whom, and when.
-pub(super) fn wrong_pair(pair: &WrongPair) -> String {
-    let WrongPair { observer, member, .. } = pair;
-    let since = numbers::seconds(pair.since_s.into());
-    let period = numbers::time_range(pair.since_s.into(), pair.at_s.into());
-    let mistake = if pair.is_listed { "wrongly lists" } else { "does not list" };
+/// Says which checks have failed, and what the applications have seen.
+pub(super) fn headline(trace: &Trace) -> String {
+    let outcome = &trace.outcome;
+    let mut parts = Vec::new();
 
-    match pair.kind {
-        WrongPairKind::FalseRemoval => {
-            format!(
-                "first false removal: member {observer} reports member {member} down at {since}"
-            )
-        }
-        WrongPairKind::AtTheEnd => {
-            format!("wrong at the end: member {observer} {mistake} member {member}, since {since}")
-        }
-        WrongPairKind::Last => {
-            format!("last wrong view: member {observer} {mistake} member {member}, {period}")
-        }
-        WrongPairKind::Longest => {
-            format!("longest wrong view: member {observer} {mistake} member {member}, {period}")
-        }
+    let names = outcome.violations.iter().map(|violation| violation.invariant.as_str());
+    let violated: BTreeSet<_> = names.filter(|name| !name.starts_with("expect.")).collect();
+    parts.push(match violated.len() {
+        0 => "invariants hold".to_owned(),
+        count => format!("{} violated", numbers::plural(count, "invariant")),
+    });
+
+    let unmet = trace.expectations.iter().filter(|expectation| !expectation.holds).count();
+    if unmet > 0 {
+        parts.push(format!("{} not met", numbers::plural(unmet, "expectation")));
+    }
+    parts.push(removals(trace));
+
+    let view = outcome.view;
+    if (view.min, view.max) != (view.expected, view.expected) {
+        parts.push(format!("final views of {} instead of {}", view_sizes(trace), view.expected));
+    } else if outcome.converged_at_s.is_none() {
+        parts.push("some view is wrong at the end".into());
+    }
+    parts.join("; ")
+}
+
+/// Says how often running members were removed.
+fn removals(trace: &Trace) -> String {
+    let outcome = &trace.outcome;
+    let mut parts = Vec::new();
+
+    if outcome.false_removals.pairs > 0 {
+        parts.push(numbers::plural(outcome.false_removals.pairs as usize, "false removal"));
+    }
+    if !outcome.excused_removals.is_empty() {
+        let count =
+            outcome.excused_removals.values().fold(0, |sum: u64, count| sum.saturating_add(*count));
+        let excuses = Vec::from_iter(outcome.excused_removals.keys().map(ToString::to_string));
+        let count = numbers::plural(count as usize, "removal");
+        parts.push(format!("{count}, excused by {}", excuses.join(" and ")));
+    }
+
+    if !parts.is_empty() {
+        parts.join("; ")
+    } else if trace.samples.iter().any(|sample| sample.excused > 0) {
+        "views were wrong about disturbed members".into()
+    } else {
+        "no false removal".into()
     }
 }
 
-/// Introduces the explanation of a wrong pair.
-pub(super) fn knowledge(pair: &WrongPair) -> String {
-    format!("what member {} knew at {}", pair.observer, numbers::seconds(pair.at_s.into()))
+/// Returns the range of the final view sizes.
+pub(super) fn view_sizes(trace: &Trace) -> String {
+    let view = trace.outcome.view;
+    if view.min == view.max {
+        view.min.to_string()
+    } else {
+        format!("{} to {}", view.min, view.max)
+    }
 }
 
-/// Returns the latest faults that began before a pair was explained. Those that struck the pair
-/// itself take priority.
-pub(super) fn faults_before(trace: &Trace, pair: &WrongPair) -> Vec<Sentence> {
-    let is_earlier = |band: &&Band| band.from_s <= pair.at_s.into() && !band.is_workload();
-    let strikes_pair = |band: &Band| {
-        let is_member = |member| band.members.contains(&member);
-        band.members.is_empty() || is_member(pair.observer) || is_member(pair.member)
+/// Says what a check has found, and when.
+pub(super) fn violation(violation: &Violation) -> String {
+    let check = violation.invariant.trim_start_matches("expect.");
+    format!("{check} at {}: {}", numbers::seconds(violation.at_s), violation.detail)
+}
+
+/// Returns the parts of an explanation that have any content: each a heading and its items.
+pub(super) fn explanation(trace: &Trace, explanation: &Explanation) -> Vec<(String, Vec<String>)> {
+    let Explanation { witness, knowledge, excuse, faults, other_faults } = explanation;
+    let members =
+        Vec::from_iter(BTreeSet::from_iter(witness.observer.into_iter().chain(witness.member)));
+    let list = |bands: &[Band]| {
+        let when = |band: &Band| {
+            numbers::time_range(band.from_s, band.until_s.unwrap_or(trace.header.until_s))
+        };
+        Vec::from_iter(bands.iter().map(|band| format!("{}: {}", when(band), band.label)))
     };
 
-    // Bands are in chronological order, and the sort is stable.
-    let mut faults: Vec<_> = trace.bands.iter().filter(is_earlier).collect();
-    faults.sort_by_key(|band| strikes_pair(band));
-    faults.drain(..faults.len().saturating_sub(FAULTS_BEFORE));
+    let mut parts = Vec::new();
+    if let Some((summary, observer)) = knowledge.as_ref().zip(witness.observer) {
+        let heading = format!("what member {observer} knew at {}", numbers::seconds(witness.at_s));
+        parts.push((
+            heading,
+            [&summary.conclusion].into_iter().chain(&summary.findings).cloned().collect(),
+        ));
+    }
+    parts.push((format!("faults that affected {}", numbers::member_list(&members)), list(faults)));
+    parts.push(("faults elsewhere at that time".into(), list(other_faults)));
+    parts.push((
+        "outside the guarantees".into(),
+        Vec::from_iter(excuse.map(|it| it.describe().to_owned())),
+    ));
 
-    faults.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
-    faults.into_iter().map(|band| event(band, trace.header.until_s)).collect()
+    parts.retain(|(_, items)| !items.is_empty());
+    parts
+}
+
+/// Summarises the detection of the crashes, if there were any.
+pub(super) fn crashes(trace: &Trace) -> Option<String> {
+    let crashes = &trace.outcome.crashes;
+    let mut parts = vec![numbers::plural(crashes.len(), "crash")];
+
+    if let Some(slowest) = crashes.iter().filter_map(|crash| crash.last_s).reduce(f64::max) {
+        parts.push(format!("slowest detection {}", numbers::seconds(slowest)));
+    }
+    let is_missed = |crash: &&CrashDetection| crash.missed_by > 0;
+    match crashes.iter().filter(is_missed).count() {
+        0 => {}
+        missed => parts.push(format!("{missed} not detected by all before a restart or the end")),
+    }
+    (!crashes.is_empty()).then(|| parts.join(", "))
+}
+
+/// Counts the records that correct members have signed.
+pub(super) fn records(trace: &Trace) -> String {
+    let records = trace.outcome.records;
+    let count = |count: u64, noun| numbers::plural(count as usize, noun);
+    format!(
+        "{} and {}, including {}",
+        count(records.accusations, "accusation"),
+        count(records.notes, "note"),
+        count(records.rebuttals, "rebuttal")
+    )
 }
 
 fn setting(trace: &Trace) -> String {
@@ -117,41 +190,6 @@ fn setting(trace: &Trace) -> String {
     )
 }
 
-fn event(band: &Band, end: f64) -> Sentence {
-    let until = band.until_s.unwrap_or(end);
-    let whom = match band.struck {
-        0 => String::new(),
-        struck => format!(": {}", numbers::member_list(&band.members, struck)),
-    };
-    let label =
-        if band.kind == "lie" { format!("adversary {}", band.label) } else { band.label.clone() };
-    Sentence { when: numbers::time_range(band.from_s, until), text: format!("{label}{whom}.") }
-}
-
-fn accused(trace: &Trace) -> String {
-    let sum = |field: fn(&Edge) -> u32| {
-        trace.edges.iter().map(|edge| u64::from(field(edge))).sum::<u64>()
-    };
-    let count = sum(|edge| edge.count);
-    let rebutted = sum(|edge| edge.rebutted);
-    if count == 0 {
-        return "No member was accused.".into();
-    }
-
-    let removed: BTreeSet<_> = trace.removals.iter().map(|removal| removal.subject).collect();
-    let outcome = match removed.len() {
-        0 => "No member was removed.".to_owned(),
-        members => {
-            format!("Accusations removed {} from at least one view.", numbers::members(members))
-        }
-    };
-    format!(
-        "Members made {}, and the accused rebutted {}. {outcome}",
-        numbers::plural(count as usize, "accusation"),
-        numbers::count(rebutted)
-    )
-}
-
 /// Describes the removals of members in the given state. Also returns the time of the first one.
 fn removed(trace: &Trace, was: SubjectState) -> Option<(f64, Sentence)> {
     let removals: Vec<_> = trace.removals.iter().filter(|removal| removal.was == was).collect();
@@ -159,7 +197,7 @@ fn removed(trace: &Trace, was: SubjectState) -> Option<(f64, Sentence)> {
     let last = removals.iter().map(|removal| removal.last_s).max()?;
 
     let members: Vec<_> = removals.iter().map(|removal| removal.subject).collect();
-    let who = numbers::member_list(&members, members.len());
+    let who = numbers::member_list(&members);
 
     let fewest = removals.iter().map(|removal| removal.observers).min()?;
     let most = removals.iter().map(|removal| removal.observers).max()?;
@@ -202,15 +240,15 @@ fn views(trace: &Trace) -> String {
         .fold(0.0, f64::max);
     let accuracy = match outcome.converged_at_s {
         None => "some views are still wrong".to_owned(),
-        Some(0.0) => "no view was ever wrong".to_owned(),
+        Some(0.0) => "no checked view was ever wrong".to_owned(),
         Some(at) if at >= calm_s && calm_s > 0.0 => {
             format!(
-                "all views have been accurate since {}, {} after the last event ended",
+                "all checked views have been accurate since {}, {} after the last event ended",
                 numbers::seconds(at),
                 numbers::seconds(at - calm_s)
             )
         }
-        Some(at) => format!("all views have been accurate since {}", numbers::seconds(at)),
+        Some(at) => format!("all checked views have been accurate since {}", numbers::seconds(at)),
     };
 
     format!("At the end {sizes} (expected: {}); {accuracy}.", view.expected)

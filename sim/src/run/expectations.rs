@@ -1,7 +1,9 @@
 //! Checks the outcome of a run against the scenario's expectations.
 
-use super::{Outcome, Verdict, Violation, messages::MessageTotals, outcome::round};
-use crate::{numbers::plural, scenario::Expect, world::Snapshot};
+use super::{
+    Outcome, Verdict, Violation, messages::MessageTotals, outcome::round, witness::Witnesses,
+};
+use crate::{invariant::Finding, numbers::plural, scenario::Expect, world::Snapshot};
 use core::{fmt::Display, time::Duration};
 use ifrit_core::{
     internals::MESSAGE_DIAL_TIMEOUT,
@@ -48,28 +50,37 @@ pub struct Expectation {
     pub holds: bool,
 }
 
+impl Expectation {
+    /// Returns `true` if the run has exercised the expectation, and has not met it.
+    pub fn is_refuted(&self) -> bool {
+        !self.holds && !self.seen.starts_with(NOT_EXERCISED)
+    }
+}
+
 /// Sets the verdict of the run, and records each unmet expectation as a violation.
 pub(super) fn evaluate(
     expect: &Expect,
     mut outcome: Outcome,
     extra: Extra,
     snapshot: &Snapshot<'_>,
+    witnesses: &mut Witnesses<'_>,
 ) -> (Outcome, Vec<Expectation>) {
-    let expectations = compare(expect, &outcome, extra, snapshot);
+    let expectations = compare(expect, &outcome, extra, snapshot, witnesses);
     let missed: Vec<_> = expectations.iter().filter(|expectation| !expectation.holds).collect();
 
-    let is_allowed = |name: &String| {
-        expect.violations.contains(name) || expect.violations_allowed.contains(name)
-    };
-    let is_violated = outcome.violations.iter().any(|violation| !is_allowed(&violation.invariant));
+    let is_violated =
+        outcome.violations.iter().any(|violation| !expect.allows(&violation.invariant));
     outcome.verdict = if is_violated || !missed.is_empty() { Verdict::Fail } else { Verdict::Pass };
 
-    outcome.violations.extend(missed.into_iter().map(|expectation| Violation {
-        invariant: format!("expect.{}", expectation.name),
-        at_s: round(extra.until.as_secs_f64()),
-        member: None,
-        detail: expectation.seen.clone(),
-    }));
+    for expectation @ Expectation { name, seen, .. } in missed {
+        let violation = match witnesses.of(name).filter(|_| expectation.is_refuted()) {
+            Some(witness) => {
+                Violation { detail: format!("{seen}: {}", witness.detail), ..witness.clone() }
+            }
+            None => Violation::new(format!("expect.{name}"), extra.until, Finding::new(None, seen)),
+        };
+        outcome.violations.push(violation);
+    }
     (outcome, expectations)
 }
 
@@ -79,6 +90,7 @@ fn compare(
     outcome: &Outcome,
     extra: Extra,
     snapshot: &Snapshot<'_>,
+    witnesses: &mut Witnesses<'_>,
 ) -> Vec<Expectation> {
     let mut checks = Checks::default();
     checks.removals(expect, outcome);
@@ -88,7 +100,7 @@ fn compare(
     }
     checks.convergence(expect, outcome, extra);
     checks.view_sizes(expect, outcome);
-    checks.pairs(expect, snapshot);
+    checks.pairs(expect, snapshot, witnesses);
     checks.messages(expect, extra);
     checks.transitions(expect, outcome, extra);
     checks.traffic(expect, outcome, extra);
@@ -167,7 +179,7 @@ impl Checks {
         }
     }
 
-    fn pairs(&mut self, expect: &Expect, snapshot: &Snapshot<'_>) {
+    fn pairs(&mut self, expect: &Expect, snapshot: &Snapshot<'_>, witnesses: &mut Witnesses<'_>) {
         let view = |member: usize| {
             let is_member = member < snapshot.world.len();
             Some(is_member.then(|| snapshot.world.running_member(member))??.view())
@@ -179,6 +191,11 @@ impl Checks {
                 Some(own) => ignorance(snapshot, own, member, view(member)),
                 None => Some(is_down(observer)),
             };
+            if let Some(fault) = fault.as_ref().filter(|fault| !fault.starts_with(NOT_EXERCISED)) {
+                let detail = format!("asked about member {member}, member {observer} {fault}");
+                witnesses.offer("knows", snapshot.now(), Finding::pair(observer, member, detail));
+            }
+
             let limit = format!("{observer} knows {member}");
             self.add("knows", fault.is_none(), limit, fault.unwrap_or_else(|| "it does".into()));
         }
@@ -186,7 +203,14 @@ impl Checks {
         if let Some(pair @ [first, second]) = expect.equal_digests {
             let (holds, seen) = match pair.map(|member| view(member).map(|view| view.digest())) {
                 [Some(one), Some(other)] if one == other => (true, "equal".into()),
-                [Some(_), Some(_)] => (false, "different".into()),
+                [Some(_), Some(_)] => {
+                    witnesses.offer(
+                        "equal_digests",
+                        snapshot.now(),
+                        snapshot.difference(first, second),
+                    );
+                    (false, "different".into())
+                }
                 [None, _] => (false, is_down(first)),
                 [_, None] => (false, is_down(second)),
             };

@@ -148,6 +148,19 @@ impl Expected {
         (self.wrong_views == 0).then_some(self.last_wrong)
     }
 
+    /// Returns an observer that is still present, and a member in the wrong state in its view.
+    pub(super) fn wrong_pair(&self, truth: &GroundTruth, views: &Views) -> Option<(usize, usize)> {
+        let is_wrong =
+            |observer: &usize| self.wrong[*observer] > 0 && truth.facts[*observer].is_present();
+        (0..self.wrong.len()).filter(is_wrong).find_map(|observer| {
+            let (live, matters) = self.of(observer)?;
+            let differs = |member: &usize| {
+                has(matters, *member) && has(live, *member) != views.live(observer, *member)
+            };
+            Some((observer, (0..self.wrong.len()).find(differs)?))
+        })
+    }
+
     /// Returns two bitsets: the members that `observer` should see as live, and the members whose
     /// state is checked. Returns `None` if the observer's view is not checked.
     pub fn of(&self, observer: usize) -> Option<(&[u64], &[u64])> {

@@ -84,6 +84,10 @@ impl HeldOutCounter {
         self.observers = self.observers.max(present.len());
     }
 
+    pub(super) fn reports(&self) -> u64 {
+        self.reports
+    }
+
     pub(super) fn stats(&self) -> HeldOut {
         let worst = self.seconds.values().max().copied().unwrap_or(0);
         HeldOut {

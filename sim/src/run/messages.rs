@@ -95,6 +95,12 @@ impl Messages {
         }
     }
 
+    /// Returns a sender and a recipient whose last message has not arrived.
+    pub(super) fn outstanding(&self) -> Option<(usize, usize)> {
+        let is_outstanding = |pair: &Pair| pair.expected < pair.sent || !pair.backlog.is_empty();
+        self.pairs.iter().find_map(|(ends, pair)| is_outstanding(pair).then_some(*ends))
+    }
+
     pub(super) fn on_delivered(&mut self, pair: (usize, usize), bytes: &[u8]) {
         // Byzantine members may send messages of their own.
         let Some(pair) = self.pairs.get_mut(&pair) else { return };

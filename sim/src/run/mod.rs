@@ -22,20 +22,23 @@ mod script;
 mod selector;
 mod stats;
 mod timeline;
+mod usage;
+mod witness;
 
 pub(crate) use {runner::Runner, script::CERTIFICATE_AGE};
 
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
-    Detection, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates, Traffic, Transitions,
-    Verdict, ViewSizes, Violation,
+    CrashDetection, Detection, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
+    RecordCounts, Traffic, Transitions, Verdict, ViewSizes, Violation,
 };
 
 use crate::{
     scenario::{Action, Adversary, Error, Scenario},
-    world::{Observation, snapshot::Snapshot},
+    world::{CoreStep, Observation, snapshot::Snapshot},
 };
+use core::{ops::RangeInclusive, time::Duration};
 
 /// Observes a run without affecting it. Reports are built from the data that a listener collects.
 pub trait Listener {
@@ -55,20 +58,39 @@ pub trait Listener {
     /// Called every virtual second and at the end of the run, with the expected views.
     fn on_second(&mut self, _snapshot: &Snapshot<'_>, _expected: &Expected) {}
 
+    /// Called with an event that shows why a check may fail. It replaces any earlier witness of that
+    /// check. An expectation may still be met in the end.
+    fn on_witness(&mut self, _snapshot: &Snapshot<'_>, _witness: &Violation) {}
+
+    /// Returns the part of the run in which [`on_step`](Self::on_step) should be called, if any.
+    /// Decoding steps makes a run several times slower.
+    fn steps_wanted(&self) -> Option<RangeInclusive<Duration>> {
+        None
+    }
+
+    /// Called with each step of a member's core, before the notifications that it has caused.
+    fn on_step(&mut self, _snapshot: &Snapshot<'_>, _step: &CoreStep) {}
+
     /// Called when the run ends, with the scenario's expectations and the observed values.
-    fn on_end(&mut self, _snapshot: &Snapshot<'_>, _expectations: Vec<Expectation>) {}
+    fn on_end(&mut self, _snapshot: &Snapshot<'_>, _expectations: &[Expectation]) {}
 }
 
 /// Options for a run.
 #[derive(Default)]
 pub struct Options<'a> {
-    /// The listener that observes the run, if any.
-    pub listener: Option<&'a mut dyn Listener>,
+    /// The listeners that observe the run.
+    pub listeners: Vec<&'a mut dyn Listener>,
+}
+
+impl Options<'_> {
+    fn tell(&mut self, mut call: impl FnMut(&mut dyn Listener)) {
+        self.listeners.iter_mut().for_each(|listener| call(*listener));
+    }
 }
 
 impl std::fmt::Debug for Options<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Options").field("listener", &self.listener.is_some()).finish()
+        f.debug_struct("Options").field("listeners", &self.listeners.len()).finish()
     }
 }
 

@@ -2,12 +2,13 @@
 //! keys never change.
 
 use crate::{
+    invariant::Finding,
     numbers,
     world::{Stack, snapshot::Excuse},
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The results and statistics of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,6 +19,8 @@ pub struct Outcome {
     pub scenario: String,
     /// The seed.
     pub seed: u64,
+    /// The values of `--set`, by key.
+    pub settings: BTreeMap<String, String>,
     /// Initial number of members.
     pub members: usize,
     /// The parameters of the network.
@@ -50,6 +53,10 @@ pub struct Outcome {
     pub transitions: Transitions,
     /// Crash detection latency.
     pub detection: Detection,
+    /// Each crash and its detection, in the order of the crashes.
+    pub crashes: Vec<CrashDetection>,
+    /// The records that correct members signed or had to answer.
+    pub records: RecordCounts,
     /// Traffic sent by correct members.
     pub traffic: Traffic,
     /// CPU time per member per virtual second.
@@ -60,7 +67,7 @@ pub struct Outcome {
     pub wall_s: f64,
     /// Peak resident set size of the process.
     pub peak_rss_bytes: Option<u64>,
-    /// Hash of everything except CPU time, wall-clock time and memory. Identical runs have the same
+    /// Hash of everything except the settings, CPU time, wall-clock time and memory. Identical runs have the same
     /// digest.
     pub digest: String,
 }
@@ -101,12 +108,22 @@ pub enum Verdict {
 pub struct Violation {
     /// Name of the invariant or expectation.
     pub invariant: String,
-    /// Time at which the violation was observed.
+    /// Time at which the violation was observed. For an expectation, that of its witness, or else the
+    /// end of the run.
     pub at_s: f64,
     /// The affected member, if any.
     pub member: Option<usize>,
+    /// The member whose view of it is at fault, if any.
+    pub observer: Option<usize>,
     /// Description of the violation.
     pub detail: String,
+}
+
+impl Violation {
+    pub(super) fn new(check: impl Into<String>, at: Duration, finding: Finding) -> Self {
+        let Finding { member, observer, detail } = finding;
+        Self { invariant: check.into(), at_s: round(at.as_secs_f64()), member, observer, detail }
+    }
 }
 
 /// View sizes, counted as live members including the observer.
@@ -169,11 +186,58 @@ pub struct Detection {
     pub all_s: Option<f64>,
 }
 
-/// Traffic sent by correct members during the run, including headers.
+/// The detection of one crash by the healthy members that listed the member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CrashDetection {
+    /// The member that crashed.
+    pub member: usize,
+    /// Time of the crash.
+    pub at_s: f64,
+    /// Number of members that reported it down.
+    pub detected_by: u64,
+    /// Number of members that still listed it when it restarted, or when the run ended.
+    pub missed_by: u64,
+    /// Seconds until the first report, if there was one.
+    pub first_s: Option<f64>,
+    /// Seconds until the last report, if there was one.
+    pub last_s: Option<f64>,
+}
+
+/// Numbers of records during the run, summed over the correct members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordCounts {
+    /// Accusations that they signed.
+    pub accusations: u64,
+    /// Accusations against themselves that they received, including those of attackers.
+    pub accused: u64,
+    /// Rebuttals that they signed.
+    pub rebuttals: u64,
+    /// Notes that they signed, including rebuttals.
+    pub notes: u64,
+}
+
+/// Traffic sent by correct members during the run, including headers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Traffic {
     /// Send rates, each averaged over the member's uptime.
     pub bytes_per_member_per_s: Rates,
+    /// The mean rate, split into the kinds of [`ifrit_core::view::Traffic`] and `transport`, which is
+    /// the rest: headers, handshakes, acknowledgements and retransmissions. Kinds without traffic are
+    /// omitted.
+    pub by_kind: BTreeMap<String, f64>,
+}
+
+impl Traffic {
+    /// Names the largest kinds with their shares, as in `52 % transport, 31 % records`.
+    pub(crate) fn shares(&self) -> String {
+        let total: f64 = self.by_kind.values().sum();
+        let mut kinds = Vec::from_iter(&self.by_kind);
+        kinds.sort_by(|a, b| b.1.total_cmp(a.1));
+
+        let share =
+            |(kind, rate): &(&String, &f64)| format!("{:.0} % {kind}", *rate / total * 100.0);
+        Vec::from_iter(kinds.iter().take(3).map(share)).join(", ")
+    }
 }
 
 /// Distribution of a rate across members.
@@ -205,6 +269,7 @@ impl Outcome {
         let mut bare = self.clone();
         bare.cpu_us_per_member_per_s = None;
         bare.wall_s = 0.0;
+        bare.settings.clear();
         bare.peak_rss_bytes = None;
 
         let hash =

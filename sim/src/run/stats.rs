@@ -1,6 +1,6 @@
 //! Collects the statistics of a run.
 
-use super::outcome::{Detection, FalseRemovals, Rates, Transitions, round};
+use super::outcome::{CrashDetection, Detection, FalseRemovals, Transitions, round};
 use crate::world::{
     World,
     snapshot::{Excuse, GroundTruth, Removal, Views},
@@ -27,22 +27,38 @@ pub(super) struct Stats {
     joined: Vec<Option<Mono>>,
     /// Number of state changes, by disturbed subject and observer.
     disturbed: BTreeMap<usize, Vec<u16>>,
+    /// The largest of those numbers.
+    disturbed_max: u16,
+    /// The crashes of the members that have not restarted.
     crashes: BTreeMap<usize, Crash>,
+    /// All crashes so far.
+    history: Vec<CrashDetection>,
+    /// Start time of the run.
+    origin: Mono,
     /// Detection latency for each pair of crashed member and observer.
     detected: Vec<Duration>,
     undetected: Vec<Undetected>,
     /// Longest time for which a crash had gone undetected when the member restarted.
     unnoticed_at_restart: Duration,
-    /// Per member, the bytes sent and the uptime before the run.
-    before: Vec<(u64, Duration)>,
 }
 
 /// A crash that some members have yet to detect.
 #[derive(Debug)]
 struct Crash {
     at: Mono,
+    /// Index in [`Stats::history`].
+    index: usize,
     /// Per observer, whether it has yet to detect the crash.
     waiting: Vec<bool>,
+}
+
+/// The time for which a healthy observer has listed a crashed member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Delay {
+    /// Time since the crash or since the observer joined, whichever is later.
+    pub(super) waited: Duration,
+    pub(super) observer: usize,
+    pub(super) member: usize,
 }
 
 /// A crash that some healthy members did not detect in time.
@@ -64,19 +80,21 @@ impl Stats {
             healthy: 0,
             joined: vec![None; members],
             disturbed: BTreeMap::new(),
+            disturbed_max: 0,
             crashes: BTreeMap::new(),
+            history: Vec::new(),
+            origin: Mono(0),
             detected: Vec::new(),
             undetected: Vec::new(),
             unnoticed_at_restart: Duration::ZERO,
-            before: vec![(0, Duration::ZERO); members],
         }
     }
 
-    /// Records the views and counters at the start of the run.
+    /// Records the views at the start of the run.
     pub(super) fn begin(&mut self, views: &Views, world: &World) {
         self.met = views.clone();
-        for member in 0..self.before.len() {
-            self.before[member] = (world.sent(member), world.uptime(member));
+        self.origin = world.now();
+        for member in 0..self.joined.len() {
             let joined = world.running_member(member).is_some_and(|member| member.view().joined());
             self.joined[member] = joined.then(|| world.now());
         }
@@ -92,12 +110,20 @@ impl Stats {
         }
     }
 
-    /// Records that a restart is about to end the wait for the detection of a crash.
-    pub(super) fn on_restart(&mut self, member: usize, truth: &GroundTruth, now: Mono) {
-        let waiting =
-            self.crashes.get(&member).into_iter().flat_map(|crash| self.waiting(crash, truth, now));
-        let longest = waiting.map(|(_, waited)| waited).max().unwrap_or_default();
-        self.unnoticed_at_restart = self.unnoticed_at_restart.max(longest);
+    /// Records that a restart is about to end the wait for the detection of a crash. Returns the
+    /// longest wait, if any observer is still waiting.
+    pub(super) fn on_restart(
+        &mut self,
+        member: usize,
+        truth: &GroundTruth,
+        now: Mono,
+    ) -> Option<Delay> {
+        let waiting = Vec::from_iter(self.waiting(member, truth, now));
+        let longest = waiting.iter().copied().max()?;
+
+        self.history[self.crashes[&member].index].missed_by = waiting.len() as u64;
+        self.unnoticed_at_restart = self.unnoticed_at_restart.max(longest.waited);
+        Some(longest)
     }
 
     pub(super) fn unnoticed_at_restart(&self) -> Duration {
@@ -131,7 +157,10 @@ impl Stats {
                     && views.live(observer, member)
             };
             let waiting = (0..truth.facts.len()).map(should_detect).collect();
-            self.crashes.insert(member, Crash { at: now, waiting });
+            self.crashes.insert(member, Crash { at: now, index: self.history.len(), waiting });
+
+            let at_s = round(now.since(self.origin).as_secs_f64());
+            self.history.push(CrashDetection { member, at_s, ..CrashDetection::default() });
         }
     }
 
@@ -169,10 +198,6 @@ impl Stats {
         truth: &GroundTruth,
         now: Mono,
     ) {
-        if !live {
-            self.record_detection(observer, subject, truth, now);
-        }
-
         // Records from an earlier incarnation are irrelevant to the current incarnation.
         let first_sight = if live {
             self.met.set(observer, subject, true, now)
@@ -195,33 +220,44 @@ impl Stats {
         } else if fact.correct && fact.is_running() && (is_disturbed || returns) {
             let seen = self.disturbed.entry(subject).or_insert_with(|| vec![0; truth.facts.len()]);
             seen[observer] = seen[observer].saturating_add(1);
+            self.disturbed_max = self.disturbed_max.max(seen[observer]);
         }
     }
 
-    fn record_detection(
+    /// Records that `observer` no longer lists `member`. Returns the delay if it has thereby detected
+    /// a crash.
+    pub(super) fn record_detection(
         &mut self,
         observer: usize,
-        subject: usize,
+        member: usize,
         truth: &GroundTruth,
         now: Mono,
-    ) {
-        let Some(crash) = self.crashes.get_mut(&subject) else { return };
+    ) -> Option<Delay> {
+        let crash = self.crashes.get_mut(&member)?;
         let was_waiting = core::mem::take(&mut crash.waiting[observer]);
+        let joined =
+            self.joined[observer].filter(|_| was_waiting && truth.is_healthy(observer, now))?;
 
-        if was_waiting
-            && truth.is_healthy(observer, now)
-            && let Some(joined) = self.joined[observer]
-        {
-            self.detected.push(now.since(crash.at.max(joined)));
-        }
+        let waited = now.since(crash.at.max(joined));
+        self.detected.push(waited);
+
+        let waited_s = round(waited.as_secs_f64());
+        let entry = &mut self.history[crash.index];
+        entry.detected_by += 1;
+        entry.first_s = Some(entry.first_s.unwrap_or(waited_s).min(waited_s));
+        entry.last_s = Some(entry.last_s.unwrap_or(waited_s).max(waited_s));
+        Some(Delay { waited, observer, member })
     }
 
     /// Finishes the run and returns the crashes that were not detected in time.
     pub(super) fn end(&mut self, truth: &GroundTruth, now: Mono) -> &[Undetected] {
         for (member, crash) in &self.crashes {
+            let waiting = Vec::from_iter(self.waiting(*member, truth, now));
+            self.history[crash.index].missed_by = waiting.len() as u64;
+
             // Members cannot be expected to have detected a very recent crash.
-            let late = self.waiting(crash, truth, now).filter(|(_, waited)| *waited >= truth.grace);
-            let observers: Vec<_> = late.map(|(observer, _)| observer).collect();
+            let late = waiting.iter().filter(|delay| delay.waited >= truth.grace);
+            let observers: Vec<_> = late.map(|delay| delay.observer).collect();
             if !observers.is_empty() {
                 self.undetected.push(Undetected { member: *member, at: crash.at, observers });
             }
@@ -230,27 +266,32 @@ impl Stats {
     }
 
     /// Returns the longest time for which a healthy member has failed to detect a crash.
-    pub(super) fn unnoticed(&self, truth: &GroundTruth, now: Mono) -> Option<Duration> {
-        let waiting = self.crashes.values().flat_map(|crash| self.waiting(crash, truth, now));
-        waiting.map(|(_, waited)| waited).max()
+    pub(super) fn unnoticed(&self, truth: &GroundTruth, now: Mono) -> Option<Delay> {
+        self.crashes.keys().flat_map(|member| self.waiting(*member, truth, now)).max()
     }
 
-    /// Returns the healthy, joined members that have not detected `crash`, each with the time
-    /// elapsed since the crash or since it joined, whichever is later.
+    /// Returns the healthy, joined members that have not detected the crash of `member`.
     fn waiting(
         &self,
-        crash: &Crash,
+        member: usize,
         truth: &GroundTruth,
         now: Mono,
-    ) -> impl Iterator<Item = (usize, Duration)> {
-        let waits = (0..).zip(&crash.waiting).filter(|(_, waits)| **waits);
-        waits.filter_map(move |(observer, _)| {
-            let joined = self.joined[observer]?;
-            if !truth.is_healthy(observer, now) {
-                return None;
-            }
-            Some((observer, now.since(crash.at.max(joined))))
+    ) -> impl Iterator<Item = Delay> {
+        let crash = self.crashes.get(&member);
+        (0..self.joined.len()).filter_map(move |observer| {
+            let crash = crash.filter(|crash| crash.waiting[observer])?;
+            let joined = self.joined[observer].filter(|_| truth.is_healthy(observer, now))?;
+            Some(Delay { waited: now.since(crash.at.max(joined)), observer, member })
         })
+    }
+
+    pub(super) fn crashes(&self) -> Vec<CrashDetection> {
+        self.history.clone()
+    }
+
+    /// Returns the number of pairs with a false removal.
+    pub(super) fn false_pairs(&self) -> u64 {
+        self.removals.pairs
     }
 
     pub(super) fn false_removals(&self, members: usize) -> FalseRemovals {
@@ -266,8 +307,7 @@ impl Stats {
     }
 
     pub(super) fn transitions(&self) -> Transitions {
-        let most = self.disturbed.values().flatten().max().copied().unwrap_or(0);
-        Transitions { healthy: self.healthy, disturbed_max: most.into() }
+        Transitions { healthy: self.healthy, disturbed_max: self.disturbed_max.into() }
     }
 
     pub(super) fn detection(&mut self) -> Detection {
@@ -280,38 +320,10 @@ impl Stats {
             all_s: if self.undetected.is_empty() { at(1.0) } else { None },
         }
     }
-
-    /// Returns the send rates of correct members in bytes per second, and the mean number of bytes
-    /// they sent.
-    pub(super) fn traffic(&self, truth: &GroundTruth, world: &World) -> (Rates, f64) {
-        let mut sent = Vec::new();
-        let mut rates = Vec::new();
-        for (member, (sent_before, uptime_before)) in self.before.iter().enumerate() {
-            if !truth.facts[member].correct {
-                continue;
-            }
-
-            let bytes = (world.sent(member) - sent_before) as f64;
-            let uptime = world.uptime(member) - *uptime_before;
-            if !uptime.is_zero() {
-                sent.push(bytes);
-                rates.push(bytes / uptime.as_secs_f64());
-            }
-        }
-        rates.sort_by(f64::total_cmp);
-
-        let mean = |sum: f64| if sent.is_empty() { 0.0 } else { sum / sent.len() as f64 };
-        let rates = Rates {
-            mean: round(mean(rates.iter().sum())),
-            p99: round(quantile(&rates, 0.99).unwrap_or(0.0)),
-            max: round(quantile(&rates, 1.0).unwrap_or(0.0)),
-        };
-        (rates, mean(sent.iter().sum()))
-    }
 }
 
 /// Returns a quantile of `sorted`, using the nearest-rank method.
-fn quantile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
+pub(super) fn quantile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
     let rank = (sorted.len() as f64 * share).ceil() as usize;
     sorted.get(rank.saturating_sub(1)).copied()
 }
@@ -334,11 +346,14 @@ mod tests {
         stats.on_join(0, at(1));
         truth.facts[2].crashed = Some(at(10));
         stats.on_exit(2, true, &truth, &views, at(10));
-        assert_eq!(stats.unnoticed(&truth, at(20)), Some(Duration::from_secs(10)));
-        stats.changed(0, 2, false, &truth, at(14));
+        assert_eq!(
+            stats.unnoticed(&truth, at(20)),
+            Some(Delay { waited: Duration::from_secs(10), observer: 0, member: 2 })
+        );
+        stats.record_detection(0, 2, &truth, at(14));
         assert_eq!(stats.unnoticed(&truth, at(20)), None, "member 1 has not joined");
         stats.on_join(1, at(30));
-        stats.changed(1, 2, false, &truth, at(33));
+        stats.record_detection(1, 2, &truth, at(33));
         let found = stats.detection();
         assert_eq!((found.first_s, found.all_s), (Some(3.0), Some(4.0)));
     }

@@ -40,6 +40,11 @@ pub struct Expect {
 }
 
 impl Expect {
+    /// Returns `true` if a violation of the invariant does not fail the run.
+    pub fn allows(&self, invariant: &str) -> bool {
+        self.violations.iter().chain(&self.violations_allowed).any(|name| name == invariant)
+    }
+
     /// Drops the expectations whose key does not satisfy `keep`.
     pub(crate) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         macro_rules! retain {

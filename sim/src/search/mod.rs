@@ -172,7 +172,7 @@ mod tests {
             let scenario = Scenario::parse("find.toml", &text, None).expect(&text);
 
             let mut digest = Digest(0);
-            let options = crate::Options { listener: Some(&mut digest) };
+            let options = crate::Options { listeners: vec![&mut digest] };
             crate::run(&scenario, scenario.seeds[0], options).expect(&text);
             assert_eq!(digest.0, played.digest, "{text}");
         }

@@ -88,7 +88,7 @@ pub(super) fn play(plan: &Plan, networks: &mut Networks) -> PlayoutResult {
     let removals = Removals::default();
     let mut listener = &removals;
 
-    let options = Options { listener: Some(&mut listener) };
+    let options = Options { listeners: vec![&mut listener] };
     let runner = Runner::unchecked(&stage.scenario, stage.scenario.seeds[0], world, options);
     let mut playout = Playout::new(plan, &stage, runner.expect("the scenario is valid"), &removals);
     while playout.advance() {}

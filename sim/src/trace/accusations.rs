@@ -34,6 +34,8 @@ struct Pair {
     epoch: u64,
     /// The rings of the accusations at that epoch.
     open: Rings,
+    /// Whether the run of the accused at that epoch has ended.
+    is_moot: bool,
     count: u32,
     rebutted: u32,
     downs: u32,
@@ -60,10 +62,12 @@ impl Rings {
         self.0.iter().map(|word| word.count_ones()).sum()
     }
 
+    fn contains(&self, ring: u8) -> bool {
+        (self.0[usize::from(ring / 64)] >> (ring % 64)) & 1 == 1
+    }
+
     fn list(self) -> Vec<u8> {
-        (0..=u8::MAX)
-            .filter(|ring| (self.0[usize::from(ring / 64)] >> (ring % 64)) & 1 == 1)
-            .collect()
+        (0..=u8::MAX).filter(|ring| self.contains(*ring)).collect()
     }
 }
 
@@ -97,6 +101,18 @@ impl AccusationLog {
         }
     }
 
+    /// Records that `member` has restarted. Its new note ends the open accusations, but rebuts none.
+    pub(super) fn restarted(&mut self, member: usize) {
+        for (_, pair) in self.pairs.range_mut((member, 0)..=(member, usize::MAX)) {
+            pair.is_moot = true;
+        }
+    }
+
+    /// Returns the number of pairs with an accusation on `ring`.
+    pub(super) fn pairs_on(&self, ring: u8) -> usize {
+        self.pairs.values().filter(|pair| pair.rings.contains(ring)).count()
+    }
+
     fn pair(&mut self, accusation: AccusationKey, at: Mono) -> Option<&mut Pair> {
         let key = (accusation.accused, accusation.accuser);
         if self.pairs.len() >= TRACKED_MAX && !self.pairs.contains_key(&key) {
@@ -107,6 +123,7 @@ impl AccusationLog {
         Some(self.pairs.entry(key).or_insert_with(|| Pair {
             epoch: accusation.epoch,
             open: Rings::default(),
+            is_moot: false,
             count: 0,
             rebutted: 0,
             downs: 0,
@@ -155,7 +172,10 @@ impl Pair {
     /// Marks accusations with lower epochs as rebutted.
     fn rebut(&mut self, epoch: u64) {
         if self.epoch < epoch {
-            self.rebutted += core::mem::take(&mut self.open).count();
+            let open = core::mem::take(&mut self.open);
+            if !core::mem::take(&mut self.is_moot) {
+                self.rebutted += open.count();
+            }
         }
     }
 
@@ -208,6 +228,19 @@ mod tests {
             rings: vec![3, 200],
         };
         assert_eq!((edges, left_out), (vec![expected], vec![]));
+    }
+
+    #[test]
+    fn restart_is_not_a_rebuttal() {
+        let mut accusations = AccusationLog::default();
+        accusations.accused(accusation(1, 2, 10, 3), Mono(0));
+        accusations.restarted(2);
+        accusations.rebutted(2, 11);
+        accusations.accused(accusation(1, 2, 11, 3), Mono(1));
+        accusations.rebutted(2, 12);
+
+        let edges = accusations.finish(&mut Vec::new());
+        assert_eq!((edges[0].count, edges[0].rebutted), (2, 1));
     }
 
     #[test]

@@ -60,21 +60,17 @@ impl Trace {
 
     fn check(&self) -> Result<(), String> {
         let members = self.header.members;
-        let in_bands = self.bands.iter().flat_map(|band| band.members.iter().copied());
         let in_edges = self.edges.iter().flat_map(|edge| [edge.accuser, edge.accused]);
         let in_removals = self.removals.iter().flat_map(|removal| {
             [removal.subject, removal.observer].into_iter().chain(removal.accuser)
         });
         let in_rings = self.rings.iter().flat_map(|ring| ring.order.iter().copied());
         let in_summaries = self.members.iter().map(|summary| summary.member);
-        let in_pair = self.wrong_pair.iter().flat_map(|pair| [pair.observer, pair.member]);
 
-        check_indices("bands", members, in_bands)?;
         check_indices("edges", members, in_edges)?;
-        check_indices("outs", members, in_removals)?;
+        check_indices("removals", members, in_removals)?;
         check_indices("rings", members, in_rings)?;
         check_indices("members", members, in_summaries)?;
-        check_indices("wrong_pair", members, in_pair)?;
 
         if !self.samples.is_sorted_by(|a, b| a.at_s < b.at_s) {
             return Err("samples are not in chronological order".into());

@@ -1,47 +1,125 @@
-//! Short labels for timeline entries.
+//! Describes timeline entries and the conditions of a run in words.
 
-use crate::scenario::Action;
+use crate::{
+    duration::format_duration,
+    numbers::{self, member_list},
+    scenario::{Action, Adversary, LinkConditions, PathKeys, Scenario, Start},
+    world::{Cpu, Latency},
+};
+use core::time::Duration;
 
-/// Returns the label for an entry that affected the given number of members.
-pub(super) fn label(action: &Action, members: usize) -> String {
-    let of = |noun: &str| {
-        if members == 0 { format!("{noun}, all members") } else { format!("{noun} of {members}") }
-    };
+/// Says what an action did to whom, given the members of each of its selectors.
+pub fn label(action: &Action, groups: &[Vec<usize>]) -> String {
+    let who = member_list(&groups.concat());
+    let paths = || action.paths().map(|keys| paths(keys, groups)).unwrap_or_default();
 
     match action {
-        Action::Crash(_) => of("crash"),
-        Action::Kill(_) => of("kill"),
-        Action::Stop(_) => of("stop"),
-        Action::Move(_) => of("new address"),
-        Action::Erase(_) => of("erased disk"),
-        Action::Sever(_) => of("severed links"),
-        Action::Rotate(_) => "root rotation".into(),
-        Action::Tamper(_) => of("tampering"),
-        Action::Twin { .. } => of("twin"),
-        Action::Restart(_) => of("restart"),
-        Action::Leave(_) => of("departure"),
-        Action::Join { count, .. } => format!("{count} join"),
-        Action::Churn { .. } => of("churn"),
-        Action::Cut { .. } => of("cut"),
-        Action::Heal {} => "healed".into(),
-        Action::Pause { .. } => of("pause"),
-        Action::Latency { add, .. } => of(&format!("latency +{add:?}")),
-        Action::Skew { by_ms: 0, .. } => of("clock reset"),
-        Action::Skew { by_ms, .. } => of(&format!("clock {:+} s", *by_ms as f64 / 1e3)),
-        Action::Loss { rate, .. } => of(&format!("loss {} %", (rate * 1e5).round() / 1e3)),
-        Action::Partition { groups, oneway, .. } => {
+        Action::Crash(_) | Action::Kill(_) | Action::Stop(_) | Action::Restart(_) => {
+            format!("{} of {who}", action.name())
+        }
+        Action::Pause { span, .. } => format!("pause of {who} for {}", format_duration(*span)),
+        Action::Twin(_) => format!("second copy of {who}"),
+        Action::Move(_) => format!("new address of {who}"),
+        Action::Erase(_) => format!("erased disk of {who}"),
+        Action::Sever(_) => format!("severed links of {who}"),
+        Action::Rotate(_) => format!("root rotation, known to {who}"),
+        Action::Tamper(_) => format!("tampering with the packets of {who}"),
+        Action::Leave(_) => format!("departure of {who}"),
+        Action::Join { .. } => format!("start of new {who}"),
+        Action::Revoke { .. } => format!("revocation of {who}"),
+        Action::Heal {} => "end of partitions and cuts".into(),
+        Action::Churn { uptime, downtime, .. } => {
+            let [up, down] = [*uptime, *downtime].map(format_duration);
+            format!("churn of {}: up {up}, down {down}", numbers::members(groups.concat().len()))
+        }
+        Action::Certificate { valid, .. } => {
+            format!("certificate of {who} valid for only {}", format_duration(*valid))
+        }
+        Action::Skew { by_ms: 0, .. } => format!("clock of {who} corrected"),
+        Action::Skew { by_ms, .. } => {
+            let by = format_duration(Duration::from_millis(by_ms.unsigned_abs()));
+            format!("clock of {who} {by} {}", if *by_ms > 0 { "ahead" } else { "behind" })
+        }
+        Action::Cut { .. } => format!("cut {}", paths()),
+        Action::Latency { add, .. } => {
+            format!("{} more latency {}", format_duration(*add), paths())
+        }
+        Action::Loss { rate, burst: Some(burst), gap: Some(gap), .. } => {
+            let [burst, gap] = [*burst, *gap].map(format_duration);
+            format!("{} loss {}, in bursts of {burst}, {gap} apart", percent(*rate), paths())
+        }
+        Action::Loss { rate, .. } => format!("{} loss {}", percent(*rate), paths()),
+        Action::Partition { oneway, .. } => {
             let way = if *oneway { "one-way partition" } else { "partition" };
-            match groups.len() {
-                1 => format!("{way}: {members} and the rest"),
-                groups => format!("{way}: {members} in {groups} groups, and the rest"),
-            }
+            let groups = Vec::from_iter(groups.iter().map(|group| member_list(group)));
+            format!("{way}: {} | the rest", groups.join(" | "))
         }
-        Action::Certificate { .. } => of("short-lived certificate"),
-        Action::Revoke { .. } => of("revocation"),
-        Action::Publish { .. } | Action::Send { .. } | Action::Greet(_) | Action::Attack { .. } => {
-            action.name().into()
+        Action::Publish { bytes, .. } => format!("values of {bytes} B from {who}"),
+        Action::Send { bytes, count, .. } => {
+            format!("{} of {bytes} B from {who}", numbers::plural(*count as usize, "message"))
         }
+        Action::Greet(_) => format!("greetings among {who}"),
+        Action::Attack { .. } => format!("attack by {who}"),
     }
+}
+
+/// Says which members attack, and how.
+pub fn adversary_label(adversary: &Adversary, members: &[usize]) -> String {
+    format!("{} attack by {}", adversary.strategy, member_list(members))
+}
+
+/// Says which packets a fault affects.
+fn paths(keys: PathKeys<'_>, groups: &[Vec<usize>]) -> String {
+    match &Vec::from_iter(groups.iter().map(|group| member_list(group)))[..] {
+        [one, other] if keys.between.is_some() => format!("between {one} and {other}"),
+        [from, to] => format!("from {from} to {to}"),
+        [from] if keys.from.is_some() => format!("from {from}"),
+        [to] if keys.to.is_some() => format!("towards {to}"),
+        [members] => format!("to and from {members}"),
+        _ => "everywhere".into(),
+    }
+}
+
+fn percent(rate: f64) -> String {
+    format!("{} %", (rate * 1e5).round() / 1e3)
+}
+
+/// Lists the conditions of a whole run that differ from the defaults.
+pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
+    let links = &scenario.links;
+    let share = |rate: f64, what: &str| (rate > 0.0).then(|| format!("{} {what}", percent(rate)));
+    let flag = |is_set: bool, text: &str| is_set.then(|| text.to_owned());
+
+    let latency = match links.latency {
+        Latency::Fixed(value) => format_duration(value),
+        Latency::Uniform(min, max) => {
+            format!("{} to {}", format_duration(min), format_duration(max))
+        }
+        Latency::Exponential { mean, .. } => format!("{} on average", format_duration(mean)),
+    };
+    let cpu = |cpu| match cpu {
+        Cpu::Share(share) => format!("{} of a core per member", percent(share)),
+        Cpu::Cores(cores) => format!("{} for all members", numbers::plural(cores, "core")),
+    };
+
+    let conditions = [
+        flag(scenario.start == Start::Bootstrap, "all members start at once"),
+        flag(links.latency != LinkConditions::default().latency, &format!("latency {latency}")),
+        share(links.loss, "loss"),
+        share(links.duplicate, "duplicates"),
+        share(links.reorder, "reordered"),
+        links.bandwidth.map(|rate| format!("uplinks of {}/s", numbers::bytes(rate as f64))),
+        links
+            .receive_buffer
+            .map(|len| format!("receive buffers of {}", numbers::plural(len, "packet"))),
+        flag(!links.packets, "no packets without a link"),
+        flag(!links.idle_timeout, "no idle timeout"),
+        scenario.cpu.map(cpu),
+        scenario.network_params.lease.map(|lease| format!("lease {}", format_duration(lease))),
+        flag(scenario.network_params.audits == Some(false), "no audits"),
+        flag(!scenario.contacts.is_empty(), &format!("seeds: {}", member_list(&scenario.contacts))),
+    ];
+    conditions.into_iter().flatten().collect()
 }
 
 /// Returns `true` if a timeline entry without a duration stays in effect until the run ends or

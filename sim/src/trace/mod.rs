@@ -11,7 +11,10 @@
 //! seconds of virtual time.
 
 mod accusations;
+mod bands;
 mod bins;
+mod census;
+mod explanations;
 mod heat_map;
 mod json;
 mod labels;
@@ -19,14 +22,16 @@ mod recorder;
 mod removals;
 mod replay;
 mod samples;
-mod workload;
-mod wrong_pairs;
 
 pub use json::ReadError;
+pub use labels::{adversary_label, label};
 pub use recorder::TraceRecorder;
 pub use replay::{Difference, ReplayResult, rerun};
 
-use crate::run::{Expectation, Outcome, Rates};
+use crate::{
+    run::{Expectation, Outcome, Rates, Violation},
+    world::Excuse,
+};
 use ifrit_node::Summary;
 use serde::{Deserialize, Serialize};
 
@@ -56,19 +61,17 @@ pub struct Trace {
     /// Accusations per member pair. Pairs that led to a removal come first, then the most frequent.
     pub edges: Vec<Edge>,
     /// The members that were declared down, with the evidence.
-    #[serde(rename = "outs")]
     pub removals: Vec<Removal>,
     /// Heat map of the members whose views were wrong, over time.
     pub observers: HeatMap,
     /// Heat map of the members whose state was wrong in other views, over time.
     pub subjects: HeatMap,
-    /// The order of the members on the first rings.
+    /// The order of the members on the rings with the most accusations.
     pub rings: Vec<Ring>,
     /// Per-member summaries. In large runs, members with unusual behaviour take priority.
     pub members: Vec<MemberSummary>,
-    /// If the run failed, one wrong view with its explanation. `None` if no view was ever wrong.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub wrong_pair: Option<WrongPair>,
+    /// The explanation of each failed check that has a witness, earliest first.
+    pub explanations: Vec<Explanation>,
     /// Descriptions of the data omitted from this trace.
     pub left_out: Vec<String>,
 }
@@ -87,6 +90,8 @@ pub struct Header {
     pub seed: u64,
     /// The values of `--set`, which [`scenario`](Self::scenario) already includes.
     pub settings: Vec<String>,
+    /// The conditions of the whole run that differ from the defaults, such as `5 % loss`.
+    pub conditions: Vec<String>,
     /// The version of the simulator.
     pub version: String,
     /// Number of members, including those that join later.
@@ -109,17 +114,13 @@ pub struct Header {
 pub struct Band {
     /// The action name (the key under `do`) in the scenario, or `lie` for an adversary.
     pub kind: String,
-    /// A short label, such as `crash of 1` or `false-accuser`.
+    /// What happened to whom, such as `crash of member 5`.
     pub label: String,
     /// Start time.
     pub from_s: f64,
     /// End time: `null` if the band lasted until the end of the run, and equal to `from_s` if it
     /// was instantaneous.
     pub until_s: Option<f64>,
-    /// Up to [`BAND_MEMBERS`] of the affected members. Empty if all members were affected.
-    pub members: Vec<usize>,
-    /// Number of affected members.
-    pub struck: usize,
 }
 
 impl Band {
@@ -129,42 +130,20 @@ impl Band {
     }
 }
 
-/// Maximum number of members listed in a [`Band`].
-pub const BAND_MEMBERS: usize = 64;
-
-/// An observer that had a member in the wrong state, and what it knew about that member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The witness of a failed check, with what was known at its time.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WrongPair {
-    /// Why this pair was chosen.
-    pub kind: WrongPairKind,
-    /// The member whose view was wrong.
-    pub observer: usize,
-    /// The member about which it was wrong.
-    pub member: usize,
-    /// Whether the observer listed the member although it should not have, rather than the reverse.
-    pub is_listed: bool,
-    /// Time since which the view was wrong. Views are sampled once a second.
-    pub since_s: Seconds,
-    /// Time of the explanation. Unless the pair is a false removal, that is the last sample in
-    /// which it was wrong.
-    pub at_s: Seconds,
-    /// What `ifrit explain` would have printed on the observer.
-    pub explanation: Summary,
-}
-
-/// The reason a [`WrongPair`] was chosen. The first that applies wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum WrongPairKind {
-    /// It is the first false removal.
-    FalseRemoval,
-    /// It is still wrong at the end of the run.
-    AtTheEnd,
-    /// The views converged too late, and it was among the last to be corrected.
-    Last,
-    /// It was wrong for longest.
-    Longest,
+pub struct Explanation {
+    /// The event that shows the failure.
+    pub witness: Violation,
+    /// What `ifrit explain` would have printed on the observer, if the witness has one that was running.
+    pub knowledge: Option<Summary>,
+    /// An assumption of the guarantees that did not hold between the observer and the member.
+    pub excuse: Option<Excuse>,
+    /// The latest faults until then that affected the observer or the member.
+    pub faults: Vec<Band>,
+    /// Other faults that were in progress, or had ended within the detection bound.
+    pub other_faults: Vec<Band>,
 }
 
 /// View statistics for an interval of one or more seconds.
@@ -173,12 +152,15 @@ pub enum WrongPairKind {
 pub struct Sample {
     /// End time of the interval.
     pub at_s: f64,
-    /// Number of live members in the views of correct, running members.
+    /// Number of members that each correct, running member has listed without interruption. A member
+    /// that is still joining is omitted in its first second.
     pub view: Spread,
-    /// Expected number of live members.
+    /// Number of members that they should list: those that are running, on their side of a partition.
     pub expected: Spread,
-    /// Peak number of (observer, subject) pairs for which the observer's view was wrong.
+    /// Peak number of (observer, subject) pairs for which the observer's view was wrong without an excuse.
     pub wrong: u64,
+    /// Peak number of further pairs that were wrong while an assumption of the guarantees did not hold.
+    pub excused: u64,
     /// Bytes sent per second per correct member.
     pub bytes: Rates,
     /// Hex-encoded digest of the run up to `at_s`.

@@ -2,19 +2,19 @@
 //! per virtual second.
 
 use super::{
-    BAND_MEMBERS, Band, FORMAT, FinalState, Header, MemberSummary, Ring, Sample, Seconds,
-    SubjectState, TRACE, Trace,
+    FORMAT, FinalState, Header, MemberSummary, Ring, Sample, Seconds, SubjectState, TRACE, Trace,
     accusations::{AccusationKey, AccusationLog},
+    bands::BandLog,
     bins::Bins,
+    census::Census,
+    explanations::Explanations,
     heat_map::HeatMapBuilder,
     labels,
     removals::{RemovalLog, Report},
     samples,
-    workload::Workload,
-    wrong_pairs::{Pair, WrongPairs},
 };
 use crate::{
-    run::{Expectation, Expected, Listener, Outcome},
+    run::{Expectation, Expected, Listener, Outcome, Violation},
     scenario::{Action, Adversary, Scenario},
     world::{
         Observation,
@@ -24,10 +24,8 @@ use crate::{
 use ifrit_core::{Mono, Notification, records::Accusation};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// Maximum number of bands in a trace.
-const BANDS: usize = 200;
 /// Number of rings drawn in a report.
-const RINGS: u8 = 2;
+const RINGS: usize = 2;
 /// Maximum number of member summaries in a trace. Members with unusual behaviour take priority.
 const SUMMARIES: usize = 1_000;
 
@@ -41,20 +39,16 @@ pub struct TraceRecorder {
     /// Time of the last sample.
     last_sampled: Mono,
     samples: Bins<Sample>,
-    bands: Vec<Band>,
-    /// The application's work, by the name of its action.
-    workloads: BTreeMap<&'static str, Workload>,
-    wrong_pairs: WrongPairs,
+    bands: BandLog,
+    explanations: Explanations,
     accusations: AccusationLog,
     removals: RemovalLog,
     observers: HeatMapBuilder,
     subjects: HeatMapBuilder,
     strategies: BTreeMap<usize, String>,
     counts: Vec<MemberCounts>,
-    /// Per member, the number of view errors in the current second as observer (`wrong`) and as
-    /// subject (`wronged`).
-    wrong: Vec<u32>,
-    wronged: Vec<u32>,
+    /// Per observer, the running members that it has removed since the last sample.
+    removed: Views,
     expectations: Vec<Expectation>,
     rings: Vec<Ring>,
     members: Vec<MemberSummary>,
@@ -79,6 +73,7 @@ impl TraceRecorder {
             scenario: scenario.standalone_text(),
             seed,
             settings: scenario.settings().iter().map(ToString::to_string).collect(),
+            conditions: labels::conditions(scenario),
             version: env!("CARGO_PKG_VERSION").into(),
             members: 0,
             rings: 0,
@@ -92,17 +87,15 @@ impl TraceRecorder {
             origin: Mono(0),
             last_sampled: Mono(0),
             samples: Bins::new(samples::SAMPLES_MAX),
-            bands: Vec::new(),
-            workloads: BTreeMap::new(),
-            wrong_pairs: WrongPairs::default(),
+            bands: BandLog::default(),
+            explanations: Explanations::default(),
             accusations: AccusationLog::default(),
             removals: RemovalLog::default(),
             observers: HeatMapBuilder::new(0),
             subjects: HeatMapBuilder::new(0),
             strategies: BTreeMap::new(),
             counts: Vec::new(),
-            wrong: Vec::new(),
-            wronged: Vec::new(),
+            removed: Views::new(0),
             expectations: Vec::new(),
             rings: Vec::new(),
             members: Vec::new(),
@@ -111,17 +104,10 @@ impl TraceRecorder {
     }
 
     /// Builds the trace of a run with the given outcome.
-    pub fn finish(mut self, outcome: Outcome) -> Trace {
+    pub fn finish(self, outcome: Outcome) -> Trace {
         let mut left_out = self.left_out;
-        let wrong_pair = self.wrong_pairs.finish(&self.expectations).filter(|_| !outcome.passed());
-
-        self.bands.extend(self.workloads.into_iter().map(|(kind, work)| work.into_band(kind)));
-        self.bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
-        if self.bands.len() > BANDS {
-            let total = self.bands.len();
-            left_out.push(format!("the last {} of {total} events", total - BANDS));
-            self.bands.truncate(BANDS);
-        }
+        let explanations =
+            self.explanations.finish(&self.expectations, &self.bands, self.header.detection_s);
 
         let (samples, width_s) = self.samples.finish();
         if width_s > 1 {
@@ -143,7 +129,7 @@ impl TraceRecorder {
             header: self.header,
             expectations: self.expectations,
             outcome,
-            bands: self.bands,
+            bands: self.bands.finish(&mut left_out),
             samples,
             edges: self.accusations.finish(&mut left_out),
             removals: self.removals.finish(&mut left_out),
@@ -151,40 +137,8 @@ impl TraceRecorder {
             subjects,
             rings: self.rings,
             members: self.members,
-            wrong_pair,
+            explanations,
             left_out,
-        }
-    }
-
-    fn band(
-        &mut self,
-        kind: &str,
-        label: String,
-        from_s: f64,
-        until_s: Option<f64>,
-        members: &[usize],
-    ) {
-        self.bands.push(Band {
-            kind: kind.into(),
-            label,
-            from_s,
-            until_s,
-            members: members.iter().copied().take(BAND_MEMBERS).collect(),
-            struck: members.len(),
-        });
-    }
-
-    /// Ends all open bands of the given kind, or only those that affect exactly `members`.
-    fn close(&mut self, kind: &str, now_s: f64, members: Option<&[usize]>) {
-        let is_open =
-            |band: &&mut Band| band.kind == kind && band.until_s.is_none_or(|until| until > now_s);
-        // A band lists only its first few members.
-        let is_selected = |band: &&mut Band| {
-            members.is_none_or(|all| band.struck == all.len() && all.starts_with(&band.members))
-        };
-
-        for band in self.bands.iter_mut().filter(is_open).filter(is_selected) {
-            band.until_s = Some(now_s);
         }
     }
 
@@ -195,48 +149,11 @@ impl TraceRecorder {
     fn since_origin(&self, at: Mono) -> Mono {
         Mono(at.0.saturating_sub(self.origin.0))
     }
-
-    /// Compares the views of `observers` with the expected views. Returns the actual and expected
-    /// sizes.
-    fn compare(
-        &mut self,
-        views: &Views,
-        expected_views: &Expected,
-        observers: &[usize],
-        now: Seconds,
-    ) -> (Vec<u32>, Vec<u32>) {
-        self.wrong.fill(0);
-        self.wronged.fill(0);
-
-        let mut sizes = Vec::new();
-        let mut expected = Vec::new();
-        for observer in observers {
-            let Some((live, matters)) = expected_views.of(*observer) else { continue };
-
-            let words = views.row(*observer).iter().zip(live).zip(matters);
-            for (word, ((seen, live), matters)) in words.enumerate() {
-                let mut differ = (seen ^ live) & matters;
-                self.wrong[*observer] += differ.count_ones();
-                while differ != 0 {
-                    let member = word * 64 + differ.trailing_zeros() as usize;
-                    self.wronged[member] += 1;
-                    self.wrong_pairs.add(Pair { observer: *observer, member }, now);
-                    differ &= differ - 1;
-                }
-            }
-
-            sizes.push(views.count(*observer) as u32);
-            expected.push(live.iter().map(|word| word.count_ones()).sum());
-        }
-        (sizes, expected)
-    }
 }
 
 impl Listener for TraceRecorder {
     fn on_adversary(&mut self, adversary: &Adversary, liars: &[usize]) {
-        let from_s = adversary.from.as_secs_f64();
-        let until_s = adversary.until.map(|until| until.as_secs_f64());
-        self.band("lie", adversary.strategy.clone(), from_s, until_s, liars);
+        self.bands.on_adversary(adversary, liars);
         self.strategies.extend(liars.iter().map(|liar| (*liar, adversary.strategy.clone())));
     }
 
@@ -257,35 +174,17 @@ impl Listener for TraceRecorder {
         let count =
             |member| MemberCounts { sent: snapshot.world.sent(member), ..MemberCounts::default() };
         self.counts = (0..members).map(count).collect();
-        self.wrong = vec![0; members];
-        self.wronged = vec![0; members];
+        self.removed = Views::new(members);
     }
 
     fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) {
-        let members = &groups.concat()[..];
-        let now_s = self.seconds(snapshot.now()).into();
-        if !action.is_fault() {
-            let workload = self.workloads.entry(action.name());
-            workload.or_insert_with(|| Workload::new(now_s)).add(now_s, members);
-            return;
-        }
-
-        match action {
-            Action::Heal {} => {
-                self.close("partition", now_s, None);
-                self.close("cut", now_s, None);
+        self.bands.on_action(self.seconds(snapshot.now()).into(), action, groups);
+        if let Action::Restart(_) = action {
+            for member in groups.concat() {
+                self.accusations.restarted(member);
+                self.removed.clear(member, snapshot.now());
             }
-            Action::Partition { .. } => self.close("partition", now_s, None),
-            Action::Skew { .. } => self.close("skew", now_s, Some(members)),
-            _ => {}
         }
-
-        let until_s = match action.span() {
-            Some(span) => Some(now_s + span.as_secs_f64()),
-            None if labels::is_ongoing(action) => None,
-            None => Some(now_s),
-        };
-        self.band(action.name(), labels::label(action, members.len()), now_s, until_s, members);
     }
 
     /// Ignores the notifications of Byzantine members.
@@ -293,7 +192,13 @@ impl Listener for TraceRecorder {
         if !snapshot.truth.facts[observation.observer].correct {
             return;
         }
-        self.wrong_pairs.record(observation);
+        self.explanations.record(snapshot, observation);
+        if let Some((id, false)) = observation.notice.liveness() {
+            let subject = snapshot.world.index(&id);
+            if snapshot.truth.facts[subject].is_running() {
+                self.removed.set(observation.observer, subject, true, observation.at);
+            }
+        }
 
         let at = self.since_origin(observation.at);
         let key = |accusation: &Accusation| AccusationKey {
@@ -318,11 +223,6 @@ impl Listener for TraceRecorder {
                 let was =
                     subject_state(snapshot.truth, observation.observer, &report, observation.at);
                 self.removals.down(observation.observer, report, was, at.into());
-
-                if was == SubjectState::Healthy {
-                    let pair = Pair { observer: observation.observer, member: report.subject };
-                    self.wrong_pairs.false_removal(snapshot, pair, at.into());
-                }
             }
             Notification::Rebutted { member, epoch }
             | Notification::Updated { member, epoch }
@@ -340,11 +240,8 @@ impl Listener for TraceRecorder {
         }
         self.last_sampled = snapshot.now();
 
-        let observers: Vec<_> =
-            (0..self.counts.len()).filter(|member| expected_views.of(*member).is_some()).collect();
-        let now = self.seconds(snapshot.now());
-        let (view, expected) = self.compare(snapshot.views, expected_views, &observers, now);
-        self.wrong_pairs.end_sample(snapshot, now);
+        let census = Census::take(snapshot, expected_views, &self.removed);
+        self.removed = Views::new(self.counts.len());
 
         let is_correct_and_running = |member: &usize| {
             snapshot.truth.facts[*member].correct && snapshot.truth.facts[*member].is_running()
@@ -352,26 +249,31 @@ impl Listener for TraceRecorder {
         let sent = |member: usize| snapshot.world.sent(member) - self.counts[member].sent;
         let sent = (0..self.counts.len()).filter(is_correct_and_running).map(sent).collect();
         self.samples.push(Sample {
-            at_s: now.into(),
-            view: samples::spread(&view),
-            expected: samples::spread(&expected),
-            wrong: self.wrong.iter().map(|wrong| u64::from(*wrong)).sum(),
+            at_s: self.seconds(snapshot.now()).into(),
+            view: samples::spread(&census.sizes),
+            expected: samples::spread(&census.expected),
+            wrong: census.wrong,
+            excused: census.excused,
             bytes: samples::bytes(sent, span.as_secs_f64()),
             digest: format!("{:016x}", snapshot.world.digest()),
         });
 
-        self.observers.push(&self.wrong);
-        self.subjects.push(&self.wronged);
+        self.observers.push(&census.by_observer);
+        self.subjects.push(&census.by_subject);
         for (member, count) in self.counts.iter_mut().enumerate() {
             count.sent = snapshot.world.sent(member);
-            count.wrong_s += u32::from(self.wrong[member] > 0);
-            count.wronged_s += u32::from(self.wronged[member] > 0);
+            count.wrong_s += u32::from(census.by_observer[member] > 0);
+            count.wronged_s += u32::from(census.by_subject[member] > 0);
             count.disturbed |= snapshot.truth.is_disturbed(member, snapshot.now());
         }
     }
 
-    fn on_end(&mut self, snapshot: &Snapshot<'_>, expectations: Vec<Expectation>) {
-        self.expectations = expectations;
+    fn on_witness(&mut self, snapshot: &Snapshot<'_>, witness: &Violation) {
+        self.explanations.explain(snapshot, witness);
+    }
+
+    fn on_end(&mut self, snapshot: &Snapshot<'_>, expectations: &[Expectation]) {
+        self.expectations = expectations.to_vec();
         self.members = summaries(snapshot, &self.counts, &self.strategies, &mut self.left_out);
 
         let mut shown = vec![false; self.counts.len()];
@@ -383,7 +285,9 @@ impl Listener for TraceRecorder {
             ring,
             order: snapshot.world.ring(ring).into_iter().filter(|member| shown[*member]).collect(),
         };
-        self.rings = (0..RINGS.min(self.header.rings)).map(ring).collect();
+        let mut rings = Vec::from_iter(0..self.header.rings);
+        rings.sort_by_cached_key(|ring| Reverse(self.accusations.pairs_on(*ring)));
+        self.rings = rings.into_iter().take(RINGS).map(ring).collect();
     }
 }
 

@@ -70,11 +70,15 @@ impl fmt::Display for Difference {
 ///
 /// # Errors
 /// Fails if the scenario in the trace is invalid.
-pub fn rerun(trace: &Trace) -> Result<ReplayResult, Error> {
+pub fn rerun(trace: &Trace, options: Options<'_>) -> Result<ReplayResult, Error> {
     let header = &trace.header;
     let scenario = Scenario::parse(&header.path, &header.scenario, None)?;
     let mut log = DigestLog::default();
-    let outcome = run::run(&scenario, header.seed, Options { listener: Some(&mut log) })?;
+    let mut listeners: Vec<&mut dyn Listener> = vec![&mut log];
+    for listener in options.listeners {
+        listeners.push(listener);
+    }
+    let outcome = run::run(&scenario, header.seed, Options { listeners })?;
 
     let is_reproduced =
         |sample: &&Sample| log.at(sample.at_s).is_some_and(|replayed| replayed.matches(sample));

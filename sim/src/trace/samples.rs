@@ -21,6 +21,7 @@ impl Merge for Sample {
         self.view = spread(self.view, later.view);
         self.expected = spread(self.expected, later.expected);
         self.wrong = self.wrong.max(later.wrong);
+        self.excused = self.excused.max(later.excused);
         self.bytes = Rates {
             mean: mean(self.bytes.mean, later.bytes.mean),
             p99: self.bytes.p99.max(later.bytes.p99),
@@ -68,6 +69,7 @@ mod tests {
             view: Spread { min: value, mean: f64::from(value), max: value },
             expected: Spread { min: 9, mean: 9.0, max: 9 },
             wrong: second % 7,
+            excused: 0,
             bytes: Rates { mean: second as f64, p99: second as f64, max: second as f64 },
             digest: format!("{second}"),
         }

@@ -10,6 +10,7 @@ use super::{
     process::{Process, Program, WakeTimer},
     quic::{QuicNode, Stack, tls::TlsRng},
     state_machine::ProcessInit,
+    steps::StepTap,
 };
 use crate::rng::Decision;
 use core::time::Duration;
@@ -21,6 +22,7 @@ use ifrit_core::{
     internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
+use std::sync::Arc;
 
 /// Delay between a member announcing its departure and its process exiting.
 const LEAVE_DELAY: Duration = Duration::from_secs(2);
@@ -138,6 +140,8 @@ impl World {
         if !self.setup.has_audits {
             quic.disable_audits();
         }
+        let tap = StepTap { member: node, log: Arc::clone(&self.steps) };
+        quic.with(|node| node.set_tap(Box::new(tap)));
         Some(quic)
     }
 
@@ -150,6 +154,7 @@ impl World {
 
         let process = &mut self.processes[node];
         process.uptime.stop(now);
+        process.past = process.activity();
         process.timer = WakeTimer::default();
 
         // A client's tasks run their destructors.

@@ -17,8 +17,10 @@
 //! | `process`, `state_machine`, `quic`, `client` | a member's machine and the program that runs on it |
 //! | `net` | links, handshakes, latency, loss, partitions |
 //! | `interceptor` | Byzantine behaviour |
+//! | `journal`, `activity`, `steps` | what the members have done |
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
 
+mod activity;
 pub(crate) mod client;
 mod control;
 mod converged;
@@ -38,6 +40,7 @@ mod run;
 mod schedule;
 pub(crate) mod snapshot;
 pub(crate) mod state_machine;
+mod steps;
 mod views;
 
 pub use self::{
@@ -53,7 +56,9 @@ pub use self::{
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };
 pub use crate::rng::{CounterRng, Decision};
+pub(crate) use activity::Activity;
 pub use journal::Journal;
+pub use steps::CoreStep;
 
 use self::{
     client::Clients,
@@ -63,6 +68,7 @@ use self::{
     process::{Clock, IdleWakeups, Process, Program, Uptime, WakeTimer},
     record_store::RecordStore,
     schedule::Schedule,
+    steps::StepLog,
 };
 use crate::rng::mix;
 use core::{
@@ -213,6 +219,7 @@ pub struct World {
     /// Adversaries that crashed their own processes, with the crash times.
     crashed_adversaries: Vec<(Mono, usize)>,
     journal: Journal,
+    pub(crate) steps: Arc<StepLog>,
     pub(crate) greetings: Greetings,
     /// Contains the clients' directories, so it is dropped after the processes.
     pub(crate) clients: Clients,
@@ -268,6 +275,7 @@ impl World {
             observations: Vec::new(),
             crashed_adversaries: Vec::new(),
             journal: Journal::default(),
+            steps: Arc::default(),
             greetings: Greetings::default(),
             clients: Clients::new(quic_origin),
         }
@@ -317,6 +325,7 @@ impl World {
             timer: WakeTimer::default(),
             idle_wakeups: IdleWakeups::default(),
             uptime: Uptime::default(),
+            past: Activity::default(),
             paused_until: Mono(0),
             packets_sent: 0,
         });
@@ -339,6 +348,7 @@ impl World {
         self.schedule.advance_to(at);
         self.net.conditions.advance(self.now());
         self.clients.shared.set_now(self.now());
+        self.steps.set_now(self.now());
     }
 
     /// Returns the time of the next event, if there is one.
@@ -590,6 +600,11 @@ impl World {
     /// Returns the number of bytes that a member has sent, including UDP, IP and QUIC headers.
     pub fn sent(&self, index: usize) -> u64 {
         self.net.sent(index)
+    }
+
+    /// Returns what a member has done in all its runs.
+    pub(crate) fn activity(&self, index: usize) -> Activity {
+        self.processes[index].activity()
     }
 
     /// Returns a member's total uptime, including pauses.

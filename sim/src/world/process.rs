@@ -1,6 +1,7 @@
 //! A simulated member: its credentials, its host, and the program it runs.
 
 use super::{
+    Activity,
     client::{ClientProcess, Service},
     disk::Disk,
     interceptor::Adversary,
@@ -35,6 +36,8 @@ pub(super) struct Process {
     pub(super) timer: WakeTimer,
     pub(super) idle_wakeups: IdleWakeups,
     pub(super) uptime: Uptime,
+    /// What earlier incarnations have done.
+    pub(super) past: Activity,
     /// End time of the latest pause.
     pub(super) paused_until: Mono,
     /// Number of packets that all incarnations have sent without a per-link counter.
@@ -59,6 +62,20 @@ impl Process {
             Program::Core(machine) => member_of(&**machine),
             Program::Quic(_) | Program::Client(_) => self.node().map(Node::protocol),
         }
+    }
+
+    /// Returns what all incarnations have done.
+    pub(super) fn activity(&self) -> Activity {
+        let last_seen = || match self.program.as_ref()? {
+            Program::Client(client) => Some(client.counters),
+            Program::Core(_) | Program::Quic(_) => None,
+        };
+
+        let mut activity = self.past.clone();
+        if let Some(counters) = self.member().map(Protocol::counters).or_else(last_seen) {
+            activity.add(&counters);
+        }
+        activity
     }
 
     /// Calls `act` on the process's node, if it is running one.

@@ -29,6 +29,7 @@ impl World {
     /// scheduled.
     pub(super) fn handle(&mut self, event: SimEvent) {
         self.net.conditions.advance(self.now());
+        self.steps.set_now(self.now());
 
         match self.schedule.admit(event) {
             Admission::Handle(event) => self.dispatch(event),
@@ -339,6 +340,9 @@ impl World {
         let now = self.clocks(node);
         let Some(Program::Core(machine)) = &mut self.processes[node].program else { return Ok(()) };
         self.journal.on_event();
+        if let Some(member) = self.steps.collecting_at().and_then(|_| member_of(&**machine)) {
+            self.steps.on_input(node, member.view(), &input);
+        }
         let result = machine.handle(now, input);
 
         self.schedule.charge(cpu::EVENT);
@@ -411,7 +415,12 @@ impl World {
     fn drain_core_actions(&mut self, node: usize, machine: &mut dyn StateMachine) {
         let mut writes = Vec::new();
         loop {
-            match machine.poll_action() {
+            let action = machine.poll_action();
+            if let Some(member) = self.steps.collecting_at().and_then(|_| member_of(machine)) {
+                self.steps.on_action(node, member.view(), &action);
+            }
+
+            match action {
                 Action::Wait { until, .. } => {
                     self.schedule_wake(node, until);
                     break;

@@ -14,6 +14,8 @@ Examples:
   ifrit-sim run liar
   ifrit-sim run my-scenario.toml --members 100 --seed 7 --json
   ifrit-sim run liar --seed 1 --report liar.html
+  ifrit-sim run crash --members 10 --seed 1 --timeline
+  ifrit-sim sweep crash --members 16,64 --set network_params.patience=1s,2s,4s --csv runs.csv
   ifrit-sim sweep sim/scenarios/*.toml --seeds 256 --members 20
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl
   ifrit-sim search --for 5m --seed 1
@@ -37,11 +39,11 @@ enum Command {
     List(commands::list::Args),
     /// Run one scenario with each of its seeds
     Run(commands::run::Args),
-    /// Run scenarios with many seeds, and print the worst results
+    /// Run scenarios with many seeds and parameters, and compare the results
     Sweep(commands::sweep::Args),
     /// Search for attacks that remove or hide a correct member, or hide a crash or values
     Search(commands::search::Args),
-    /// Replay a recording, and show what happened or where the replay diverges
+    /// Replay recordings or a simulation, and show what happened or where the replay diverges
     Replay(commands::replay::Args),
     /// Shrink a failing scenario
     Shrink(commands::shrink::Args),
@@ -64,7 +66,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
-            anstream::eprintln!("error: {error}");
+            commands::output::error(&error);
             ExitCode::from(2)
         }
     }

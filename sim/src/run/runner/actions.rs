@@ -350,7 +350,10 @@ impl Runner<'_> {
             truth.facts[member].left = None;
         }
 
-        self.stats.on_restart(member, truth, now);
+        if let Some(delay) = self.stats.on_restart(member, truth, now) {
+            self.witnesses.on_delay(&self.state.snapshot(), delay);
+            self.report_witnesses();
+        }
         self.chooser.release(member);
         self.start(member, now);
         true

@@ -6,7 +6,7 @@ mod paths;
 
 use self::churn::Cycle;
 use super::{
-    NetworkSummary, Options, Outcome, Traffic, Verdict, ViewSizes, Violation,
+    NetworkSummary, Options, Outcome, Verdict, ViewSizes, Violation,
     active_period::ActivePeriod,
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
     expectations::{Extra, evaluate},
@@ -19,10 +19,13 @@ use super::{
     selector::Chooser,
     stats::Stats,
     timeline::Timeline,
+    usage::Usage,
+    witness::{Counts, Witnesses},
 };
 use crate::{
     adversary::{self, StrategyInput},
     invariant::{self, Finding, Findings, Invariant, UNDETECTED},
+    numbers,
     rng::{CounterRng, Decision},
     scenario::{
         Action, Adversary, Error, NO_STRATEGY, Scenario, Selector, Start, attack::SCRIPTED,
@@ -110,6 +113,9 @@ pub(crate) struct Runner<'a> {
     invariants: Vec<ActiveInvariant>,
     violations: Vec<Violation>,
     excused: Vec<Violation>,
+    witnesses: Witnesses<'a>,
+    /// What the members had sent and signed before the run.
+    usage_before: Usage,
     next_newcomer: usize,
     /// The members that have left gracefully and may restart.
     leavers: BTreeSet<usize>,
@@ -182,6 +188,8 @@ impl<'a> Runner<'a> {
             invariants: Vec::new(),
             violations: Vec::new(),
             excused: Vec::new(),
+            witnesses: Witnesses::new(&scenario.expect, origin),
+            usage_before: Usage::total(&world),
             next_newcomer: scenario.members,
             leavers: BTreeSet::new(),
             certificates: vec![0; members],
@@ -218,12 +226,17 @@ impl<'a> Runner<'a> {
                 self.corrupt(adversary, table, rng)?;
             }
         }
+        if let Some(period) = self.options.listeners.iter().find_map(|it| it.steps_wanted()) {
+            let end = self.scenario.until.min(*period.end());
+            self.state
+                .world
+                .steps
+                .collect(self.origin + end.min(*period.start())..=self.origin + end);
+        }
         self.script.begin(&mut self.state.world);
         self.refresh();
 
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_start(&self.state.snapshot());
-        }
+        self.options.tell(|listener| listener.on_start(&self.state.snapshot()));
         Ok(())
     }
 
@@ -274,9 +287,7 @@ impl<'a> Runner<'a> {
             self.state.truth.facts[me].correct = false;
         }
 
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_adversary(entry, &liars);
-        }
+        self.options.tell(|listener| listener.on_adversary(entry, &liars));
         Ok(())
     }
 
@@ -294,6 +305,7 @@ impl<'a> Runner<'a> {
             while !self.state.world.run_until_notified(at) {
                 self.take_notices();
             }
+            self.report_steps();
 
             while let Some(occurrence) = self.timeline.pop(at.since(self.origin)) {
                 self.apply(occurrence)?;
@@ -326,9 +338,7 @@ impl<'a> Runner<'a> {
         if action.is_fault() {
             self.state.truth.last_fault = self.state.world.now();
         }
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_action(&self.state.snapshot(), action, groups);
-        }
+        self.options.tell(|listener| listener.on_action(&self.state.snapshot(), action, groups));
     }
 
     /// Records the crashes of adversaries that terminated their own processes.
@@ -359,15 +369,15 @@ impl<'a> Runner<'a> {
     fn take_notices(&mut self) {
         self.take_crashed_adversaries();
         self.record_saturation();
+        self.report_steps();
 
         for observed in self.state.world.take_observations() {
             self.record(&observed);
             self.check_invariants(|invariant, snapshot, findings| {
                 invariant.on_notice(snapshot, &observed, findings)
             });
-            if let Some(listener) = &mut self.options.listener {
-                listener.on_notice(&self.state.snapshot(), &observed);
-            }
+            self.options.tell(|listener| listener.on_notice(&self.state.snapshot(), &observed));
+            self.report_witnesses();
 
             if let Notification::Up { member, .. } = &observed.notice
                 && self.scenario.greet_on_up
@@ -379,12 +389,29 @@ impl<'a> Runner<'a> {
         }
     }
 
+    fn report_steps(&mut self) {
+        for step in self.state.world.steps.take() {
+            self.options.tell(|listener| listener.on_step(&self.state.snapshot(), &step));
+        }
+    }
+
+    /// Shows new witnesses to the listeners, while the views can still explain them.
+    fn report_witnesses(&mut self) {
+        for witness in self.witnesses.take_unreported() {
+            self.options.tell(|listener| listener.on_witness(&self.state.snapshot(), &witness));
+        }
+    }
+
     fn record(&mut self, observed: &Observation) {
         let observer = observed.observer;
         match &observed.notice {
             Notification::Message { from, bytes } => {
                 let from = self.state.world.index(from);
                 self.messages.on_delivered((from, observer), bytes);
+                if self.messages.totals.wrong > 0 {
+                    let fault = "is duplicated, reordered or corrupted";
+                    self.witnesses.on_message_fault(observed.at, (from, observer), fault);
+                }
             }
             Notification::Sent { to, result, .. } => {
                 let to = self.state.world.index(to);
@@ -396,6 +423,10 @@ impl<'a> Runner<'a> {
                     totals.undeliverable += u64::from(result.is_err());
                 }
 
+                if let Err(error) = result {
+                    let fault = format!("fails: {error}");
+                    self.witnesses.on_message_fault(observed.at, (observer, to), &fault);
+                }
                 self.messages.resume(&mut self.state.world, (observer, to));
             }
             Notification::Joined { .. } => {
@@ -416,7 +447,11 @@ impl<'a> Runner<'a> {
 
         let changed = views.set(observer, subject, live, now);
         if changed {
+            let was_wrong = self.expected.converged_at().is_none();
             self.expected.changed(observer, subject, live, now);
+            if was_wrong && self.expected.converged_at().is_some() {
+                self.witnesses.on_convergence(now, Some((observer, subject)));
+            }
         }
 
         if let Notification::Down { epoch, .. } = observed.notice {
@@ -428,9 +463,25 @@ impl<'a> Runner<'a> {
             self.stats.changed(observer, subject, live, truth, now);
         }
 
+        let snapshot = self.state.snapshot();
         if let Notification::Down { epoch, .. } = observed.notice {
-            self.held_out.down(&self.state.snapshot(), observer, subject, epoch);
+            self.held_out.down(&snapshot, observer, subject, epoch);
         }
+        if changed
+            && !live
+            && let Some(delay) = self.stats.record_detection(observer, subject, snapshot.truth, now)
+        {
+            self.witnesses.on_delay(&snapshot, delay);
+        }
+
+        let transitions = self.stats.transitions();
+        let counts = Counts {
+            false_removals: self.stats.false_pairs(),
+            removals: self.held_out.reports(),
+            transitions_healthy: transitions.healthy,
+            disturbed_transitions: transitions.disturbed_max,
+        };
+        self.witnesses.on_transition(&snapshot, (observer, subject), counts);
     }
 
     fn every_second(&mut self) {
@@ -448,9 +499,8 @@ impl<'a> Runner<'a> {
         self.check_invariants(|invariant, snapshot, findings| {
             invariant.on_second(snapshot, findings)
         });
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_second(&self.state.snapshot(), &self.expected);
-        }
+        self.options.tell(|listener| listener.on_second(&self.state.snapshot(), &self.expected));
+        self.report_witnesses();
     }
 
     /// Runs `check` on every invariant and records the findings, up to the limit.
@@ -459,23 +509,21 @@ impl<'a> Runner<'a> {
         mut check: impl FnMut(&mut dyn Invariant, &Snapshot<'_>, &mut Findings),
     ) {
         let snapshot = self.state.snapshot();
-        let at_s = round(snapshot.now().since(self.origin).as_secs_f64());
+        let at = snapshot.now().since(self.origin);
 
         for active in &mut self.invariants {
             let mut findings = Findings::default();
             check(&mut *active.invariant, &snapshot, &mut findings);
 
             let name = active.name;
-            let violation = |finding: Finding| Violation {
-                invariant: name.into(),
-                at_s,
-                member: finding.member,
-                detail: finding.detail,
-            };
+            let violation = |finding| Violation::new(name, at, finding);
 
             let kept = findings.violations.len().min(VIOLATIONS_MAX - active.kept);
             active.kept += kept;
-            self.violations.extend(findings.violations.into_iter().take(kept).map(violation));
+            for violation in findings.violations.into_iter().take(kept).map(violation) {
+                self.witnesses.on_violation(&violation);
+                self.violations.push(violation);
+            }
 
             let capacity = VIOLATIONS_MAX - self.excused.len();
             self.excused.extend(findings.excused.into_iter().take(capacity).map(violation));
@@ -519,28 +567,45 @@ impl<'a> Runner<'a> {
         self.disturbances.apply(world, truth);
         truth.has_fault |= self.has_lasting_fault;
         truth.spread_lists();
+
+        let was_wrong = self.expected.converged_at().is_none();
+        let wrong_pair = self.expected.wrong_pair(truth, views);
         self.expected.recompute(truth, &self.disturbances.exempt, views, world.now());
+        if was_wrong && self.expected.converged_at().is_some() {
+            self.witnesses.on_convergence(world.now(), wrong_pair);
+        }
+        self.report_witnesses();
     }
 
     /// Records a violation for each crash that some healthy member did not detect in time.
     fn check_detection(&mut self) {
         let now = self.state.world.now();
-        let origin = self.origin;
-        let seconds = |at: Mono| round(at.since(origin).as_secs_f64());
-
         for crash in self.stats.end(&self.state.truth, now) {
-            let count = crash.observers.len();
-            let examples = &crash.observers[..count.min(5)];
-            self.violations.push(Violation {
-                invariant: UNDETECTED.into(),
-                at_s: seconds(now),
-                member: Some(crash.member),
-                detail: format!(
-                    "crashed at {} s; {count} members still see it as live, including {examples:?}",
-                    seconds(crash.at)
-                ),
-            });
+            let member = crash.member;
+            let observers = numbers::member_list(&crash.observers);
+            let ago = numbers::seconds(now.since(crash.at).as_secs_f64());
+            let detail =
+                format!("member {member} crashed {ago} ago, and is still listed by {observers}");
+
+            let finding = Finding::pair(crash.observers[0], member, detail);
+            let violation = Violation::new(UNDETECTED, now.since(self.origin), finding);
+            self.witnesses.on_violation(&violation);
+            self.violations.push(violation);
         }
+    }
+
+    /// Finds the witnesses of what is wrong or pending at the end of the run.
+    fn find_final_witnesses(&mut self, usage: &Usage) {
+        let snapshot = self.state.snapshot();
+        let now = snapshot.now();
+
+        if let Some(delay) = self.stats.unnoticed(snapshot.truth, now) {
+            self.witnesses.on_delay(&snapshot, delay);
+        }
+        if let Some(pair) = self.messages.outstanding() {
+            self.witnesses.on_message_fault(now, pair, "has not arrived");
+        }
+        self.witnesses.on_end(&snapshot, &self.expected, usage);
     }
 
     fn finish(mut self) -> Outcome {
@@ -554,10 +619,12 @@ impl<'a> Runner<'a> {
             .collect();
         self.check_detection();
 
+        let usage = Usage::since(&self.usage_before, &self.state.snapshot());
+        self.find_final_witnesses(&usage);
+
         let RunState { world, truth, views, params } = &self.state;
         let now = world.now();
         let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
-        let (rates, bytes) = self.stats.traffic(truth, world);
         let records = world.records_bytes();
         let virtual_s = self.scenario.until.as_secs_f64() * self.scenario.members as f64;
         let converged_at = self.expected.converged_at();
@@ -567,6 +634,12 @@ impl<'a> Runner<'a> {
             format: 1,
             scenario: self.scenario.name.clone(),
             seed: self.seed,
+            settings: self
+                .scenario
+                .settings()
+                .iter()
+                .map(|it| (it.key().into(), it.value().into()))
+                .collect(),
             members: self.scenario.members,
             network: NetworkSummary {
                 rings: params.rings,
@@ -575,8 +648,8 @@ impl<'a> Runner<'a> {
                 stack: self.scenario.stack,
             },
             verdict: Verdict::Pass,
-            violations: self.violations,
-            excused: self.excused,
+            violations: core::mem::take(&mut self.violations),
+            excused: core::mem::take(&mut self.excused),
             not_exercised,
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: converged_at.map(seconds),
@@ -586,7 +659,9 @@ impl<'a> Runner<'a> {
             held_out: self.held_out.stats(),
             transitions: self.stats.transitions(),
             detection: self.stats.detection(),
-            traffic: Traffic { bytes_per_member_per_s: rates },
+            crashes: self.stats.crashes(),
+            records: usage.records(),
+            traffic: usage.traffic(),
             cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),
             events: world.journal().events_handled() - self.events_before,
             wall_s: round(self.meter.wall_s()),
@@ -598,22 +673,26 @@ impl<'a> Runner<'a> {
             until: self.scenario.until,
             calm: truth.last_disturbance.since(self.origin),
             messages: self.messages.totals,
-            unnoticed: self.stats.unnoticed(truth, now),
+            unnoticed: self.stats.unnoticed(truth, now).map(|delay| delay.waited),
             unnoticed_at_restart: self.stats.unnoticed_at_restart(),
             has_disturbed: truth
                 .facts
                 .iter()
                 .any(|fact| fact.disturbed_until.max(fact.partitioned_until) > Mono(0)),
             since_send: now.since(self.messages.last_send),
-            bytes_per_records: if records == 0 { 0.0 } else { bytes / records as f64 },
+            bytes_per_records: if records == 0 { 0.0 } else { usage.mean_bytes() / records as f64 },
         };
 
-        let (outcome, checks) =
-            evaluate(&self.scenario.expect, outcome, extra, &self.state.snapshot());
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_end(&self.state.snapshot(), checks);
-        }
-        outcome.seal(world.digest())
+        let (outcome, checks) = evaluate(
+            &self.scenario.expect,
+            outcome,
+            extra,
+            &self.state.snapshot(),
+            &mut self.witnesses,
+        );
+        self.report_witnesses();
+        self.options.tell(|listener| listener.on_end(&self.state.snapshot(), &checks));
+        outcome.seal(self.state.world.digest())
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state that a client's tasks share with the world: time, timers and sockets.
 
+use crate::world::steps::StepLog;
 use crate::{rng::Rng, world::pki::WALL_START};
 use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_driver::{driver::ReadBuffer, internals::NodeSlot};
@@ -81,6 +82,7 @@ pub(super) struct Host {
     pub(super) id: MemberId,
     pub(super) has_audits: bool,
     pub(super) shared: Arc<Shared>,
+    pub(super) steps: Arc<StepLog>,
     /// Whether a task is ready to run, or the tasks are running now.
     pub(super) is_woken: AtomicBool,
     pub(super) state: Mutex<HostState>,

@@ -111,6 +111,7 @@ impl World {
             id: process.id,
             has_audits: self.setup.has_audits,
             shared: Arc::clone(&self.clients.shared),
+            steps: Arc::clone(&self.steps),
             is_woken: false.into(),
             state: Mutex::new(state),
         });

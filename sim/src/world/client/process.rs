@@ -6,7 +6,7 @@ use super::{
 };
 use crate::world::quic::tls::TlsRng;
 use futures_util::FutureExt;
-use ifrit_core::Mono;
+use ifrit_core::{Mono, view::Counters};
 use ifrit_driver::{Builder, Client, internals::NodeSlot};
 use ifrit_node::Node;
 use std::{
@@ -43,6 +43,8 @@ pub(in crate::world) struct ClientProcess {
     node: Option<Box<Node>>,
     /// Number of the scenario's messages that have no outcome yet.
     pub(super) unsent: usize,
+    /// The node's counters as last seen, because the event loop drops the node when it ends.
+    pub(in crate::world) counters: Counters,
 }
 
 enum Startup {
@@ -63,13 +65,26 @@ impl ClientProcess {
         drop(guard);
 
         let ready_at = host.shared.now();
-        Self { host, runtime, tls_rng, ready_at, startup, slot: None, node: None, unsent: 0 }
+        Self {
+            host,
+            runtime,
+            tls_rng,
+            ready_at,
+            startup,
+            slot: None,
+            node: None,
+            unsent: 0,
+            counters: Counters::default(),
+        }
     }
 
     /// Runs all tasks until they are idle.
     pub(super) fn step(&mut self, now: Mono) {
         // Wake-ups during the step need no further step.
         self.host.is_woken.store(true, Relaxed);
+        if let Some(node) = &self.node {
+            self.counters = node.protocol().counters();
+        }
         if let Some((slot, _)) = &self.slot {
             *lock(slot) = self.node.take();
         }

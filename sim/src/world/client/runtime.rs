@@ -166,9 +166,12 @@ impl Wake for TaskWaker {
 struct HostTap(Arc<Host>);
 
 impl Tap for HostTap {
-    fn on_input(&mut self, _: View<'_>, _: &Input<'_>) {}
+    fn on_input(&mut self, view: View<'_>, input: &Input<'_>) {
+        self.0.steps.on_input(self.0.member, view, input);
+    }
 
-    fn on_action(&mut self, _: View<'_>, action: &Action) {
+    fn on_action(&mut self, view: View<'_>, action: &Action) {
+        self.0.steps.on_action(self.0.member, view, action);
         match action {
             Action::Notify(Notification::Message { .. } | Notification::Sent { .. }) => {}
             Action::Notify(notification) => self.0.output(Output::Notify(notification.clone())),

@@ -33,6 +33,22 @@ pub enum Excuse {
     Bandwidth,
 }
 
+impl Excuse {
+    /// Says what has happened between the two members.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Partition => "a partition separated them",
+            Self::Cut => "their packets were cut off in at least one direction",
+            Self::LongPause => "a pause was longer than the patience",
+            Self::Loss => "more than 20 % of the packets between them were lost",
+            Self::Bursts => "the packets between them were lost in bursts",
+            Self::SlowNetwork => "their round trips took longer than the preset allows",
+            Self::Overload => "a receive buffer overflowed, or packets waited too long for a CPU",
+            Self::Bandwidth => "an uplink was saturated",
+        }
+    }
+}
+
 impl fmt::Display for Excuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

@@ -199,10 +199,15 @@ impl GroundTruth {
             return Removal::Legitimate;
         }
 
-        let since = now - self.test_window;
-        let overload = (subject_facts.overloaded_at >= Some(since)).then_some(Excuse::Overload);
-        let excuse = self.history.excuse(observer, subject, since).or(overload);
+        let excuse = self.excuse(observer, subject, now - self.test_window);
         excuse.map_or(Removal::False, Removal::Excused)
+    }
+
+    /// Returns an assumption of accuracy that has failed between two members since `since`, if any.
+    pub fn excuse(&self, observer: usize, subject: usize, since: Mono) -> Option<Excuse> {
+        let overload =
+            (self.facts[subject].overloaded_at >= Some(since)).then_some(Excuse::Overload);
+        self.history.excuse(observer, subject, since).or(overload)
     }
 
     /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions

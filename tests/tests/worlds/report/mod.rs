@@ -2,6 +2,7 @@
 
 mod browser;
 mod synthetic;
+mod witnesses;
 
 use browser::{Browser, Scheme, WIDTH};
 use ifrit_sim::{
@@ -38,7 +39,7 @@ fn invalid_trace_is_rejected_with_reason() {
         (r#""left_out":"#, r#""surplus":1,"left_out":"#, "unknown field `surplus`"),
         (r#""accuser":3"#, r#""accuser":10"#, "edges refers to member 10 of 10"),
         (r#""accuser":3"#, r#""accuser":-1"#, "invalid value: integer `-1`"),
-        (r#""struck":1"#, r#""members":[],"struck":1"#, "duplicate field `members`"),
+        (r#""wrong":0"#, r#""wrong":0,"wrong":1"#, "duplicate field `wrong`"),
         (r#""at_s":2.0"#, r#""at_s":0.5"#, "chronological order"),
         (r#""until_s":60.0"#, r#""until_s":0.0"#, "invalid run duration: 0 s"),
         (r#""members_per_row":1"#, r#""members_per_row":0"#, "observers has 10 rows of 0"),
@@ -80,7 +81,7 @@ fn page_is_complete_and_escapes_trace_content() {
         "ifrit-sim run 'my scenarios/made up.toml' --seed 7 --set members=10",
         "1 pair &amp; &lt;i&gt;no&lt;/i&gt; more",
         "✗ healthy: false removal",
-        "false-accuser, 10–40 s",
+        "10–40 s: false-accuser attack by member 3",
         "612 B",
     ] {
         assert!(page.contains(text), "page is missing {text}");
@@ -165,7 +166,7 @@ converged_within = "10s"
 fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     let scenario = Scenario::parse(file, text, Some(members)).expect("scenario is valid");
     let mut recorder = TraceRecorder::new(&scenario, 1);
-    let outcome = ifrit_sim::run(&scenario, 1, Options { listener: Some(&mut recorder) })
+    let outcome = ifrit_sim::run(&scenario, 1, Options { listeners: vec![&mut recorder] })
         .expect("scenario can be run");
     let trace = recorder.finish(outcome);
     assert_eq!(Trace::read(&json(&trace)).expect("serialised trace can be parsed"), trace);
@@ -199,10 +200,10 @@ fn failed_run_explains_a_wrong_pair_and_folds_the_workload() {
     let summary = anstream::adapter::strip_str(&ifrit_sim::report_summary(&trace)).to_string();
     for report in [summary, ifrit_sim::report_page(&trace)] {
         for text in [
-            "wrong at the end: member 0 wrongly lists member 5, since 40 s",
+            "converged_within at 42 s: member 0 still lists member 5, which has crashed",
             "what member 0 knew at 42 s",
             "member 0 last heard from it",
-            "crash of 1: member 5",
+            "40 s: crash of member 5",
         ] {
             assert!(report.contains(text), "missing {text:?} in {report}");
         }
@@ -211,7 +212,7 @@ fn failed_run_explains_a_wrong_pair_and_folds_the_workload() {
 
 #[test]
 fn passed_run_explains_nothing() {
-    assert_eq!(trace_of("partition.toml", PARTITION, 8).wrong_pair, None);
+    assert_eq!(trace_of("partition.toml", PARTITION, 8).explanations, []);
 }
 
 #[test]
@@ -227,12 +228,7 @@ fn false_accuser_trace_is_accurate() {
         by_attacker.clone().count() > 3 && by_attacker.clone().all(|edge| edge.downs == 0),
         "attacker should accuse several members and remove none"
     );
-    let crashed = trace
-        .bands
-        .iter()
-        .find(|band| band.kind == "crash")
-        .expect("trace contains a crash")
-        .members[0];
+    let crashed = trace.outcome.crashes[0].member;
     assert!(
         trace.removals.iter().all(|out| (out.subject, out.was) == (crashed, SubjectState::Gone))
     );

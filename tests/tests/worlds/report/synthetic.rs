@@ -2,11 +2,11 @@
 
 use ifrit_node::Summary;
 use ifrit_sim::{
-    Detection, Expectation, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates, Traffic,
-    Transitions, Verdict, ViewSizes, Violation,
+    CrashDetection, Detection, Expectation, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
+    RecordCounts, Traffic, Transitions, Verdict, ViewSizes, Violation,
     trace::{
-        Band, Edge, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring, Sample,
-        Seconds, Spread, SubjectState, TRACE, Trace, WrongPair, WrongPairKind,
+        Band, Edge, Explanation, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring,
+        Sample, Seconds, Spread, SubjectState, TRACE, Trace,
     },
 };
 
@@ -23,15 +23,9 @@ pub(crate) fn trace() -> Trace {
         ],
         outcome: outcome(),
         bands: vec![
-            band("lie", "false-accuser", 10.0, Some(40.0), &[3]),
-            band("crash", "crash", 20.0, Some(20.0), &[5]),
-            band(
-                "loss",
-                "loss of 80 % \u{1b}[2J of everything that is sent anywhere at all",
-                25.0,
-                None,
-                &[],
-            ),
+            attack(),
+            band("crash", "crash of member 5", 20.0, Some(20.0)),
+            band("loss", "80 % loss \u{1b}[2J of everything that is sent anywhere at all", 25.0, None),
         ],
         samples: (1..=60).map(sample).collect(),
         edges: vec![edge(3, 7, 40, 38, 1), edge(2, 5, 1, 0, 8), edge(3, 8, 12, 12, 0)],
@@ -48,20 +42,18 @@ pub(crate) fn trace() -> Trace {
             })
             .collect(),
         members: (0..10).map(summary).collect(),
-        wrong_pair: Some(WrongPair {
-            kind: WrongPairKind::FalseRemoval,
-            observer: 1,
-            member: 7,
-            is_listed: false,
-            since_s: Seconds(24_000),
-            at_s: Seconds(24_000),
-            explanation: Summary {
+        explanations: vec![Explanation {
+            witness: outcome().violations.remove(0),
+            knowledge: Some(Summary {
                 conclusion: "member 7 has been down for 0 ms: it answered none of the probes from member 1 after \
                              an accusation by member 3"
                     .into(),
                 findings: vec!["accused by <b>member 3</b>: once \u{1b}[2J".into()],
-            },
-        }),
+            }),
+            excuse: None,
+            faults: Vec::new(),
+            other_faults: vec![attack()],
+        }],
         left_out: vec!["single members".into()],
     }
 }
@@ -74,6 +66,7 @@ fn header() -> Header {
             .into(),
         seed: 7,
         settings: vec!["members=10".into()],
+        conditions: vec!["5 % loss".into()],
         version: "0.1.0".into(),
         members: 10,
         rings: 5,
@@ -88,9 +81,12 @@ fn expectation(name: &str, limit: &str, seen: &str, holds: bool) -> Expectation 
     Expectation { name: name.into(), limit: limit.into(), seen: seen.into(), holds }
 }
 
-fn band(kind: &str, label: &str, from_s: f64, until_s: Option<f64>, members: &[usize]) -> Band {
-    let (kind, label) = (kind.into(), label.into());
-    Band { kind, label, from_s, until_s, members: members.to_vec(), struck: members.len() }
+fn band(kind: &str, label: &str, from_s: f64, until_s: Option<f64>) -> Band {
+    Band { kind: kind.into(), label: label.into(), from_s, until_s }
+}
+
+fn attack() -> Band {
+    band("lie", "false-accuser attack by member 3", 10.0, Some(40.0))
 }
 
 fn sample(second: u32) -> Sample {
@@ -112,6 +108,7 @@ fn sample(second: u32) -> Sample {
         view: Spread { min: view, mean: f64::from(view), max: expected.max(view) },
         expected: Spread { min: expected, mean: expected.into(), max: expected },
         wrong,
+        excused: if (12..15).contains(&second) { 3 } else { 0 },
         bytes: Rates { mean: 600.0, p99: 900.0, max: if wrong > 0 { 20_000.0 } else { 1_000.0 } },
         digest: format!("{second:016x}"),
     }
@@ -168,12 +165,14 @@ fn outcome() -> Outcome {
         invariant: invariant.into(),
         at_s,
         member,
+        observer: member.map(|_| 1),
         detail: detail.into(),
     };
     Outcome {
         format: 1,
         scenario: "made-up".into(),
         seed: 7,
+        settings: [("members".into(), "10".into())].into(),
         members: 10,
         network: NetworkSummary {
             rings: 5,
@@ -206,7 +205,17 @@ fn outcome() -> Outcome {
             p99_s: Some(5.2),
             all_s: Some(5.2),
         },
+        crashes: vec![CrashDetection {
+            member: 5,
+            at_s: 20.0,
+            detected_by: 8,
+            missed_by: 0,
+            first_s: Some(4.0),
+            last_s: Some(5.2),
+        }],
+        records: RecordCounts { accusations: 1, accused: 52, rebuttals: 50, notes: 51 },
         traffic: Traffic {
+            by_kind: [("pings".into(), 112.4), ("transport".into(), 500.0)].into(),
             bytes_per_member_per_s: Rates { mean: 612.4, p99: 900.0, max: 20_000.0 },
         },
         cpu_us_per_member_per_s: Some(41.5),

@@ -1,8 +1,7 @@
 //! Runs simulations concurrently, each in its own process, and reports the results in order.
 
-use super::progress;
-use ifrit_sim::{Outcome, scenario::Setting};
-use indicatif::ProgressBar;
+use super::{CommandResult, output, progress::Progress};
+use ifrit_sim::{Outcome, run_command, scenario::Setting};
 use std::{
     collections::BTreeMap,
     path::PathBuf,
@@ -21,24 +20,41 @@ pub(super) struct Job {
     pub(super) settings: Vec<Setting>,
 }
 
+/// The reason why a job has no result.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum JobError {
+    /// The scenario cannot run with this seed.
+    #[error("{0}")]
+    Invalid(String),
+    /// The process has panicked, or was killed.
+    #[error("terminated abnormally: {0}")]
+    Abnormal(String),
+}
+
 impl Job {
+    /// Returns the command that repeats the job.
+    pub(super) fn command(&self) -> String {
+        run_command(&self.file.to_string_lossy(), self.seed, &self.settings)
+    }
+
     /// Runs the job and returns its outcome.
-    pub(super) fn outcome(&self) -> Result<Outcome, String> {
+    pub(super) fn outcome(&self) -> Result<Outcome, JobError> {
         let output = self.output(&["--json"])?;
-        serde_json::from_slice(&output.stdout).map_err(|_| self.error(&output))
+        serde_json::from_slice(&output.stdout).map_err(|_| error(&output))
     }
 
     /// Runs the job and returns its printed summary and whether it passed.
-    pub(super) fn summary(&self) -> Result<(String, bool), String> {
+    pub(super) fn summary(&self) -> Result<(String, bool), JobError> {
         let output = self.output(&[])?;
         match output.status.code() {
             Some(code @ (0 | 1)) => Ok((String::from_utf8_lossy(&output.stdout).into(), code == 0)),
-            _ => Err(self.error(&output)),
+            _ => Err(error(&output)),
         }
     }
 
-    fn output(&self, args: &[&str]) -> Result<Output, String> {
-        let program = std::env::current_exe().map_err(|error| error.to_string())?;
+    fn output(&self, args: &[&str]) -> Result<Output, JobError> {
+        let abnormal = |error: std::io::Error| JobError::Abnormal(error.to_string());
+        let program = std::env::current_exe().map_err(abnormal)?;
         let mut command = Command::new(program);
         command.arg("run").arg(&self.file).args(["--seed", &self.seed.to_string()]).args(args);
         for setting in &self.settings {
@@ -46,35 +62,59 @@ impl Job {
         }
 
         // Force colours. They are stripped later if the summary is written to a file.
-        command.env("CLICOLOR_FORCE", "1").output().map_err(|error| error.to_string())
+        command.env("CLICOLOR_FORCE", "1").output().map_err(abnormal)
+    }
+}
+
+fn error(output: &Output) -> JobError {
+    // Lines about the progress may come first.
+    let text = anstream::adapter::strip_str(&String::from_utf8_lossy(&output.stderr)).to_string();
+    match (output.status.code(), text.split_once("error: ")) {
+        (Some(2), Some((_, reason))) => JobError::Invalid(reason.trim_end().into()),
+        _ => JobError::Abnormal(format!("{}: {}", output.status, text.trim())),
+    }
+}
+
+/// Counts the results of jobs, so that one without a result does not discard the others.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    runs: usize,
+    failed: usize,
+    invalid: usize,
+}
+
+impl Tally {
+    /// Records whether a job has passed, or prints its error.
+    pub(super) fn add(&mut self, job: &Job, result: Result<bool, &JobError>) {
+        self.runs += 1;
+        match result {
+            Ok(has_passed) => self.failed += usize::from(!has_passed),
+            Err(JobError::Abnormal(_)) => self.failed += 1,
+            Err(JobError::Invalid(_)) => self.invalid += 1,
+        }
+
+        if let Err(error) = result {
+            output::error(&format!("{error}\n  in: {}", job.command()));
+        }
     }
 
-    fn error(&self, output: &Output) -> String {
-        let text = String::from_utf8_lossy(&output.stderr);
-        let text = text.trim_start_matches("error: ").trim_end();
-        match output.status.code() {
-            Some(2) => text.into(),
-            _ => format!(
-                "{} with seed {} terminated abnormally: {text}",
-                self.file.display(),
-                self.seed
-            ),
+    pub(super) fn finish(self) -> CommandResult {
+        match self.invalid {
+            0 => Ok(self.failed == 0),
+            invalid => Err(format!("{invalid} of {} runs had invalid input", self.runs)),
         }
     }
 }
 
 /// Executes all jobs with `run`, at most `concurrency` at a time, and calls `report` for each
 /// result in order.
-///
-/// # Errors
-/// Returns the error of the first job that fails.
 pub(super) fn run<T: Send>(
     jobs: &[Job],
     concurrency: usize,
-    run: impl Fn(&Job) -> Result<T, String> + Sync,
+    run: impl Fn(&Job) -> T + Sync,
     mut report: impl FnMut(&Job, T),
-) -> Result<(), String> {
-    let bar = if jobs.len() < 2 { ProgressBar::hidden() } else { progress::bar(Some(jobs.len())) };
+) {
+    let progress = Progress::new(Some(jobs.len() as u64), "runs");
     let next = AtomicUsize::new(0);
     let concurrency = concurrency.clamp(1, jobs.len().max(1));
 
@@ -99,18 +139,14 @@ pub(super) fn run<T: Send>(
         let mut finished = BTreeMap::new();
         let mut next_in_order = 0;
         for (i, outcome) in rx {
-            bar.inc(1);
+            progress.inc();
             finished.insert(i, outcome);
             while let Some(outcome) = finished.remove(&next_in_order) {
-                let outcome = outcome.inspect_err(|_| bar.finish_and_clear())?;
-                bar.suspend(|| report(&jobs[next_in_order], outcome));
+                progress.suspend(|| report(&jobs[next_in_order], outcome));
                 next_in_order += 1;
             }
         }
-
-        bar.finish_and_clear();
-        Ok(())
-    })
+    });
 }
 
 /// Claims the next job that no thread has started, and returns it with its index.

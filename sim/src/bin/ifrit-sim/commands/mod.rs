@@ -3,6 +3,7 @@
 mod file;
 mod jobs;
 pub(crate) mod list;
+pub(crate) mod output;
 mod progress;
 pub(crate) mod replay;
 pub(crate) mod report;
@@ -10,6 +11,7 @@ pub(crate) mod run;
 pub(crate) mod search;
 mod settings;
 pub(crate) mod shrink;
+mod study;
 pub(crate) mod sweep;
 mod timeline;
 

@@ -1,28 +1,40 @@
-//! `replay TRACE`: replays a recorded run and compares the result with the recording.
+//! `replay FILE…`: replays recordings or a simulation, and compares the result with the file.
 
 use super::{
-    CommandResult,
-    timeline::{self, Selection},
+    CommandResult, output,
+    settings::Settings,
+    timeline::{self, Selection, SimulationTimeline},
 };
 use ifrit_core::recorder::{self, Ended, ReplayError, Replayed};
-use ifrit_node::pki::RingVerifier;
-use ifrit_sim::trace::{self, ReplayResult, Trace};
-use std::{path::PathBuf, sync::Arc};
+use ifrit_node::{internals::escaped, pki::RingVerifier};
+use ifrit_sim::{
+    Listener, Options, Scenario,
+    trace::{self, ReplayResult, Trace},
+};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   ifrit-sim replay member.trace
   ifrit-sim replay member.trace --timeline
+  ifrit-sim replay web-1.trace web-2.trace --from 12:00:00
+  ifrit-sim replay friday.ftrace --member 3
   ifrit-sim replay member.trace --member web-3 --from 60s --until 70s --steps
   ifrit-sim replay member.trace --timeline --json | jq 'select(.event == \"down\")'")]
 pub(crate) struct Args {
-    /// Trace file written by `ifrit agent --record` or `ifrit-sim run --trace`. A scenario is run
-    /// instead
-    trace: PathBuf,
+    /// Recordings by `ifrit agent --record`, whose timelines are merged, or one trace by `ifrit-sim run
+    /// --trace`. A scenario is run instead
+    #[arg(required = true)]
+    files: Vec<PathBuf>,
     /// For a scenario, run only this seed
     #[arg(long)]
     seed: Option<u64>,
+    #[command(flatten)]
+    settings: Settings,
     /// Print one JSON line per entry of the timeline, and one for the result
     #[arg(long)]
     json: bool,
@@ -31,50 +43,74 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    let file = args.trace.display();
-    let no_timeline = || {
-        format!(
-            "{file} is not a member's recording, so it has no timeline: for a simulation, use \
-             `ifrit-sim report`"
-        )
-    };
-
-    if super::run::is_scenario(&args.trace) {
-        if args.selection.wants_timeline() {
-            return Err(no_timeline());
-        }
-        let run = super::run::Args::new(args.trace.clone(), args.seed, args.json, None);
-        return super::run::run(&run);
-    }
-    if args.seed.is_some() {
-        return Err(format!("{file} is not a scenario, so --seed does not apply"));
+    if let [file] = &args.files[..]
+        && super::run::is_scenario(file)
+    {
+        return super::run::run(&super::run::Args {
+            file: file.clone(),
+            seed: args.seed,
+            settings: args.settings.clone(),
+            json: args.json,
+            selection: args.selection.clone(),
+            ..Default::default()
+        });
     }
 
-    let bytes = std::fs::read(&args.trace).map_err(|error| format!("{file}: {error}"))?;
-    if bytes.starts_with(&recorder::MAGIC) {
-        return replay_member(args, &bytes).map_err(|error| format!("{file}: {error}"));
-    }
-    if args.selection.wants_timeline() {
-        return Err(no_timeline());
+    let read = |file: &PathBuf| std::fs::read(file).map_err(|error| about(file, error));
+    let contents = args.files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    if args.seed.is_some() || !args.settings.is_empty() {
+        return Err(about(
+            &args.files[0],
+            "this is not a scenario, so --seed and --set do not apply",
+        ));
     }
 
-    let text = std::str::from_utf8(&bytes).map_err(|_| {
-        format!("{file} is neither a member trace (`ifrit agent --record`) nor a simulation trace (`ifrit-sim run --trace`)")
-    })?;
-    let trace = Trace::read(text).map_err(|error| format!("{file}: {error}"))?;
-    let repeated = trace::rerun(&trace).map_err(|error| error.to_string())?;
+    match contents.iter().position(|bytes| !bytes.starts_with(&recorder::MAGIC)) {
+        None => replay_members(args, &contents),
+        Some(_) if contents.len() == 1 => replay_simulation(args, &contents[0]),
+        Some(index) => Err(about(&args.files[index], "only members' recordings can be merged")),
+    }
+}
+
+fn about(file: &Path, error: impl std::fmt::Display) -> String {
+    format!("{}: {error}", file.display())
+}
+
+fn replay_simulation(args: &Args, bytes: &[u8]) -> CommandResult {
+    let file = &args.files[0];
+    let neither = "this is neither a recording (`ifrit agent --record`) nor a trace (`ifrit-sim run --trace`)";
+    let text = std::str::from_utf8(bytes).map_err(|_| about(file, neither))?;
+    let trace = Trace::read(text).map_err(|error| about(file, error))?;
+
+    let header = &trace.header;
+    let scenario = Scenario::parse(&header.path, &header.scenario, None)
+        .map_err(|error| about(file, error))?;
+    let mut timeline = SimulationTimeline::new(&args.selection, &scenario, args.json)?;
+    let listeners = Vec::from_iter(timeline.as_mut().map(|it| it as &mut dyn Listener));
+
+    let repeated =
+        trace::rerun(&trace, Options { listeners }).map_err(|error| about(file, error))?;
+    timeline.map(SimulationTimeline::finish).transpose()?;
     Ok(print_simulation_result(args, &trace, &repeated))
 }
 
-fn replay_member(args: &Args, recording: &[u8]) -> CommandResult {
-    if args.selection.wants_timeline() {
-        let replayed = timeline::print(recording, &args.selection, args.json)?;
-        return print_member_result(args, replayed);
-    }
+fn replay_members(args: &Args, recordings: &[Vec<u8>]) -> CommandResult {
+    let wants_timeline = args.selection.wants_timeline();
+    let results = if wants_timeline {
+        timeline::print(recordings, &args.selection, args.json)?
+    } else {
+        recordings
+            .iter()
+            .map(|recording| recorder::replay(recording, Arc::new(RingVerifier)))
+            .collect()
+    };
 
-    let is_equal = print_member_result(args, recorder::replay(recording, Arc::new(RingVerifier)))?;
-    if !args.json {
-        anstream::println!("add --timeline to see what happened");
+    let mut is_equal = true;
+    for (file, result) in args.files.iter().zip(results) {
+        is_equal &= print_member_result(args, file, result).map_err(|error| about(file, error))?;
+    }
+    if !wants_timeline && !args.json {
+        output::line("add --timeline to see what happened");
     }
     Ok(is_equal)
 }
@@ -83,6 +119,7 @@ fn replay_member(args: &Args, recording: &[u8]) -> CommandResult {
 /// member trace.
 fn print_member_result(
     args: &Args,
+    file: &Path,
     replayed: Result<Replayed, ReplayError>,
 ) -> Result<bool, String> {
     let (equal, message) = match &replayed {
@@ -92,13 +129,14 @@ fn print_member_result(
     };
 
     if !args.json {
-        anstream::println!("{message}");
+        output::lines(&if args.files.len() > 1 { about(file, message) } else { message });
         return Ok(equal);
     }
 
     let line = match &replayed {
         Ok(replayed) => serde_json::json!({
             "format": 1,
+            "file": file.to_string_lossy(),
             "equal": true,
             "member": replayed.member.to_string(),
             "version": replayed.version,
@@ -107,9 +145,11 @@ fn print_member_result(
             "actions": replayed.actions,
             "ended": ended(replayed.ended),
         }),
-        Err(_) => serde_json::json!({ "format": 1, "equal": false, "detail": message }),
+        Err(_) => {
+            serde_json::json!({ "format": 1, "file": file.to_string_lossy(), "equal": false, "detail": message })
+        }
     };
-    anstream::println!("{line}");
+    output::json(&line);
     Ok(equal)
 }
 
@@ -125,7 +165,11 @@ fn describe(replayed: &Replayed) -> String {
 
     format!(
         "equal: {} records from {}, recorded by version {}\n  {} events, {} actions, all matching the recording\n  {ending}",
-        replayed.records, replayed.member, replayed.version, replayed.events, replayed.actions,
+        replayed.records,
+        replayed.member,
+        escaped(&replayed.version),
+        replayed.events,
+        replayed.actions,
     )
 }
 
@@ -147,19 +191,17 @@ fn print_simulation_result(args: &Args, trace: &Trace, repeated: &ReplayResult) 
             "moments": repeated.equal,
             "detail": detail,
         });
-        anstream::println!("{line}");
+        output::json(&line);
         return equal;
     }
 
     let header = &trace.header;
     match &repeated.differs {
-        None => anstream::println!(
+        None => output::line(&format!(
             "equal: {} with seed {} matched the trace at all {} checkpoints",
-            header.name,
-            header.seed,
-            repeated.equal
-        ),
-        Some(difference) => anstream::println!("differs: {difference}"),
+            header.name, header.seed, repeated.equal
+        )),
+        Some(difference) => output::lines(&format!("differs: {difference}")),
     }
     equal
 }

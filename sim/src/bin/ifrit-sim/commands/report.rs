@@ -3,6 +3,7 @@
 use super::{
     CommandResult,
     file::{check_distinct, save},
+    settings::Settings,
 };
 use ifrit_sim::{scenario::Scenario, trace::Trace};
 use std::{fs, path::PathBuf};
@@ -14,19 +15,33 @@ pub(crate) struct Args {
     /// The HTML file to write
     #[arg(long, value_name = "OUT.html")]
     out: PathBuf,
+    /// For a scenario, run this seed
+    #[arg(long)]
+    seed: Option<u64>,
+    #[command(flatten)]
+    settings: Settings,
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
     check_distinct(&args.trace, &args.out)?;
 
     if super::run::is_scenario(&args.trace) {
-        let scenario = Scenario::read(&args.trace, None).map_err(|error| error.to_string())?;
-        let seed = scenario.seeds.first().copied();
-        let run = super::run::Args::new(args.trace.clone(), seed, false, Some(args.out.clone()));
-        return super::run::run(&run);
+        let scenario = Scenario::read_with(&args.trace, &args.settings.all())
+            .map_err(|error| error.to_string())?;
+        return super::run::run(&super::run::Args {
+            file: args.trace.clone(),
+            seed: args.seed.or_else(|| scenario.seeds.first().copied()),
+            settings: args.settings.clone(),
+            report: Some(args.out.clone()),
+            ..Default::default()
+        });
     }
 
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", args.trace.display());
+    if args.seed.is_some() || !args.settings.is_empty() {
+        return Err(with_path(&"this is not a scenario, so --seed and --set do not apply"));
+    }
+
     let bytes = fs::read(&args.trace).map_err(|error| with_path(&error))?;
     if bytes.starts_with(&ifrit_core::recorder::MAGIC) {
         return Err(with_path(

@@ -3,45 +3,38 @@
 use super::{
     CommandResult,
     file::{check_distinct, save},
-    jobs::{self, Job},
+    jobs::{self, Job, Tally},
+    output,
+    progress::Progress,
     settings::Settings,
+    timeline::{Selection, SimulationTimeline},
 };
-use ifrit_sim::{Options, scenario::Scenario, trace::TraceRecorder};
+use ifrit_sim::{Listener, Options, Outcome, scenario::Scenario, trace::TraceRecorder};
 use std::path::{Path, PathBuf};
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
     /// A scenario file, or the name of a bundled scenario (see `list`)
-    file: PathBuf,
+    pub(super) file: PathBuf,
     /// Run only this seed
     #[arg(long)]
-    seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     #[command(flatten)]
-    settings: Settings,
+    pub(super) settings: Settings,
     /// Print one JSON line per seed, in order
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
     /// Number of seeds to run in parallel, each in its own process
     #[arg(long, default_value_t = 1)]
-    jobs: usize,
+    pub(super) jobs: usize,
     /// Write a trace for `report` and `replay` (one seed only)
     #[arg(long, value_name = "OUT")]
-    trace: Option<PathBuf>,
+    pub(super) trace: Option<PathBuf>,
     /// Write an HTML report for the run (one seed only)
     #[arg(long, value_name = "OUT.html")]
-    report: Option<PathBuf>,
-}
-
-impl Args {
-    /// Returns the arguments for running `file`, for commands that were given a scenario.
-    pub(super) fn new(
-        file: PathBuf,
-        seed: Option<u64>,
-        json: bool,
-        report: Option<PathBuf>,
-    ) -> Self {
-        Self { file, seed, settings: Settings::default(), json, jobs: 1, trace: None, report }
-    }
+    pub(super) report: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) selection: Selection,
 }
 
 /// Returns `true` if `path` names a scenario, valid or not, rather than a trace.
@@ -59,8 +52,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         Scenario::read_with(&args.file, &args.settings.all()).map_err(|error| error.to_string())?;
     match (args.seed, &scenario.seeds[..]) {
         (Some(seed), _) | (None, &[seed]) => run_in_process(args, &scenario, seed),
-        (None, _) if args.trace.is_some() || args.report.is_some() => {
-            Err("the scenario has several seeds, but a trace or report covers a single run: select one with --seed".into())
+        (None, _) if args.trace.is_some() || args.report.is_some() || args.selection.wants_timeline() => {
+            Err("the scenario has several seeds, but a trace, report or timeline covers a single run: select one with --seed".into())
         }
         (None, seeds) => run_each(args, seeds),
     }
@@ -68,21 +61,28 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 
 fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
     // The JSON line alone needs no trace.
-    if args.json && args.trace.is_none() && args.report.is_none() {
-        let outcome = ifrit_sim::run(scenario, seed, Options::default())
-            .map_err(|error| error.to_string())?;
-        anstream::println!("{}", outcome.line());
-        return Ok(outcome.passed());
+    let needs_trace = !args.json || args.trace.is_some() || args.report.is_some();
+    let mut recorder = needs_trace.then(|| TraceRecorder::new(scenario, seed));
+    let mut timeline = SimulationTimeline::new(&args.selection, scenario, args.json)?;
+    let mut progress = timeline
+        .is_none()
+        .then(|| Progress::new(Some(scenario.until.as_secs() + 1), "virtual seconds"));
+
+    let mut options = Options::default();
+    options.listeners.extend(recorder.as_mut().map(|it| it as &mut dyn Listener));
+    options.listeners.extend(timeline.as_mut().map(|it| it as &mut dyn Listener));
+    options.listeners.extend(progress.as_mut().map(|it| it as &mut dyn Listener));
+    let outcome = ifrit_sim::run(scenario, seed, options).map_err(|error| error.to_string())?;
+
+    drop(progress);
+    timeline.map(SimulationTimeline::finish).transpose()?;
+    if args.json {
+        output::json(&outcome);
     }
 
-    let mut recorder = TraceRecorder::new(scenario, seed);
-    let options = Options { listener: Some(&mut recorder) };
-    let outcome = ifrit_sim::run(scenario, seed, options).map_err(|error| error.to_string())?;
+    let Some(recorder) = recorder else { return Ok(outcome.passed()) };
     let trace = recorder.finish(outcome);
-
-    if args.json {
-        anstream::println!("{}", trace.outcome.line());
-    } else {
+    if !args.json {
         anstream::print!("{}", ifrit_sim::report_summary(&trace));
     }
 
@@ -100,17 +100,16 @@ fn run_each(args: &Args, seeds: &[u64]) -> CommandResult {
         |seed: &u64| Job { file: args.file.clone(), seed: *seed, settings: args.settings.all() };
     let runs: Vec<_> = seeds.iter().map(job).collect();
 
-    let mut passed = true;
+    let mut tally = Tally::default();
     if args.json {
-        jobs::run(&runs, args.jobs, Job::outcome, |_, outcome| {
-            passed &= outcome.passed();
-            anstream::println!("{}", outcome.line());
-        })?;
+        jobs::run(&runs, args.jobs, Job::outcome, |job, result| {
+            tally.add(job, result.inspect(output::json).as_ref().map(Outcome::passed));
+        });
     } else {
-        jobs::run(&runs, args.jobs, Job::summary, |_, (summary, has_passed)| {
-            passed &= has_passed;
-            anstream::println!("{summary}");
-        })?;
+        jobs::run(&runs, args.jobs, Job::summary, |job, result| {
+            let result = result.inspect(|(summary, _)| anstream::println!("{summary}"));
+            tally.add(job, result.as_ref().map(|(_, has_passed)| *has_passed));
+        });
     }
-    Ok(passed)
+    tally.finish()
 }

@@ -1,6 +1,6 @@
 //! `search`: searches for attacks that break a guarantee, and writes them as scenarios.
 
-use super::{CommandResult, file::save, progress};
+use super::{CommandResult, file::save, progress::Progress};
 use anstream::println;
 use ifrit_sim::search::{Exclude, Search};
 use serde::Serialize;
@@ -83,7 +83,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     };
 
     let started = now();
-    let bar = progress::bar(None);
+    let bar = Progress::new(None, "runs");
     let runs = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
     let mut finds = 0;
@@ -109,7 +109,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
                     finds += 1;
                     report(counterexample);
                 }
-                Err(RecvTimeoutError::Timeout) => bar.set_position(runs.load(Relaxed)),
+                Err(RecvTimeoutError::Timeout) => bar.set(runs.load(Relaxed)),
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
@@ -124,7 +124,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         // Drop the receiver so that threads with further counterexamples do not block forever.
         drop(rx);
     });
-    bar.finish_and_clear();
+    drop(bar);
     saved?;
 
     let summary =

@@ -13,6 +13,10 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all().is_empty()
+    }
+
     pub(super) fn all(&self) -> Vec<Setting> {
         self.set.iter().cloned().chain(self.members.map(Setting::members)).collect()
     }

@@ -1,6 +1,13 @@
-//! `shrink FILE --seed N`: minimises a failing scenario while preserving the failure.
+//! `shrink FILE`: minimises a failing scenario while preserving the failure.
 
-use super::{CommandResult, jobs::Job, progress, settings::Settings};
+use super::{
+    CommandResult,
+    jobs::{Job, JobError},
+    output,
+    progress::Progress,
+    settings::Settings,
+};
+use ifrit_node::internals::escaped;
 use ifrit_sim::{
     NOT_EXERCISED, Violation, run_command,
     scenario::{Failures, Scenario, ShrinkResult, shrink},
@@ -14,9 +21,9 @@ const PANICS: &str = "breaks-down";
 pub(crate) struct Args {
     /// The failing scenario file
     file: PathBuf,
-    /// The seed that triggers the failure
+    /// The seed that triggers the failure [default: the scenario's first seed]
     #[arg(long)]
-    seed: u64,
+    seed: Option<u64>,
     #[command(flatten)]
     settings: Settings,
     /// Output file for the minimised scenario [default: NAME-SEED.toml]
@@ -30,41 +37,42 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> CommandResult {
     let mut scenario =
         Scenario::read_with(&args.file, &args.settings.all()).map_err(|error| error.to_string())?;
-    scenario.seeds = vec![args.seed];
+    let seed =
+        args.seed.or_else(|| scenario.seeds.first().copied()).ok_or("the scenario has no seed")?;
+    scenario.seeds = vec![seed];
 
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let file = dir.path().join("candidate.toml");
-    let failures = failures(&file, &scenario, args.seed)?;
+    let failures = failures(&file, &scenario, seed)?;
     if failures.is_empty() {
         return Err(format!(
             "{} passes every check that seed {} exercises: nothing to shrink",
             args.file.display(),
-            args.seed
+            seed
         ));
     }
     anstream::eprintln!("failures: {}", join_names(&failures));
 
-    let bar = progress::bar(None);
+    let bar = Progress::new(None, "runs");
     let fails = |candidate: &Scenario| {
-        bar.inc(1);
+        bar.inc();
         // A candidate that cannot be run does not count as failing.
-        self::failures(&file, candidate, args.seed).unwrap_or_default()
+        self::failures(&file, candidate, seed).unwrap_or_default()
     };
     let report = |removed: &str, current: &Scenario| {
         let step = format!("without {removed}: {} members, {:?}", current.members, current.until);
-        bar.suspend(|| anstream::eprintln!("{step}"));
+        bar.suspend(|| anstream::eprintln!("{}", escaped(&step)));
     };
     let shrunk = shrink(scenario, &failures, args.runs, fails, report);
-    bar.finish_and_clear();
+    drop(bar);
 
-    let out = args
-        .out
-        .clone()
-        .unwrap_or_else(|| format!("{}-{}.toml", shrunk.scenario.name, args.seed).into());
-    std::fs::write(&out, text(args, &shrunk, &failures))
+    // The name comes from the file, and must not choose the directory.
+    let name = shrunk.scenario.name.replace(|c: char| !c.is_alphanumeric() && c != '-', "_");
+    let out = args.out.clone().unwrap_or_else(|| format!("{name}-{seed}.toml").into());
+    std::fs::write(&out, text(args, seed, &shrunk, &failures))
         .map_err(|error| format!("{}: {error}", out.display()))?;
 
-    anstream::println!(
+    output::lines(&format!(
         "{}: {} members, {:?}, {} entries, {} adversaries, after {} runs{}\n  reproduce: {}",
         out.display(),
         shrunk.scenario.members,
@@ -73,8 +81,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         shrunk.scenario.adversary.len(),
         shrunk.runs,
         if shrunk.is_minimal { "" } else { "; increase --runs to try shrinking further" },
-        run_command(&out.to_string_lossy(), args.seed, &[] as &[String]),
-    );
+        run_command(&out.to_string_lossy(), seed, &[] as &[String]),
+    ));
     Ok(true)
 }
 
@@ -86,10 +94,8 @@ fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, Str
     let job = Job { file: file.to_owned(), seed, settings: Vec::new() };
     let outcome = match job.outcome() {
         Ok(outcome) => outcome,
-        Err(error) if error.contains("terminated abnormally") => {
-            return Ok([PANICS.to_owned()].into());
-        }
-        Err(error) => return Err(error),
+        Err(JobError::Abnormal(_)) => return Ok([PANICS.to_owned()].into()),
+        Err(JobError::Invalid(reason)) => return Err(reason),
     };
 
     let failed = outcome.violations.into_iter().filter(|violation| is_failure(scenario, violation));
@@ -98,20 +104,17 @@ fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, Str
 
 /// Returns `true` unless the check was not exercised, or the scenario allows the violation.
 fn is_failure(scenario: &Scenario, violation: &Violation) -> bool {
-    !violation.detail.starts_with(NOT_EXERCISED)
-        && !scenario.expect.violations.contains(&violation.invariant)
-        && !scenario.expect.violations_allowed.contains(&violation.invariant)
+    !violation.detail.starts_with(NOT_EXERCISED) && !scenario.expect.allows(&violation.invariant)
 }
 
 fn join_names(failures: &Failures) -> String {
     failures.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
-fn text(args: &Args, shrunk: &ShrinkResult, failures: &Failures) -> String {
-    let from = args.file.file_name().unwrap_or_default().to_string_lossy();
+fn text(args: &Args, seed: u64, shrunk: &ShrinkResult, failures: &Failures) -> String {
+    let from = escaped(&args.file.file_name().unwrap_or_default().to_string_lossy());
     format!(
-        "# Shrunk from {from}, seed {}: failed with {}.\n{}",
-        args.seed,
+        "# Shrunk from {from}, seed {seed}: failed with {}.\n{}",
         join_names(failures),
         shrunk.scenario.to_toml()
     )

@@ -1,18 +1,26 @@
-//! `sweep FILE…`: runs many seeds, on one or more machines, and prints the worst results.
+//! `sweep FILE…`: runs many seeds and parameters, on one or more machines, and compares the results.
 
 use super::{
     CommandResult,
-    jobs::{self, Job},
+    file::{check_distinct, save},
+    jobs::{self, Job, Tally},
+    output,
+    study::{self, Run, Study},
 };
-use anstream::println;
 use clap::builder::PossibleValuesParser;
 use ifrit_sim::{
-    Outcome, excused_removals, run_command,
-    scenario::{self, Scenario},
+    Outcome, excused_removals,
+    scenario::{self, Scenario, Setting},
 };
-use std::{collections::BTreeMap, num::NonZero, path::PathBuf, thread};
+use std::{collections::BTreeMap, fs::File, num::NonZero, path::PathBuf, thread};
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  ifrit-sim sweep crash --members 20 --seeds 100
+  ifrit-sim sweep crash --members 16,64,256 --plot detection.svg --metric detection_s
+  ifrit-sim sweep crash --members 20 --set network_params.patience=1s,2s,4s --set links.loss=0,0.2 --csv runs.csv
+  ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl")]
 pub(crate) struct Args {
     /// The scenario files
     #[arg(required_unless_present = "generated")]
@@ -26,9 +34,21 @@ pub(crate) struct Args {
     /// Number of seeds, or a range such as `100..200` [default: each scenario's own seeds]
     #[arg(long, value_parser = seeds)]
     seeds: Option<Seeds>,
-    /// Override the number of members in the scenarios
-    #[arg(long)]
-    members: Option<usize>,
+    /// Replace a value of the scenarios by each of several. Every combination runs with every seed
+    #[arg(long, value_name = "KEY=A,B,C")]
+    set: Vec<Setting>,
+    /// Short for a first `--set members=A,B,C`
+    #[arg(long, value_name = "A,B,C", value_parser = |list: &str| format!("members={list}").parse::<Setting>())]
+    members: Option<Setting>,
+    /// Write one row per run
+    #[arg(long, value_name = "OUT.csv")]
+    csv: Option<PathBuf>,
+    /// Plot a metric against the first key with several values, with a line per combination of the others
+    #[arg(long, value_name = "OUT.svg")]
+    plot: Option<PathBuf>,
+    /// The metric to plot
+    #[arg(long, requires = "plot", default_value = study::TRAFFIC, value_parser = PossibleValuesParser::new(study::metric_names()))]
+    metric: String,
     /// Number of runs to execute in parallel [default: one per CPU]
     #[arg(long)]
     jobs: Option<usize>,
@@ -71,49 +91,73 @@ fn seeds(text: &str) -> Result<Seeds, String> {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    let selected = select_jobs(args)?;
+    let study = Study::new(args.members.iter().chain(&args.set))?;
+    if args.plot.is_some() && !study.has_variables() {
+        return Err("--plot needs a key with several values, such as --members 16,64".into());
+    }
+
+    let selected = select_jobs(args, &study)?;
+    for output in args.csv.iter().chain(&args.plot) {
+        args.files.iter().try_for_each(|input| check_distinct(input, output))?;
+        // An output that cannot be written is reported before the runs rather than after them.
+        let file = File::options().create(true).append(true).open(output);
+        file.map_err(|error| format!("{}: {error}", output.display()))?;
+    }
+
     let concurrency =
         args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
-
+    let mut tally = Tally::default();
     let mut runs = Vec::new();
-    jobs::run(&selected, concurrency, Job::outcome, |job, outcome| {
-        if args.json {
-            println!("{}", outcome.line());
+    jobs::run(&selected, concurrency, Job::outcome, |job, result| {
+        if let Some(outcome) = result.as_ref().ok().filter(|_| args.json) {
+            output::json(outcome);
         }
-        runs.push((job.clone(), outcome));
-    })?;
+        tally.add(job, result.as_ref().map(Outcome::passed));
+        runs.push(Run { job: job.clone(), result });
+    });
 
     if !args.json {
+        if study.has_variables() {
+            output::lines(&study.table(&runs));
+        }
         summary(&runs);
     }
-    Ok(runs.iter().all(|(_, outcome)| outcome.passed()))
+    if let Some(file) = &args.csv {
+        save(file, |out| study.write_csv(&runs, out))?;
+    }
+    if let Some(file) = &args.plot {
+        save(file, |out| out.write_all(study.plot(&runs, &args.metric).svg().as_bytes()))?;
+    }
+    tally.finish()
 }
 
-/// Returns one job per scenario and seed, restricted to the selected shard.
-fn select_jobs(args: &Args) -> Result<Vec<Job>, String> {
-    let members = args.members;
-    let settings = || Vec::from_iter(members.map(scenario::Setting::members));
+/// Returns one job per scenario, combination of settings and seed, restricted to the selected shard.
+fn select_jobs(args: &Args, study: &Study) -> Result<Vec<Job>, String> {
+    let combinations = study.combinations();
     let mut jobs = Vec::new();
 
     for file in &args.files {
-        let scenario = Scenario::read(file, members).map_err(|error| error.to_string())?;
-        let seeds = args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
-        jobs.extend(seeds.into_iter().map(|seed| Job {
-            file: file.clone(),
-            seed,
-            settings: settings(),
-        }));
+        for settings in &combinations {
+            let scenario =
+                Scenario::read_with(file, settings).map_err(|error| error.to_string())?;
+            let seeds =
+                args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
+            let job = |seed| Job { file: file.clone(), seed, settings: settings.clone() };
+            jobs.extend(seeds.into_iter().map(job));
+        }
     }
 
     if args.generated
         && let Some(Seeds(seeds)) = &args.seeds
     {
-        let job = |seed| Job {
-            file: scenario::generated_name(args.theme.as_deref(), seed).into(),
-            seed,
-            settings: settings(),
-        };
-        jobs.extend(seeds.clone().map(job));
+        for settings in &combinations {
+            let job = |seed| Job {
+                file: scenario::generated_name(args.theme.as_deref(), seed).into(),
+                seed,
+                settings: settings.clone(),
+            };
+            jobs.extend(seeds.clone().map(job));
+        }
     }
 
     if let Some(Shard { index, of }) = args.shard {
@@ -122,72 +166,32 @@ fn select_jobs(args: &Args) -> Result<Vec<Job>, String> {
     Ok(jobs)
 }
 
-/// A metric whose worst run is printed.
-struct Metric {
-    name: &'static str,
-    /// Measures a run. Higher is worse.
-    measure: fn(&Outcome) -> Option<f64>,
-    unit: &'static str,
-}
+/// Prints the worst value of the main metrics, and the command of each run that has not passed.
+fn summary(runs: &[Run]) {
+    let passed = runs.iter().filter(|run| run.has_passed()).count();
+    output::line(&format!("{passed} of {} runs passed", runs.len()));
 
-const METRICS: &[Metric] = &[
-    Metric {
-        name: "slowest convergence after the last disturbance",
-        measure: |outcome| outcome.converged_after_s,
-        unit: "s",
-    },
-    Metric { name: "slowest detection", measure: |outcome| outcome.detection.all_s, unit: "s" },
-    Metric {
-        name: "most false removals, in pairs",
-        measure: |outcome| Some(outcome.false_removals.pairs as f64),
-        unit: "",
-    },
-    Metric {
-        name: "most state changes among healthy members",
-        measure: |outcome| Some(outcome.transitions.healthy as f64),
-        unit: "",
-    },
-    Metric {
-        name: "most state changes of a disturbed member",
-        measure: |outcome| Some(outcome.transitions.disturbed_max as f64),
-        unit: "",
-    },
-    Metric {
-        name: "highest traffic",
-        measure: |outcome| Some(outcome.traffic.bytes_per_member_per_s.max),
-        unit: "B/s",
-    },
-];
-
-fn summary(runs: &[(Job, Outcome)]) {
-    let failed: Vec<_> = runs.iter().filter(|(_, outcome)| !outcome.passed()).collect();
-    println!("{} of {} runs passed", runs.len() - failed.len(), runs.len());
-
-    for Metric { name, measure, unit } in METRICS {
-        let values = runs.iter().filter_map(|run| measure(&run.1).map(|value| (value, run)));
-        if let Some((value, (job, outcome))) = values.max_by(|a, b| a.0.total_cmp(&b.0))
+    for (worst, metric) in study::METRICS.iter().filter_map(|it| Some((it.worst?, it))) {
+        let values = runs.iter().filter_map(|run| Some((metric.of(run)?, run)));
+        if let Some((value, run)) = values.max_by(|a, b| a.0.total_cmp(&b.0))
             && value > 0.0
         {
-            println!("  {name}: {value} {unit} ({}, seed {})", outcome.scenario, job.seed);
+            let arguments = run.job.command().replace("ifrit-sim run ", "");
+            output::line(&format!("  {}  ({arguments})", worst.replace("{}", &value.to_string())));
         }
     }
 
     let mut excused = BTreeMap::new();
-    for (excuse, count) in runs.iter().flat_map(|(_, outcome)| &outcome.excused_removals) {
+    let outcomes = runs.iter().filter_map(|run| run.result.as_ref().ok());
+    for (excuse, count) in outcomes.flat_map(|outcome| &outcome.excused_removals) {
         *excused.entry(*excuse).or_default() += count;
     }
     if let Some(line) = excused_removals(&excused) {
-        println!("  {line}");
+        output::line(&format!("  {line}"));
     }
 
-    for (job, outcome) in failed {
-        let reason = outcome.violations.first().map_or(String::new(), |violation| {
-            format!("{}: {}", violation.invariant, violation.detail)
-        });
-        println!(
-            "failed: {}   # {reason}",
-            run_command(&job.file.to_string_lossy(), job.seed, &job.settings)
-        );
+    for run in runs.iter().filter(|run| !run.has_passed()) {
+        output::line(&format!("failed: {}   # {}", run.job.command(), run.reason()));
     }
 }
 

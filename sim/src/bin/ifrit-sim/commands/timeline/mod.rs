@@ -1,0 +1,15 @@
+//! Prints what happened in recordings of real members, or in a simulated run.
+//!
+//! ```text
+//!   recording ── replay ──► Narrator ─┐
+//!   recording ── replay ──► Narrator ─┼─► Line, in order of time ──► Printer
+//!   simulation ── a Narrator per member ─┘
+//! ```
+
+mod narrator;
+mod printer;
+mod recordings;
+mod selection;
+mod simulation;
+
+pub(super) use self::{recordings::print, selection::Selection, simulation::SimulationTimeline};

@@ -1,0 +1,139 @@
+//! Collects the faults, adversaries and workloads of a run.
+
+use super::{Band, labels};
+use crate::scenario::{Action, Adversary};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum number of bands in a trace.
+const BANDS_MAX: usize = 2_000;
+/// Maximum number of faults in each list of an explanation.
+const FAULTS_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct BandLog {
+    /// The faults and adversaries, each with the members that it affects, or none for all.
+    faults: Vec<(Band, Vec<usize>)>,
+    /// The application's work, by the name of its action. One band covers all of a kind, so that it
+    /// does not crowd out the faults.
+    workloads: BTreeMap<&'static str, Workload>,
+}
+
+#[derive(Debug)]
+struct Workload {
+    /// The first occurrence.
+    action: Action,
+    from_s: f64,
+    until_s: f64,
+    times: usize,
+    members: BTreeSet<usize>,
+}
+
+impl BandLog {
+    pub(super) fn on_adversary(&mut self, adversary: &Adversary, members: &[usize]) {
+        let band = Band {
+            kind: "lie".into(),
+            label: labels::adversary_label(adversary, members),
+            from_s: adversary.from.as_secs_f64(),
+            until_s: adversary.until.map(|until| until.as_secs_f64()),
+        };
+        self.faults.push((band, members.to_vec()));
+    }
+
+    pub(super) fn on_action(&mut self, now_s: f64, action: &Action, groups: &[Vec<usize>]) {
+        let members = groups.concat();
+        if !action.is_fault() {
+            let workload = self.workloads.entry(action.name()).or_insert_with(|| Workload {
+                action: action.clone(),
+                from_s: now_s,
+                until_s: now_s,
+                times: 0,
+                members: BTreeSet::new(),
+            });
+            workload.until_s = now_s;
+            workload.times += 1;
+            workload.members.extend(members);
+            return;
+        }
+
+        match action {
+            Action::Heal {} => self.close(now_s, |kind, _| matches!(kind, "partition" | "cut")),
+            Action::Partition { .. } => self.close(now_s, |kind, _| kind == "partition"),
+            Action::Skew { .. } => {
+                self.close(now_s, |kind, struck| kind == "skew" && struck == members)
+            }
+            _ => {}
+        }
+
+        let until_s = match action.span() {
+            Some(span) => Some(now_s + span.as_secs_f64()),
+            None if labels::is_ongoing(action) => None,
+            None => Some(now_s),
+        };
+        let label = labels::label(action, groups);
+        self.faults
+            .push((Band { kind: action.name().into(), label, from_s: now_s, until_s }, members));
+    }
+
+    /// Ends the open bands whose kind and members match.
+    fn close(&mut self, now_s: f64, matches: impl Fn(&str, &[usize]) -> bool) {
+        for (band, members) in &mut self.faults {
+            if band.until_s.is_none_or(|until| until > now_s) && matches(&band.kind, members) {
+                band.until_s = Some(now_s);
+            }
+        }
+    }
+
+    /// Returns the latest faults until `at_s` that affected any of `members`, and the other faults
+    /// that lasted until `since_s` or longer.
+    pub(super) fn faults(&self, members: &[usize], since_s: f64, at_s: f64) -> [Vec<Band>; 2] {
+        let mut own = Vec::new();
+        let mut others = Vec::new();
+        for (band, struck) in self.faults.iter().filter(|(band, _)| band.from_s <= at_s) {
+            if struck.is_empty() || struck.iter().any(|member| members.contains(member)) {
+                own.push(band);
+            } else if band.until_s.is_none_or(|until| until >= since_s) {
+                others.push(band);
+            }
+        }
+
+        [own, others].map(|mut bands| {
+            // What has ended last is kept, so a long fault survives many short ones.
+            let end = |band: &Band| band.until_s.unwrap_or(f64::INFINITY);
+            bands.sort_by(|a, b| end(b).total_cmp(&end(a)));
+            bands.truncate(FAULTS_MAX);
+
+            bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
+            bands.into_iter().cloned().collect()
+        })
+    }
+
+    /// Returns all bands, ordered by start time.
+    pub(super) fn finish(self, left_out: &mut Vec<String>) -> Vec<Band> {
+        let faults = self.faults.into_iter().map(|(band, _)| band);
+        let mut bands =
+            Vec::from_iter(faults.chain(self.workloads.into_values().map(Workload::band)));
+        bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
+
+        let total = bands.len();
+        if total > BANDS_MAX {
+            left_out.push(format!("the last {} of {total} events", total - BANDS_MAX));
+            bands.truncate(BANDS_MAX);
+        }
+        bands
+    }
+}
+
+impl Workload {
+    fn band(self) -> Band {
+        let mut label = labels::label(&self.action, &[Vec::from_iter(self.members)]);
+        if self.times > 1 {
+            label += &format!(", {} times", self.times);
+        }
+        Band {
+            kind: self.action.name().into(),
+            label,
+            from_s: self.from_s,
+            until_s: Some(self.until_s),
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Compares what applications have seen in one second with the members that are running.
+
+use crate::{
+    run::Expected,
+    world::{MemberFacts, Snapshot, Views},
+};
+use core::time::Duration;
+
+/// Time for which a member that has started is not counted, unless it has joined. Any longer, and
+/// an application would notice.
+const JOIN_GRACE: Duration = Duration::from_secs(1);
+
+/// The state of all views in one second.
+#[derive(Debug, Default)]
+pub(super) struct Census {
+    /// The size of each view.
+    pub(super) sizes: Vec<u32>,
+    /// The size that each should have.
+    pub(super) expected: Vec<u32>,
+    /// Number of wrong pairs without an excuse.
+    pub(super) wrong: u64,
+    /// Number of wrong pairs with one.
+    pub(super) excused: u64,
+    /// Per member, the number of wrong pairs of either kind in which it is the observer.
+    pub(super) by_observer: Vec<u32>,
+    /// Per member, the number of those in which it is the subject.
+    pub(super) by_subject: Vec<u32>,
+}
+
+impl Census {
+    /// `removed` has the running members that each observer has removed in this second. They count as
+    /// missing even if they have returned, or short outages would fall between the samples.
+    pub(super) fn take(snapshot: &Snapshot<'_>, expected: &Expected, removed: &Views) -> Self {
+        let Snapshot { truth, views, .. } = snapshot;
+        let now = snapshot.now();
+        let is_starting = |fact: &MemberFacts| {
+            fact.joined.is_none() && fact.started.is_some_and(|at| now.since(at) < JOIN_GRACE)
+        };
+        let starting = snapshot.bits(is_starting);
+        let running = snapshot.bits(|fact| fact.is_running() && fact.left.is_none());
+
+        let zeros = vec![0; truth.facts.len()];
+        let mut census = Self { by_observer: zeros.clone(), by_subject: zeros, ..Self::default() };
+
+        for (observer, fact) in truth.facts.iter().enumerate() {
+            if !fact.is_present() || is_starting(fact) {
+                continue;
+            }
+
+            let checked = expected.of(observer);
+            let mut size = 0;
+            let mut wanted = 0;
+            for (word, running) in running.iter().enumerate() {
+                let listed =
+                    views.row(observer)[word] & !removed.row(observer)[word] & !starting[word];
+                let running = running & !starting[word];
+                let (live, matters) = checked.map_or((running, 0), |(live, matters)| {
+                    (live[word] & !starting[word], matters[word])
+                });
+                size += listed.count_ones();
+                wanted += live.count_ones();
+
+                let unexpected = (listed ^ live) & matters;
+                for bit in ones(unexpected | (listed ^ running)) {
+                    let member = word * 64 + bit;
+                    let is_missing = (listed >> bit) & 1 == 0;
+                    let is_excused = (unexpected >> bit) & 1 == 0
+                        || (is_missing
+                            && truth.excuse(observer, member, now - truth.grace).is_some());
+                    census.count(observer, member, is_excused);
+                }
+            }
+
+            census.sizes.push(size);
+            census.expected.push(wanted);
+        }
+        census
+    }
+
+    fn count(&mut self, observer: usize, member: usize, is_excused: bool) {
+        self.by_observer[observer] += 1;
+        self.by_subject[member] += 1;
+        if is_excused {
+            self.excused += 1;
+        } else {
+            self.wrong += 1;
+        }
+    }
+}
+
+/// Returns the positions of the bits that are set.
+fn ones(mut word: u64) -> impl Iterator<Item = usize> {
+    core::iter::from_fn(move || {
+        let bit = (word != 0).then(|| word.trailing_zeros() as usize)?;
+        word &= word - 1;
+        Some(bit)
+    })
+}
