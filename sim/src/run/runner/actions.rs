@@ -369,6 +369,7 @@ impl Runner<'_> {
         truth.facts[member].started = Some(now);
         truth.facts[member].joined = None;
         truth.facts[member].crashed = None;
+        truth.facts[member].paused_until = truth.facts[member].paused_until.min(now);
 
         self.stats.on_start(member, views, now);
         views.clear(member, now);
@@ -488,17 +489,16 @@ impl Runner<'_> {
             }
         }
 
-        if span > self.state.params.patience {
-            self.disturb(Some(paused.clone()), DisturbanceKind::Pause, Some(span));
-            return paused;
-        }
-
-        // A pause no longer than the patience is not a disturbance (R4), so these members stay
-        // eligible for other actions.
         let until = self.state.world.now() + span;
         for member in &paused {
-            self.chooser.release(*member);
             self.state.truth.facts[*member].paused_until = until;
+        }
+
+        if span > self.state.params.patience {
+            self.disturb(Some(paused.clone()), DisturbanceKind::Pause, Some(span));
+        } else {
+            // A shorter pause is not a disturbance (R4), so these members stay eligible for other actions.
+            paused.iter().for_each(|member| self.chooser.release(*member));
         }
         paused
     }

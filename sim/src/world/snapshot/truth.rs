@@ -34,8 +34,8 @@ pub struct MemberFacts {
     /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)`
     /// if there was no disturbance.
     pub disturbed_until: Mono,
-    /// End time of the member's last pause within the network's patience. Such a pause is not a
-    /// disturbance, but the member cannot detect anything until it ends.
+    /// End time of the member's last pause. One within the network's patience is not a disturbance,
+    /// but the member cannot detect anything until it ends.
     pub paused_until: Mono,
     /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
     /// or the last overflow of that observer's socket, if it was later.
