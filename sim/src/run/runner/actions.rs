@@ -320,9 +320,16 @@ impl Runner<'_> {
         has_exited
     }
 
-    /// Severs a member's links. Probes still pass, so that is not a disturbance.
-    fn sever(&mut self, member: usize, _: Mono) -> bool {
-        self.state.world.sever(member);
+    /// Severs a member's links. Records are late until the links are replaced. That is not a
+    /// disturbance, unless probes need links too.
+    fn sever(&mut self, member: usize, now: Mono) -> bool {
+        let RunState { world, truth, .. } = &mut self.state;
+        world.sever(member);
+        truth.slow_until = truth.slow_until.max(now + Duration::from_nanos(1));
+        if !world.has_packets() {
+            truth.history.record_cut(member, now + truth.grace);
+        }
+
         self.chooser.release(member);
         true
     }

@@ -140,18 +140,30 @@ pub struct History {
     periods: Vec<(Mono, Period)>,
     /// Per member, the last time at which its uplink was saturated.
     saturated_at: Vec<Option<Mono>>,
+    /// Per member, the time until which severed links may have cut it off.
+    cut_until: Vec<Option<Mono>>,
     round_trip_max: Duration,
 }
 
 impl History {
     /// Creates an empty history. The guarantees assume round trips of at most `round_trip_max`.
     pub(super) fn new(members: usize, round_trip_max: Duration) -> Self {
-        Self { periods: Vec::new(), saturated_at: vec![None; members], round_trip_max }
+        Self {
+            periods: Vec::new(),
+            saturated_at: vec![None; members],
+            cut_until: vec![None; members],
+            round_trip_max,
+        }
     }
 
     /// Records the last time at which the uplink of `member` was saturated.
     pub(crate) fn record_saturation(&mut self, member: usize, at: Option<Mono>) {
         self.saturated_at[member] = at;
+    }
+
+    /// Records that `member` has only dead links, and may not have replaced them before `until`.
+    pub(crate) fn record_cut(&mut self, member: usize, until: Mono) {
+        self.cut_until[member] = Some(until);
     }
 
     /// Records the conditions that apply from `now` on.
@@ -172,8 +184,10 @@ impl History {
         let excuse = |period: &Period| period.excuse(observer, subject, self.round_trip_max);
         let saturated_at = self.saturated_at[observer].max(self.saturated_at[subject]);
         let bandwidth = (saturated_at >= Some(since)).then_some(Excuse::Bandwidth);
+        let cut_until = self.cut_until[observer].max(self.cut_until[subject]);
+        let cut = (cut_until >= Some(since)).then_some(Excuse::Cut);
 
-        self.since(since).filter_map(excuse).min().or(bandwidth)
+        self.since(since).filter_map(excuse).min().or(cut).or(bandwidth)
     }
 
     /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
