@@ -1,8 +1,9 @@
 //! Shrinks a failing scenario by removing everything that is not needed to reproduce the failure.
 
-use super::{Action, At, LinkConditions, Scenario, Selector};
+use super::{Action, At, LinkConditions, NetworkParams, Scenario, Selector, ppm};
 use crate::duration::format_duration;
 use core::time::Duration;
+use ifrit_core::params::NetworkSpec;
 use std::collections::BTreeSet;
 
 /// The names of the invariants and expectations that a run violates.
@@ -39,6 +40,7 @@ pub fn shrink(
 ) -> ShrinkResult {
     let mut best = scenario;
     best.expect.retain(|key| failures.contains(&format!("expect.{key}")));
+    drop_defaults(&mut best.network_params);
 
     let mut runs_left = runs;
     let mut passes = PASSES.iter().cycle();
@@ -69,6 +71,15 @@ pub fn shrink(
     }
 
     ShrinkResult { scenario: best, runs: runs - runs_left, is_minimal: true }
+}
+
+/// Drops the parameters that only repeat the CA's defaults.
+fn drop_defaults(params: &mut NetworkParams) {
+    let default = NetworkSpec::default();
+    params.members.take_if(|members| *members == default.members);
+    params.p_byz.take_if(|share| ppm(*share) == default.byzantine_ppm);
+    params.epsilon.take_if(|epsilon| ppm(*epsilon) == default.epsilon_ppm);
+    params.audits.take_if(|has_audits| *has_audits);
 }
 
 /// Smaller scenarios, each with a description of what was removed.
