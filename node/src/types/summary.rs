@@ -370,7 +370,8 @@ impl Writer<'_> {
             return Vec::new();
         }
 
-        let window = self.view.params().detection;
+        // The detection bound is far longer, and would connect unrelated failures.
+        let window = self.view.params().test_duration() * 2;
         let is_near = |other: &MemberView| {
             other.since.since(member.since).max(member.since.since(other.since)) <= window
         };
