@@ -276,7 +276,7 @@ impl Protocol {
             clock_check: ClockCheck::default(),
             slowdown: Slowdown::default(),
             persistence: Persistence::new(mono),
-            counters: Counters { signed: 1, ..Counters::default() },
+            counters: Counters { signed: 1, notes: 1, ..Counters::default() },
             signs_left: SIGNS_PER_INPUT - 1,
             next_sweep: mono,
             leave_deadline: None,

@@ -114,6 +114,7 @@ pub(super) fn accusations(trace: &Trace) -> Markup {
         return html! { p.calm { "No accusations." } };
     }
     html! {
+        p.soft { "Applications are notified only of the first accusation against a note, so further ones are not shown." }
         div.pair { figure { (matrix(trace)) } (list(&trace.edges)) }
     }
 }

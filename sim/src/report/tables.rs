@@ -27,7 +27,7 @@ pub(super) fn expectations(trace: &Trace) -> Markup {
                     @for expectation in &trace.expectations {
                         tr {
                             td.sign { (sign(expectation.holds)) }
-                            td { (expectation.name.replace('_', " ")) }
+                            td { (expectation.name) }
                             td.n { (expectation.limit) }
                             td.n { (expectation.seen) }
                         }

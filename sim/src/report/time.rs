@@ -105,7 +105,7 @@ fn lane(row: &Row<'_>, time: Scale, top: f64) -> Markup {
         line.grid x1=(time.start) x2=(time.end) y1=(top + 23.0) y2=(top + 23.0) {}
         @for band in &row.bands {
             @let from = time.at(band.from_s);
-            @let width = (time.at(band.until_s.unwrap_or(time.to)) - from).max(2.0);
+            @let width = (time.at(band.until_s.unwrap_or(time.to)) - from).max(3.0);
             rect.(class).band x=(from) y=(top + 19.0) width=(format!("{width:.1}")) height="8" {
                 title { (numbers::seconds(band.from_s)) ": " (band.label) }
             }

@@ -65,8 +65,7 @@ impl Census {
                     let member = word * 64 + bit;
                     let is_missing = (listed >> bit) & 1 == 0;
                     let is_excused = (unexpected >> bit) & 1 == 0
-                        || (is_missing
-                            && truth.excuse(observer, member, now - truth.grace).is_some());
+                        || (is_missing && truth.excuse(observer, member, now).is_some());
                     census.count(observer, member, is_excused);
                 }
             }

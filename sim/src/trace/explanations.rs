@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 /// Maximum number of notifications that are kept for explanations. Each observer has an equal share,
 /// and its oldest are evicted.
 const HISTORY_MAX: usize = 200_000;
+/// Seconds for which a fault of other members is mentioned after its end: about two detections.
+const RECENT_S: f64 = 6.0;
 
 #[derive(Debug, Default)]
 pub(super) struct Explanations {
@@ -44,14 +46,16 @@ impl Explanations {
     /// Explains a witness, which replaces any earlier one of its check.
     pub(super) fn explain(&mut self, snapshot: &Snapshot<'_>, witness: &Violation) {
         let pair = witness.observer.zip(witness.member);
-        let since = snapshot.now() - snapshot.truth.grace;
+        // An invariant has its own conditions, which a violation has met.
+        let excusable = pair.filter(|_| witness.invariant.starts_with("expect."));
 
         let explanation = Explanation {
             witness: witness.clone(),
             knowledge: pair
                 .and_then(|(observer, member)| self.knowledge(snapshot, observer, member)),
-            excuse: pair
-                .and_then(|(observer, member)| snapshot.truth.excuse(observer, member, since)),
+            excuse: excusable.and_then(|(observer, member)| {
+                snapshot.truth.excuse(observer, member, snapshot.now())
+            }),
             // The ends of these faults are not known yet.
             faults: Vec::new(),
             other_faults: Vec::new(),
@@ -84,12 +88,7 @@ impl Explanations {
     }
 
     /// Returns the explanations of the checks that have failed, earliest first.
-    pub(super) fn finish(
-        self,
-        expectations: &[Expectation],
-        bands: &BandLog,
-        detection_s: f64,
-    ) -> Vec<Explanation> {
+    pub(super) fn finish(self, expectations: &[Expectation], bands: &BandLog) -> Vec<Explanation> {
         let has_failed = |explanation: &Explanation| {
             let Some(key) = explanation.witness.invariant.strip_prefix("expect.") else {
                 return true;
@@ -107,7 +106,7 @@ impl Explanations {
             };
             let members = [member, observer.unwrap_or(member)];
             [explanation.faults, explanation.other_faults] =
-                bands.faults(&members, at_s - detection_s, at_s);
+                bands.faults(&members, at_s - RECENT_S, at_s);
         }
         explanations
     }

@@ -142,7 +142,7 @@ pub struct Explanation {
     pub excuse: Option<Excuse>,
     /// The latest faults until then that affected the observer or the member.
     pub faults: Vec<Band>,
-    /// Other faults that were in progress, or had ended within the detection bound.
+    /// Other faults that were in progress, or had just ended.
     pub other_faults: Vec<Band>,
 }
 

@@ -106,8 +106,7 @@ impl TraceRecorder {
     /// Builds the trace of a run with the given outcome.
     pub fn finish(self, outcome: Outcome) -> Trace {
         let mut left_out = self.left_out;
-        let explanations =
-            self.explanations.finish(&self.expectations, &self.bands, self.header.detection_s);
+        let explanations = self.explanations.finish(&self.expectations, &self.bands);
 
         let (samples, width_s) = self.samples.finish();
         if width_s > 1 {

@@ -199,12 +199,14 @@ impl GroundTruth {
             return Removal::Legitimate;
         }
 
-        let excuse = self.excuse(observer, subject, now - self.test_window);
+        let excuse = self.excuse(observer, subject, now);
         excuse.map_or(Removal::False, Removal::Excused)
     }
 
-    /// Returns an assumption of accuracy that has failed between two members since `since`, if any.
-    pub fn excuse(&self, observer: usize, subject: usize, since: Mono) -> Option<Excuse> {
+    /// Returns an assumption of accuracy that would not have held during a test of `subject` that
+    /// ends at `now`, if any.
+    pub fn excuse(&self, observer: usize, subject: usize, now: Mono) -> Option<Excuse> {
+        let since = now - self.test_window;
         let overload =
             (self.facts[subject].overloaded_at >= Some(since)).then_some(Excuse::Overload);
         self.history.excuse(observer, subject, since).or(overload)
