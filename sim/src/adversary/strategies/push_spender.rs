@@ -1,4 +1,5 @@
-//! Two Byzantine members are consecutive predecessors of a victim. They first flood an accusation
+//! Uses a decoy accusation to keep a victim from hearing of a second one in time.
+//! Two Byzantine members are consecutive predecessors of the victim. They first flood an accusation
 //! that is briefly valid everywhere except at the victim. The nearer attacker then gives a direct
 //! accusation to a single member that has no link to the victim.
 //!

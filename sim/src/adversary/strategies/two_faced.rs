@@ -1,4 +1,5 @@
-//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears
+//! Makes an accusation valid in every view but that of its victim.
+//! Two Byzantine members are consecutive predecessors of the victim. The nearer attacker appears
 //! departed to every member except the victim, and the farther attacker sends an accusation that
 //! skips the nearer attacker.
 //!
