@@ -202,6 +202,8 @@ fn shrinking_a_slow_detection_keeps_the_crash_and_the_input() {
 /// A survivor's recording of 30 s, in which another member crashes after 10 s.
 struct Recording {
     file: tempfile::NamedTempFile,
+    /// The bystander's recording.
+    other: tempfile::NamedTempFile,
     /// The short id of the crashed member.
     crashed: String,
     /// The short id of a member that keeps running.
@@ -220,10 +222,13 @@ impl Recording {
         drop(world);
 
         let traces = recorded::take_traces();
-        let (_, trace) = traces.iter().find(|(member, _)| *member == 0).unwrap();
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, trace).unwrap();
-        Self { file, crashed, bystander }
+        let [file, other] = [0, 2].map(|survivor| {
+            let (_, trace) = traces.iter().find(|(member, _)| *member == survivor).unwrap();
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, trace).unwrap();
+            file
+        });
+        Self { file, other, crashed, bystander }
     }
 
     fn replay(&self, flags: &[&str]) -> Output {
@@ -278,4 +283,109 @@ fn timeline_rejects_a_selection_that_matches_nothing() {
         assert_eq!(output.status.code(), Some(2));
         assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
     }
+}
+
+#[test]
+fn recordings_merge_into_one_timeline() {
+    let recording = Recording::new();
+    let other = recording.other.path().to_str().unwrap();
+    let text = recording.text(&[other, "--timeline", "--json"]);
+    let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+
+    let times = Vec::from_iter(lines.iter().filter_map(|line| line["elapsed_ms"].as_u64()));
+    assert!(times.is_sorted(), "{text}");
+
+    let observers = Vec::from_iter(
+        lines.iter().filter(|line| line["event"] == "down").map(|line| &line["observer"]),
+    );
+    assert!(observers.len() == 2 && observers[0] != observers[1], "{text}");
+    assert_eq!(lines.iter().filter(|line| line["equal"] == true).count(), 2);
+
+    let time = lines.iter().find(|line| line["event"] == "down").unwrap()["time"].as_str().unwrap();
+    let later = recording.text(&["--from", &time[11..19]]);
+    assert!(later.contains("is down") && !later.contains("is up"), "{later}");
+}
+
+/// Writes a scenario in which member 1 of 4 crashes, and returns its directory.
+fn crash_scenario(name: &str, more: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let text = format!(
+        "format = 1\nname = \"{name}\"\nmembers = 4\nuntil = '8s'\n\
+         [[at]]\nt = '1s'\ndo = {{ crash = {{ ids = [1] }} }}\n{more}"
+    );
+    std::fs::write(dir.path().join("x.toml"), text).unwrap();
+    dir
+}
+
+fn output_in(dir: &tempfile::TempDir, args: &str) -> Output {
+    let mut sim = Command::new(env!("CARGO_BIN_EXE_ifrit-sim"));
+    // Escape sequences would otherwise be stripped, because the output is not a terminal.
+    sim.args(args.split_whitespace()).current_dir(dir).env("CLICOLOR_FORCE", "1").output().unwrap()
+}
+
+#[test]
+fn simulated_run_has_a_timeline_on_every_stack() {
+    let dir = crash_scenario("x", "");
+    for stack in ["core", "node", "client"] {
+        succeeds_in(&dir, &format!("run x.toml --set stack={stack} --trace x.ftrace"));
+
+        // Decoding the steps must not change the run.
+        let text = succeeds_in(&dir, "replay x.ftrace --member 1 --steps");
+        for part in
+            ["▼ crash of member 1", "member 1 is down", "> probe to", "at the end: ", "equal: "]
+        {
+            assert!(text.contains(part), "{stack}: missing {part:?} in {text}");
+        }
+    }
+
+    let text = succeeds_in(&dir, "run x.toml --timeline");
+    assert_eq!(text.matches("+2  member 1 is down").count(), 1, "{text}");
+    assert_eq!(output_in(&dir, "run x.toml --member 4").status.code(), Some(2));
+}
+
+#[test]
+fn text_from_a_file_cannot_control_the_terminal() {
+    let hostile = r"\u001b]52;c;x\u0007\u009b2J\u202e";
+    let dir = crash_scenario(hostile, "[expect]\ndetected_by_all = '1s'");
+    std::fs::write(dir.path().join("bad.toml"), format!("\"{hostile}\" = 1")).unwrap();
+
+    for command in [
+        "run x.toml --trace x.ftrace",
+        "run x.toml --json",
+        "replay x.ftrace --timeline",
+        "sweep x.toml",
+        "shrink x.toml --runs 1",
+        "run bad.toml",
+    ] {
+        let output = output_in(&dir, command);
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            !text.contains("\u{1b}]") && !text.contains(['\u{7}', '\u{9b}', '\u{202e}']),
+            "{command}: {text:?}"
+        );
+    }
+}
+
+#[test]
+fn sweep_runs_every_combination_and_survives_an_invalid_one() {
+    // A member can only restart after its crash.
+    let dir = crash_scenario("x", "[[at]]\nt = '6s'\ndo = { restart = { ids = [1] } }");
+    let output = output_in(
+        &dir,
+        "sweep x.toml --members 4,6 --set at[0].t=7s,1s --seeds 2 --csv x.csv --plot x.svg",
+    );
+
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(
+        errors.contains("--seed 1 --set members=6") && errors.contains("4 of 8 runs"),
+        "{errors}"
+    );
+
+    let csv = std::fs::read_to_string(dir.path().join("x.csv")).unwrap();
+    assert!(csv.starts_with("scenario,at[0].t,seed,verdict,members,rings,"), "{csv}");
+    assert_eq!((csv.lines().count(), csv.matches(",1s,0,pass,").count()), (9, 2), "{csv}");
+
+    let svg = std::fs::read_to_string(dir.path().join("x.svg")).unwrap();
+    assert_eq!(svg.matches("<circle").count(), 2, "{svg}");
 }
