@@ -3,7 +3,7 @@
 //! reproducible.
 //!
 //! ```text
-//!   scenario file ──► run ──► Outcome (one JSON line), Trace ──► report, replay
+//!   scenario file ──► run ──► Outcome (one JSON line), Trace ──► report, replay, timeline
 //!                      │
 //!                      ▼           events          actions
 //!                    World ──────────────► member ─────────► World ──► net ──► queue ──► World
