@@ -37,6 +37,7 @@ mod ring_order;
 mod slow;
 mod spin;
 mod spread;
+mod starts;
 mod stays_dead;
 mod stays_listed;
 mod valid_accusations;
@@ -86,6 +87,7 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("stays-listed", Box::<stays_listed::StaysListed>::default()),
         ("crash-detected", Box::<crash_detected::CrashDetected>::default()),
         ("audit-bound", Box::<audit_bound::AuditBound>::default()),
+        ("starts", Box::<starts::Starts>::default()),
         ("join", Box::<join::Join>::default()),
         ("recovery", Box::<recovery::Recovery>::default()),
         ("spread", Box::<spread::Spread>::default()),

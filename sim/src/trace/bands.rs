@@ -1,7 +1,10 @@
 //! Collects the faults, adversaries and workloads of a run.
 
 use super::{Band, labels};
-use crate::scenario::{Action, Adversary};
+use crate::{
+    scenario::{Action, Adversary},
+    world::Snapshot,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of bands in a trace.
@@ -39,7 +42,13 @@ impl BandLog {
         self.faults.push((band, members.to_vec()));
     }
 
-    pub(super) fn on_action(&mut self, now_s: f64, action: &Action, groups: &[Vec<usize>]) {
+    pub(super) fn on_action(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        now_s: f64,
+        action: &Action,
+        groups: &[Vec<usize>],
+    ) {
         let members = groups.concat();
         if !action.is_fault() {
             let workload = self.workloads.entry(action.name()).or_insert_with(|| Workload {
@@ -69,7 +78,7 @@ impl BandLog {
             None if labels::is_ongoing(action) => None,
             None => Some(now_s),
         };
-        let label = labels::label(action, groups);
+        let label = labels::label(snapshot, action, groups);
         self.faults
             .push((Band { kind: action.name().into(), label, from_s: now_s, until_s }, members));
     }
@@ -125,7 +134,7 @@ impl BandLog {
 
 impl Workload {
     fn band(self) -> Band {
-        let mut label = labels::label(&self.action, &[Vec::from_iter(self.members)]);
+        let mut label = labels::describe(&self.action, &[Vec::from_iter(self.members)]);
         if self.times > 1 {
             label += &format!(", {} times", self.times);
         }

@@ -4,12 +4,28 @@ use crate::{
     duration::format_duration,
     numbers::{self, member_list},
     scenario::{Action, Adversary, LinkConditions, PathKeys, Scenario, Start},
-    world::{Cpu, Latency},
+    world::{Cpu, Latency, Snapshot},
 };
 use core::time::Duration;
 
-/// Says what an action did to whom, given the members of each of its selectors.
-pub fn label(action: &Action, groups: &[Vec<usize>]) -> String {
+/// Says what an action has just done to whom, given the members of each of its selectors.
+pub fn label(snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) -> String {
+    let label = describe(action, groups);
+    if !matches!(action, Action::Restart(_) | Action::Join { .. }) {
+        return label;
+    }
+
+    let mut failed = groups.concat();
+    let started = failed.len();
+    failed.retain(|member| !snapshot.truth.facts[*member].is_running());
+    match failed.len() {
+        0 => label,
+        count if count == started => format!("failed {label}"),
+        _ => format!("{label}, failed for {}", member_list(&failed)),
+    }
+}
+
+pub(super) fn describe(action: &Action, groups: &[Vec<usize>]) -> String {
     let who = member_list(&groups.concat());
     let paths = || action.paths().map(|keys| paths(keys, groups)).unwrap_or_default();
 

@@ -177,7 +177,7 @@ impl Listener for TraceRecorder {
     }
 
     fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) {
-        self.bands.on_action(self.seconds(snapshot.now()).into(), action, groups);
+        self.bands.on_action(snapshot, self.seconds(snapshot.now()).into(), action, groups);
         if let Action::Restart(_) = action {
             for member in groups.concat() {
                 self.accusations.restarted(member);

@@ -52,7 +52,7 @@ pub use self::{
         SENDING_STRATEGIES, Stack,
         tls::{TlsRng, provider},
     },
-    snapshot::{Excuse, GroundTruth, History, MemberFacts, Removal, Snapshot, Views},
+    snapshot::{Excuse, GroundTruth, History, MemberFacts, Refusal, Removal, Snapshot, Views},
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };
 pub use crate::rng::{CounterRng, Decision};
@@ -315,6 +315,7 @@ impl World {
             addr,
             program: None,
             service: None,
+            start_error: None,
             adversary: None,
             is_correct: true,
             disk: Disk::default(),

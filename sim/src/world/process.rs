@@ -22,6 +22,8 @@ pub(super) struct Process {
     pub(super) program: Option<Program>,
     /// What a client runs instead of the scenarios' application.
     pub(super) service: Option<Service>,
+    /// Why the last client failed to start, if it did.
+    pub(super) start_error: Option<String>,
     pub(super) adversary: Option<Adversary>,
     /// Whether the member follows the protocol.
     pub(super) is_correct: bool,

@@ -4,7 +4,7 @@ use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Schedule
 use crate::{
     run::timeline::Occurrence,
     scenario::{Action, Contacts, Error, Selector},
-    world::{World, net::PathEffect},
+    world::{Refusal, World, net::PathEffect},
 };
 use core::time::Duration;
 use ifrit_core::{Command, Mono, Wall, internals::REVOKED_MAX, records::Cause};
@@ -370,7 +370,13 @@ impl Runner<'_> {
         let RunState { world, truth, views, .. } = &mut self.state;
         world.start(member);
         if world.running_member(member).is_none() {
-            return; // The member's persisted state shows that it is revoked.
+            let fact = &mut truth.facts[member];
+            fact.refused = Some(Refusal {
+                at: now,
+                has_expired: fact.expires.is_some_and(|at| at <= world.wall()),
+                is_skewed: world.clocks(member).wall != world.wall(),
+            });
+            return;
         }
 
         truth.facts[member].started = Some(now);

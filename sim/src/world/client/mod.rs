@@ -147,6 +147,9 @@ impl World {
 
         // A scenario's process ends with its event loop. A user's program may carry on.
         let has_exited = process.service.is_none() && client.node().is_none();
+        if has_exited {
+            process.start_error = client.take_started().and_then(Result::err);
+        }
         self.check_panics(format_args!("member {node}"), &panics);
         self.drain_actions(node);
         if has_exited {
@@ -214,6 +217,11 @@ impl World {
             process.addr = client.local_addr();
         }
         Some(started)
+    }
+
+    /// Returns the reason why the last client of a member has failed to start.
+    pub(crate) fn start_error(&self, node: usize) -> Option<&str> {
+        self.processes[node].start_error.as_deref()
     }
 
     /// Returns the client of a member that has started, and has not crashed.

@@ -13,6 +13,8 @@ pub struct MemberFacts {
     pub correct: bool,
     /// Time at which the member's process last started.
     pub started: Option<Mono>,
+    /// The member's last failure to start.
+    pub refused: Option<Refusal>,
     /// Time at which the member first joined after that start. `Mono(0)` in a converged world.
     pub joined: Option<Mono>,
     /// The member's first epoch since its last start, or 0 if it has never restarted.
@@ -67,6 +69,17 @@ impl MemberFacts {
     }
 }
 
+/// A start after which the process exited at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// Time of the start.
+    pub at: Mono,
+    /// Whether the member's certificate had expired by then.
+    pub has_expired: bool,
+    /// Whether its wall clock was wrong.
+    pub is_skewed: bool,
+}
+
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
@@ -118,6 +131,7 @@ impl GroundTruth {
         let fact = |member| MemberFacts {
             correct: true,
             started: (member < running).then_some(now),
+            refused: None,
             joined: None,
             first_epoch: 0,
             last_epoch: 0,

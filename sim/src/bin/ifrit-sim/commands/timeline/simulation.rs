@@ -250,7 +250,7 @@ impl Listener for SimulationTimeline {
 
         let is_selected = |member: &usize| [self.member, self.observer].contains(&Some(*member));
         if self.member.is_none() || members.is_empty() || members.iter().any(is_selected) {
-            let mut message = trace::label(action, groups);
+            let mut message = trace::label(snapshot, action, groups);
             if let Some(span) = action.span().filter(|_| !matches!(action, Action::Pause { .. })) {
                 message += &format!(
                     ", until {:.3}s",
