@@ -12,15 +12,19 @@ impl Invariant for Notifications {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
+            if snapshot.world.has_pending_step(observer) {
+                continue;
+            }
 
             // There are no notifications about the observer itself.
             for subject in (0..snapshot.world.len()).filter(|subject| *subject != observer) {
                 let state = view.state_of(&snapshot.world.id(subject));
                 let reported_live = snapshot.views.live(observer, subject);
                 if state.is_some_and(State::is_live) != reported_live {
-                    let reported = if reported_live { "live" } else { "out" };
+                    let (reported, actual) =
+                        if reported_live { ("live", "is not") } else { ("gone", "is live") };
                     let detail = format!(
-                        "member {observer} was notified that member {subject} is {reported}, but its view has {state:?}"
+                        "member {observer} was notified that member {subject} is {reported}, but in its view it {actual}"
                     );
                     findings.pair(observer, subject, detail);
                 }

@@ -219,6 +219,11 @@ impl World {
         Some(started)
     }
 
+    /// Returns `true` if a client's node has been given an input, and its event loop has yet to run.
+    pub(crate) fn has_pending_step(&self, node: usize) -> bool {
+        matches!(&self.processes[node].program, Some(Program::Client(client)) if client.is_woken())
+    }
+
     /// Returns the reason why the last client of a member has failed to start.
     pub(crate) fn start_error(&self, node: usize) -> Option<&str> {
         self.processes[node].start_error.as_deref()

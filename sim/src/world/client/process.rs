@@ -116,7 +116,7 @@ impl ClientProcess {
 
     /// Returns the time of the next step, unless a packet or another member's task comes first.
     pub(super) fn next_step(&self, now: Mono) -> Option<Mono> {
-        if self.host.is_woken.load(Relaxed) {
+        if self.is_woken() {
             return Some(now.max(self.ready_at));
         }
 
@@ -133,6 +133,10 @@ impl ClientProcess {
 
         let next = poll.into_iter().chain(state.next_deadline()).min()?;
         Some(next.max(now).max(self.ready_at))
+    }
+
+    pub(super) fn is_woken(&self) -> bool {
+        self.host.is_woken.load(Relaxed)
     }
 
     pub(super) fn take_outputs(&self) -> Vec<Output> {
