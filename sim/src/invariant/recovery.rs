@@ -12,7 +12,7 @@ use super::{
     Findings, Invariant,
     lost::{Components, is_lost},
 };
-use crate::world::{greetings::Greeting, snapshot::Snapshot};
+use crate::world::{Publication, greetings::Greeting, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{Mono, params::Preset};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +36,8 @@ pub(super) struct Recovery {
     delayed: BTreeMap<usize, Mono>,
     /// Members already reported, so that each is reported only once.
     reported: BTreeSet<usize>,
+    /// The same for failed greetings that the guarantee does not cover.
+    excused: BTreeSet<usize>,
 }
 
 impl Invariant for Recovery {
@@ -44,10 +46,9 @@ impl Invariant for Recovery {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        if !has_bound(snapshot) {
-            return;
-        }
-        for owner in 0..snapshot.world.len() {
+        for owner in (0..snapshot.world.len())
+            .filter(|owner| snapshot.truth.facts[*owner].published.is_some())
+        {
             if snapshot.view(owner).is_some_and(|view| !view.values_delay().is_zero()) {
                 self.delayed.insert(owner, snapshot.now());
             }
@@ -55,10 +56,10 @@ impl Invariant for Recovery {
 
         let failed = &snapshot.world.greetings.failed()[self.judged..];
         self.judged += failed.len();
-        let Some(calm) = calm_since(snapshot) else { return };
+        let calm = calm_since(snapshot).filter(|_| has_bound(snapshot));
 
         self.check_greetings(snapshot, calm, failed, findings);
-        if snapshot.now() >= calm + BOUND {
+        if let Some(calm) = calm.filter(|calm| snapshot.now() >= *calm + BOUND) {
             self.check_views(snapshot, calm, findings);
         }
     }
@@ -68,7 +69,7 @@ impl Recovery {
     fn check_greetings(
         &mut self,
         snapshot: &Snapshot<'_>,
-        calm: Mono,
+        calm: Option<Mono>,
         failed: &[(Greeting, String)],
         findings: &mut Findings,
     ) {
@@ -78,23 +79,32 @@ impl Recovery {
         let failed = failed.iter().map(|(greeting, reason)| (greeting, reason.as_str()));
 
         for (&Greeting { from, to, began, is_on_up }, reason) in failed.chain(stuck) {
-            let is_due = began >= if is_on_up { calm } else { calm + BOUND };
             let is_present = |member: usize| snapshot.truth.facts[member].is_present();
-            let is_expected = is_due && is_present(from) && to.is_none_or(is_present);
-            if !is_expected || !is_connected(snapshot, from, to) || !self.reported.insert(from) {
+            if !is_present(from) || !to.is_none_or(is_present) || self.reported.contains(&from) {
                 continue;
             }
 
-            let what = match to {
-                Some(to) if is_on_up => format!("greet member {to} when that was reported up"),
-                Some(to) => format!("greet member {to}"),
-                None => "exchange broadcasts".into(),
+            let failure = match to {
+                Some(to) if is_on_up => {
+                    format!("member {from} failed to greet member {to} when that was reported up")
+                }
+                Some(to) => format!("member {from} failed to greet member {to}"),
+                None => format!("member {from} failed to exchange broadcasts"),
             };
-            let after = began.since(calm);
-            let detail = format!(
-                "member {from} failed to {what}, {after:.1?} after the last fault: {reason}"
-            );
-            findings.pair(from, to.unwrap_or(from), detail);
+            let is_due = |calm: &Mono| began >= if is_on_up { *calm } else { *calm + BOUND };
+
+            match calm.filter(is_due).filter(|_| is_connected(snapshot, from, to)) {
+                Some(calm) => {
+                    let after = began.since(calm);
+                    let detail = format!("{failure}, {after:.1?} after the last fault: {reason}");
+                    findings.pair(from, to.unwrap_or(from), detail);
+                    self.reported.insert(from);
+                }
+                None if self.excused.insert(from) => {
+                    findings.excused(to, format!("{failure}: {reason}"))
+                }
+                None => {}
+            }
         }
     }
 
@@ -144,10 +154,10 @@ impl Recovery {
         }
 
         let published = snapshot.truth.facts[member].published.filter(|_| checks_values)?;
-        let signed = self.delayed.get(&member).map_or(published, |at| published.max(*at));
+        let signed = self.delayed.get(&member).map_or(published.at, |at| published.at.max(*at));
         let id = snapshot.world.id(member);
         let is_stale = signed + BOUND <= snapshot.now()
-            && !view.values(&id).eq(snapshot.view(member)?.values(&id));
+            && !view.values(&id).eq([(Publication::KEY, &published.value()[..])]);
         is_stale.then(|| format!("lacks the values of member {member}"))
     }
 }

@@ -218,7 +218,8 @@ impl<'a> Playout<'a> {
     /// Returns the time of the last fault or publication, from which the bounds run.
     fn disturbed(&self) -> Mono {
         let truth = self.runner.snapshot().truth;
-        truth.facts.iter().filter_map(|fact| fact.published).fold(truth.last_fault, Mono::max)
+        let publications = truth.facts.iter().filter_map(|fact| Some(fact.published?.at));
+        publications.fold(truth.last_fault, Mono::max)
     }
 
     /// Returns `true` while a step has not had its chance, or the attack on accuracy makes progress.

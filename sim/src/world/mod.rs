@@ -52,7 +52,9 @@ pub use self::{
         SENDING_STRATEGIES, Stack,
         tls::{TlsRng, provider},
     },
-    snapshot::{Excuse, GroundTruth, History, MemberFacts, Refusal, Removal, Snapshot, Views},
+    snapshot::{
+        Excuse, GroundTruth, History, MemberFacts, Publication, Refusal, Removal, Snapshot, Views,
+    },
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };
 pub use crate::rng::{CounterRng, Decision};

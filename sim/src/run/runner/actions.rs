@@ -4,7 +4,7 @@ use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Schedule
 use crate::{
     run::timeline::Occurrence,
     scenario::{Action, Contacts, Error, Selector},
-    world::{Refusal, World, net::PathEffect},
+    world::{Publication, Refusal, World, net::PathEffect},
 };
 use core::time::Duration;
 use ifrit_core::{Command, Mono, Wall, internals::REVOKED_MAX, records::Cause};
@@ -215,13 +215,15 @@ impl Runner<'_> {
             }
             Action::Publish { members, bytes } => {
                 let members = self.choose_workers(members, occurrence)?;
-                let value = vec![self.publications as u8; *bytes as usize];
+                let at = self.state.world.now();
+                let publication =
+                    Publication { at, byte: self.publications as u8, len: *bytes as usize };
                 self.publications += 1;
 
                 let RunState { world, truth, .. } = &mut self.state;
                 for member in members.iter().copied() {
-                    world.publish(member, "value", Some(&value));
-                    truth.facts[member].published = Some(world.now());
+                    world.publish(member, Publication::KEY, Some(&publication.value()));
+                    truth.facts[member].published = Some(publication);
                 }
                 members
             }

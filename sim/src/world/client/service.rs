@@ -5,12 +5,12 @@ use super::{
     host::{Host, Output},
     process::ClientProcess,
 };
-use crate::world::greetings::BODY;
+use crate::world::{Publication, greetings::BODY};
 use futures_util::{
     TryFutureExt,
-    future::{try_join_all, try_join3},
+    future::{try_join, try_join_all, try_join3},
 };
-use ifrit_core::{MemberId, Mono, Notification, Refused};
+use ifrit_core::{MemberId, Mono, Notification, Refused, view::Readiness};
 use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Client, Handlers, MessageError, StartError, Stopped,
 };
@@ -71,6 +71,23 @@ async fn send_one_of_each(client: &Client, to: MemberId) -> Result<(), String> {
     echoed.map(drop).ok_or_else(|| "stream: ended without an echo".to_owned())
 }
 
+/// Checks that the client tells its application what its core knows about a member.
+async fn check_queries(client: &Client, member: MemberId, has_value: bool) -> Result<(), String> {
+    let values = client.values();
+    let queries = try_join3(client.readiness(), client.peers(), values.find(Publication::KEY));
+    let (readiness, peers, values) = queries.await.map_err(|error| error.to_string())?;
+
+    if readiness != Readiness::Ready {
+        Err("`readiness` says that the sender is not ready".into())
+    } else if peers.iter().all(|peer| peer.id != member) {
+        Err("`peers` does not list it".into())
+    } else if has_value && values.iter().all(|value| value.member != member) {
+        Err("`find` does not return its value".into())
+    } else {
+        Ok(())
+    }
+}
+
 async fn compare_owners(client: &Client, with: MemberId) -> Result<(), String> {
     let theirs = client.request(with, OWNERS).await.map_err(|error| format!("request: {error}"))?;
     let own = owners(client).await.map_err(|error| error.to_string())?;
@@ -128,13 +145,16 @@ impl ClientProcess {
         Ok(())
     }
 
-    /// Greets a member, and reports the outcome with `token`.
-    pub(in crate::world) fn greet(&self, token: u64, to: MemberId, compares_owners: bool) {
+    /// Greets a member, and reports the outcome with `token`. A thorough greeting also queries the view.
+    pub(in crate::world) fn greet(&self, token: u64, to: MemberId, is_thorough: bool) {
+        let has_value = self.node().is_some_and(|node| node.view().values(&to).next().is_some());
         let host = Arc::clone(&self.host);
         self.spawn(|client| async move {
             let mut result = send_one_of_each(&client, to).await;
-            if compares_owners && result.is_ok() {
-                result = compare_owners(&client, to).await;
+            if is_thorough && result.is_ok() {
+                let checks =
+                    try_join(check_queries(&client, to, has_value), compare_owners(&client, to));
+                result = checks.await.map(drop);
             }
             host.output(Output::Greeted(token, result));
         });

@@ -7,7 +7,7 @@ mod views;
 
 pub use history::{Excuse, History};
 pub(crate) use history::{MemberConditions, Period};
-pub use truth::{GroundTruth, MemberFacts, Refusal, Removal};
+pub use truth::{GroundTruth, MemberFacts, Publication, Refusal, Removal};
 pub use views::Views;
 
 use super::World;

@@ -25,8 +25,8 @@ pub struct MemberFacts {
     pub erased: Option<Mono>,
     /// Whether the member has had more than one address.
     pub has_moved: bool,
-    /// Time at which the member last published a value.
-    pub published: Option<Mono>,
+    /// The value that the member last published in this run.
+    pub published: Option<Publication>,
     /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
     /// Time at which the member left, or by which all views had dropped it after its certificate
@@ -66,6 +66,27 @@ impl MemberFacts {
     /// disturbed.
     pub fn is_present(&self) -> bool {
         self.correct && self.is_running() && self.left.is_none()
+    }
+}
+
+/// A value that a member has published under the key [`Publication::KEY`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Publication {
+    /// Time of the publication.
+    pub at: Mono,
+    /// The byte of which the value consists.
+    pub byte: u8,
+    /// The length of the value.
+    pub len: usize,
+}
+
+impl Publication {
+    /// The key of all values in scenarios.
+    pub const KEY: &str = "value";
+
+    /// Returns the value.
+    pub fn value(&self) -> Vec<u8> {
+        vec![self.byte; self.len]
     }
 }
 
