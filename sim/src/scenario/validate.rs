@@ -99,6 +99,7 @@ struct Validator<'a> {
 impl Validator<'_> {
     fn validate(&self) -> Result<(), Error> {
         let scenario = self.scenario;
+        self.ensure(!scenario.until.is_zero(), "until", "must be above 0")?;
         self.ensure(!scenario.seeds.is_empty(), "seeds", "must not be empty")?;
         self.ensure(scenario.links.bandwidth != Some(0), "links.bandwidth", "must be above 0")?;
         let has_buffer = scenario.links.receive_buffer != Some(0);

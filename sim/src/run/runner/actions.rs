@@ -450,7 +450,8 @@ impl Runner<'_> {
             }
         };
         let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
-        if contacts == Contacts::Liars && pool.is_empty() {
+        let is_alone = !through.is_empty() && count == 1 && through == members;
+        if is_alone || (contacts == Contacts::Liars && pool.is_empty()) {
             return Vec::new();
         }
 
@@ -462,7 +463,8 @@ impl Runner<'_> {
             contacts.retain(|contact| contact != member);
             contacts.truncate(wanted);
             if !through.is_empty() {
-                let exists = |contact: &usize| *contact < self.state.world.len();
+                let exists =
+                    |contact: &usize| *contact < self.state.world.len() && contact != member;
                 contacts = through.iter().copied().filter(exists).collect();
             }
 
@@ -653,6 +655,7 @@ fn precondition(action: &Action) -> &'static str {
         }
         Action::Heal {} => "there is no partition or cut",
         Action::Join { contacts: Contacts::Liars, .. } => "no Byzantine member runs as a contact",
+        Action::Join { .. } => "a new member cannot be its own contact",
         Action::Pause { .. } => "its members are stopped or already paused",
         _ => "none of its members is running",
     }

@@ -188,8 +188,8 @@ fn episode(fault: Fault, victims: &[u64], members: u64, period: Range<u64>) -> S
         _ if victims.is_empty() => Vec::new(),
         Fault::Pause => vec![(start, format!("pause = {{ members = {who}, {span} }}"))],
         Fault::Cut => vec![(start, format!("cut = {{ between = [{who}, {others}], {span} }}"))],
-        Fault::Mute => vec![(start, format!("cut = {{ from = {who}, {span} }}"))],
-        Fault::Deafen => vec![(start, format!("cut = {{ to = {who}, {span} }}"))],
+        Fault::Mute => vec![(start, format!("cut = {{ from = {who}, to = {others}, {span} }}"))],
+        Fault::Deafen => vec![(start, format!("cut = {{ from = {others}, to = {who}, {span} }}"))],
         Fault::Loss { percent } => {
             vec![(start, format!("loss = {{ rate = {:?}, {span} }}", f64::from(percent) / 100.0))]
         }
@@ -211,7 +211,7 @@ fn outage(exit: &str, restart: Restart, who: &str, period: Range<u64>) -> Steps 
         Restart::InPlace => &["restart"],
         Restart::AtNewAddress => &["move", "restart"],
         Restart::WithEmptyDisk => &["erase", "restart"],
-        // The bound runs from this entry, which finds nobody to stop.
+        // `converged_within` runs from this entry, which finds nobody to stop.
         Restart::Never => &["stop"],
     };
     steps.extend(verbs.iter().map(|verb| (period.end, format!("{verb} = {who}"))));

@@ -29,9 +29,9 @@ pub(crate) enum Paths {
     All,
     /// To and from these members.
     At(BTreeSet<usize>),
-    /// From these members to all others.
+    /// All that these members send.
     From(BTreeSet<usize>),
-    /// From all others to these members.
+    /// All that these members receive.
     To(BTreeSet<usize>),
     /// From the first group to the second.
     OneWay(BTreeSet<usize>, BTreeSet<usize>),
@@ -48,8 +48,8 @@ impl Paths {
         match self {
             Self::All => true,
             Self::At(members) => members.contains(&source) || members.contains(&destination),
-            Self::From(members) => members.contains(&source) && !members.contains(&destination),
-            Self::To(members) => !members.contains(&source) && members.contains(&destination),
+            Self::From(members) => members.contains(&source),
+            Self::To(members) => members.contains(&destination),
             Self::OneWay(from, to) => leads(from, to),
             Self::Between(first, second) => leads(first, second) || leads(second, first),
         }
@@ -201,7 +201,7 @@ mod tests {
         };
 
         assert_eq!(pairs(Paths::At([0].into())), [(0, 1), (1, 0), (0, 2), (2, 0)]);
-        assert_eq!(pairs(Paths::From([0, 1].into())), [(0, 2), (1, 2)]);
+        assert_eq!(pairs(Paths::From([0, 1].into())), [(0, 1), (0, 2), (1, 0), (1, 2)]);
         assert_eq!(pairs(Paths::To([0].into())), [(1, 0), (2, 0)]);
         assert_eq!(pairs(Paths::OneWay([0].into(), [1].into())), [(0, 1)]);
         assert_eq!(pairs(Paths::Between([0].into(), [1].into())), [(0, 1), (1, 0)]);
