@@ -76,7 +76,8 @@ fn removals(trace: &Trace) -> String {
     let mut parts = Vec::new();
 
     if outcome.false_removals.pairs > 0 {
-        parts.push(numbers::plural(outcome.false_removals.pairs as usize, "false removal"));
+        let members = numbers::members(outcome.false_removals.members as usize);
+        parts.push(format!("{members} falsely removed"));
     }
     if !outcome.excused_removals.is_empty() {
         let count =

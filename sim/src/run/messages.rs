@@ -95,10 +95,10 @@ impl Messages {
         }
     }
 
-    /// Returns a sender and a recipient whose last message has not arrived.
-    pub(super) fn outstanding(&self) -> Option<(usize, usize)> {
+    /// Returns each sender and recipient whose last message has not arrived.
+    pub(super) fn outstanding(&self) -> impl Iterator<Item = (usize, usize)> {
         let is_outstanding = |pair: &Pair| pair.expected < pair.sent || !pair.backlog.is_empty();
-        self.pairs.iter().find_map(|(ends, pair)| is_outstanding(pair).then_some(*ends))
+        self.pairs.iter().filter_map(move |(ends, pair)| is_outstanding(pair).then_some(*ends))
     }
 
     pub(super) fn on_delivered(&mut self, pair: (usize, usize), bytes: &[u8]) {

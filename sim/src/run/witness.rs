@@ -11,7 +11,7 @@
 //! | `detected_by_all` | the slowest detection |
 //! | `converged_within`, `not_converged` | a view that is wrong at the end, or else the last to be corrected |
 //! | `view_min`, `view_max` | the smallest or the largest view |
-//! | `messages_delivered` | the first message that fails |
+//! | `messages_delivered` | the first message that fails, preferably to a running member |
 //! | a limit on traffic | the largest kinds of traffic |
 
 use super::{Expected, Violation, stats::Delay, usage::Usage};
@@ -34,6 +34,17 @@ pub(super) struct Counts {
     pub(super) disturbed_transitions: u64,
 }
 
+/// What has happened to a message, in ascending order of gravity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum MessageFault {
+    /// Its recipient was not running.
+    Undeliverable,
+    /// It has not reached a running recipient.
+    Lost,
+    /// It has arrived twice, out of order or changed.
+    Wrong,
+}
+
 #[derive(Debug)]
 pub(super) struct Witnesses<'a> {
     expect: &'a Expect,
@@ -44,6 +55,7 @@ pub(super) struct Witnesses<'a> {
     /// The candidates that the listeners have not seen yet.
     unreported: Vec<Violation>,
     slowest_detection: Duration,
+    gravest_message_fault: Option<MessageFault>,
 }
 
 impl<'a> Witnesses<'a> {
@@ -54,6 +66,7 @@ impl<'a> Witnesses<'a> {
             by_check: BTreeMap::new(),
             unreported: Vec::new(),
             slowest_detection: Duration::ZERO,
+            gravest_message_fault: None,
         }
     }
 
@@ -133,9 +146,7 @@ impl<'a> Witnesses<'a> {
         let detail = if snapshot.views.live(observer, member) {
             format!("member {observer} still lists member {member}, {waited} after its crash")
         } else {
-            format!(
-                "member {observer} is the slowest to detect the crash of member {member}, after {waited}"
-            )
+            format!("member {observer} is the slowest to detect the crash of member {member}")
         };
         self.offer("detected_by_all", snapshot.now(), Finding::pair(observer, member, detail));
     }
@@ -157,12 +168,18 @@ impl<'a> Witnesses<'a> {
         self.offer("converged_within", now, finding);
     }
 
-    /// Records that a message of a `send` entry has failed.
-    pub(super) fn on_message_fault(&mut self, now: Mono, (from, to): (usize, usize), fault: &str) {
-        let key = "messages_delivered";
-        if self.expect.messages_delivered.is_some() && self.of(key).is_none() {
+    /// Records that a message of a `send` entry has failed. The first of the gravest kind is the witness.
+    pub(super) fn on_message_fault(
+        &mut self,
+        now: Mono,
+        (from, to): (usize, usize),
+        kind: MessageFault,
+        fault: &str,
+    ) {
+        if self.expect.messages_delivered.is_some() && Some(kind) > self.gravest_message_fault {
+            self.gravest_message_fault = Some(kind);
             let detail = format!("a message from member {from} to member {to} {fault}");
-            self.offer(key, now, Finding::pair(from, to, detail));
+            self.offer("messages_delivered", now, Finding::pair(from, to, detail));
         }
     }
 

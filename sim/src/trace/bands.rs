@@ -2,6 +2,7 @@
 
 use super::{Band, labels};
 use crate::{
+    numbers,
     scenario::{Action, Adversary},
     world::Snapshot,
 };
@@ -16,6 +17,8 @@ const FAULTS_MAX: usize = 5;
 pub(super) struct BandLog {
     /// The faults and adversaries, each with the members that it affects, or none for all.
     faults: Vec<(Band, Vec<usize>)>,
+    /// Per member with a wrong clock, the index of that fault.
+    skews: BTreeMap<usize, usize>,
     /// The application's work, by the name of its action. One band covers all of a kind, so that it
     /// does not crowd out the faults.
     workloads: BTreeMap<&'static str, Workload>,
@@ -65,11 +68,10 @@ impl BandLog {
         }
 
         match action {
-            Action::Heal {} => self.close(now_s, |kind, _| matches!(kind, "partition" | "cut")),
-            Action::Partition { .. } => self.close(now_s, |kind, _| kind == "partition"),
-            Action::Skew { .. } => {
-                self.close(now_s, |kind, struck| kind == "skew" && struck == members)
-            }
+            Action::Heal {} => self.close(now_s, |kind| matches!(kind, "partition" | "cut")),
+            // An earlier partition resumes when a temporary one ends.
+            Action::Partition { span: None, .. } => self.close(now_s, |kind| kind == "partition"),
+            Action::Skew { by_ms, .. } => self.replace_skews(now_s, &members, *by_ms),
             _ => {}
         }
 
@@ -83,10 +85,25 @@ impl BandLog {
             .push((Band { kind: action.name().into(), label, from_s: now_s, until_s }, members));
     }
 
-    /// Ends the open bands whose kind and members match.
-    fn close(&mut self, now_s: f64, matches: impl Fn(&str, &[usize]) -> bool) {
-        for (band, members) in &mut self.faults {
-            if band.until_s.is_none_or(|until| until > now_s) && matches(&band.kind, members) {
+    /// Ends the skews that `members` were the last to have, before their new one is added.
+    fn replace_skews(&mut self, now_s: f64, members: &[usize], by_ms: i64) {
+        let earlier =
+            BTreeSet::from_iter(members.iter().filter_map(|member| self.skews.remove(member)));
+        for index in earlier {
+            if self.skews.values().all(|other| *other != index) {
+                self.faults[index].0.until_s = Some(now_s);
+            }
+        }
+
+        if by_ms != 0 {
+            self.skews.extend(members.iter().map(|member| (*member, self.faults.len())));
+        }
+    }
+
+    /// Ends the open bands whose kind matches.
+    fn close(&mut self, now_s: f64, matches: impl Fn(&str) -> bool) {
+        for (band, _) in &mut self.faults {
+            if band.until_s.is_none_or(|until| until > now_s) && matches(&band.kind) {
                 band.until_s = Some(now_s);
             }
         }
@@ -134,10 +151,13 @@ impl BandLog {
 
 impl Workload {
     fn band(self) -> Band {
-        let mut label = labels::describe(&self.action, &[Vec::from_iter(self.members)]);
-        if self.times > 1 {
-            label += &format!(", {} times", self.times);
-        }
+        let members = Vec::from_iter(self.members);
+        let label = match self.times {
+            1 => labels::describe(&self.action, &[members]),
+            times => {
+                format!("{times} × {} by {}", self.action.name(), numbers::member_list(&members))
+            }
+        };
         Band {
             kind: self.action.name().into(),
             label,

@@ -20,7 +20,7 @@ use super::{
     stats::Stats,
     timeline::Timeline,
     usage::Usage,
-    witness::{Counts, Witnesses},
+    witness::{Counts, MessageFault, Witnesses},
 };
 use crate::{
     adversary::{self, StrategyInput},
@@ -410,22 +410,24 @@ impl<'a> Runner<'a> {
                 self.messages.on_delivered((from, observer), bytes);
                 if self.messages.totals.wrong > 0 {
                     let fault = "is duplicated, reordered or corrupted";
-                    self.witnesses.on_message_fault(observed.at, (from, observer), fault);
+                    self.witnesses.on_message_fault(
+                        observed.at,
+                        (from, observer),
+                        MessageFault::Wrong,
+                        fault,
+                    );
                 }
             }
             Notification::Sent { to, result, .. } => {
                 let to = self.state.world.index(to);
-                let recipient = &self.state.truth.facts[to];
-                let totals = &mut self.messages.totals;
-                if recipient.is_running() && recipient.left.is_none() {
-                    totals.failed += u64::from(result.is_err());
-                } else {
-                    totals.undeliverable += u64::from(result.is_err());
-                }
-
                 if let Err(error) = result {
+                    let kind = self.message_fault(to);
+                    let totals = &mut self.messages.totals;
+                    totals.failed += u64::from(kind == MessageFault::Lost);
+                    totals.undeliverable += u64::from(kind == MessageFault::Undeliverable);
+
                     let fault = format!("fails: {error}");
-                    self.witnesses.on_message_fault(observed.at, (observer, to), &fault);
+                    self.witnesses.on_message_fault(observed.at, (observer, to), kind, &fault);
                 }
                 self.messages.resume(&mut self.state.world, (observer, to));
             }
@@ -434,6 +436,16 @@ impl<'a> Runner<'a> {
                 self.stats.on_join(observer, observed.at);
             }
             _ => self.record_liveness(observed),
+        }
+    }
+
+    /// Classifies a message that has not reached `recipient`.
+    fn message_fault(&self, recipient: usize) -> MessageFault {
+        let fact = &self.state.truth.facts[recipient];
+        if fact.is_running() && fact.left.is_none() {
+            MessageFault::Lost
+        } else {
+            MessageFault::Undeliverable
         }
     }
 
@@ -602,8 +614,9 @@ impl<'a> Runner<'a> {
         if let Some(delay) = self.stats.unnoticed(snapshot.truth, now) {
             self.witnesses.on_delay(&snapshot, delay);
         }
-        if let Some(pair) = self.messages.outstanding() {
-            self.witnesses.on_message_fault(now, pair, "has not arrived");
+        for (from, to) in self.messages.outstanding() {
+            let kind = self.message_fault(to);
+            self.witnesses.on_message_fault(now, (from, to), kind, "has not arrived");
         }
         self.witnesses.on_end(&snapshot, &self.expected, usage);
     }

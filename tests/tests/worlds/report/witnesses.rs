@@ -97,3 +97,29 @@ fn counters_survive_a_restart() {
         outcome.traffic
     );
 }
+
+#[test]
+fn message_to_a_crashed_member_does_not_explain_a_lost_one() {
+    let futile = "send = { members = { ids = [1] }, to = { ids = [2] } }";
+    let trace = run(&[("3s", futile), ("20s", LOSS), ("21s", SEND)], "messages_delivered = 1");
+    assert_eq!(trace.explanations[0].witness.member, Some(7), "{}", summary(&trace));
+}
+
+#[test]
+fn bands_last_as_long_as_their_faults() {
+    let faults = [
+        ("3s", "skew = { members = { ids = [0, 1] }, by = '-3d' }"),
+        ("4s", "partition = { groups = [{ ids = [5] }] }"),
+        ("5s", "partition = { groups = [{ ids = [6] }], for = '1s' }"),
+        ("6s", "crash = { ids = [1] }"),
+        ("7s", "restart = { ids = [1] }"),
+        ("8s", "skew = { members = { ids = [0] }, by = '0s' }"),
+        ("9s", "skew = { members = { ids = [1] }, by = '0s' }"),
+    ];
+    let trace = run(&faults, "");
+    let band = |from_s| trace.bands.iter().find(|band| band.from_s == from_s).unwrap();
+
+    assert_eq!([3.0, 4.0, 5.0].map(|at| band(at).until_s), [Some(9.0), None, Some(6.0)]);
+    assert_eq!(band(7.0).label, "failed restart of member 1");
+    assert!(summary(&trace).contains("member 1 fails to start"), "{}", summary(&trace));
+}

@@ -252,10 +252,7 @@ impl Listener for SimulationTimeline {
         if self.member.is_none() || members.is_empty() || members.iter().any(is_selected) {
             let mut message = trace::label(snapshot, action, groups);
             if let Some(span) = action.span().filter(|_| !matches!(action, Action::Pause { .. })) {
-                message += &format!(
-                    ", until {:.3}s",
-                    (snapshot.now() + span).since(self.origin).as_secs_f64()
-                );
+                message += &format!(", for up to {}", humantime::format_duration(span));
             }
             self.add(snapshot, snapshot.now(), None, Entry::Fault { kind: action.name(), message });
         }
