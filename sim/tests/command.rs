@@ -389,3 +389,13 @@ fn sweep_runs_every_combination_and_survives_an_invalid_one() {
     let svg = std::fs::read_to_string(dir.path().join("x.svg")).unwrap();
     assert_eq!(svg.matches("<circle").count(), 2, "{svg}");
 }
+
+#[test]
+fn output_does_not_overwrite_a_fault_trace() {
+    let dir = crash_scenario("x", "[fault_trace]\nfile = 'x.csv'");
+    let rows = "time,member,event\n2,0,crash\n";
+    std::fs::write(dir.path().join("x.csv"), rows).unwrap();
+
+    assert_eq!(output_in(&dir, "sweep x.toml --csv x.csv").status.code(), Some(2));
+    assert_eq!(std::fs::read_to_string(dir.path().join("x.csv")).unwrap(), rows);
+}

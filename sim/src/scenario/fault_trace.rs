@@ -8,7 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     io::Read,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// Maximum size of a file, whose rows all become timeline entries.
@@ -42,6 +42,11 @@ struct Row {
 type Fault = (usize, String);
 
 impl FaultTrace {
+    /// Returns the path of the file, given that of the scenario.
+    pub(super) fn path(&self, scenario: &str) -> PathBuf {
+        Path::new(scenario).parent().unwrap_or_else(|| Path::new("")).join(&self.file)
+    }
+
     /// Returns the rows up to `until` as timeline entries. `scenario` is the scenario's path.
     pub(super) fn read(
         &self,
@@ -49,7 +54,7 @@ impl FaultTrace {
         members: usize,
         until: Duration,
     ) -> Result<Vec<At>, Error> {
-        let path = Path::new(scenario).parent().unwrap_or_else(|| Path::new("")).join(&self.file);
+        let path = self.path(scenario);
         let rows = read_file(&path).and_then(|bytes| self.rows(&bytes, until));
 
         rows.and_then(|rows| entries(rows, members)).map_err(|(line, reason)| Error {

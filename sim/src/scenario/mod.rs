@@ -32,7 +32,7 @@ use ifrit_core::{
     params::{self, NetworkSpec, ParamsError, Preset},
 };
 use serde::{Deserialize, Serialize};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A validated scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -339,6 +339,12 @@ impl Scenario {
     /// Writes the scenario as TOML, without comments and defaults.
     pub fn to_toml(&self) -> String {
         write::to_toml(self)
+    }
+
+    /// Returns the paths of the scenario's file, and of its fault trace if it has one.
+    pub fn inputs(&self) -> Vec<PathBuf> {
+        let trace = self.fault_trace.as_ref().map(|trace| trace.path(&self.file));
+        [self.file.clone().into()].into_iter().chain(trace).collect()
     }
 
     /// Returns the settings that have replaced values of the file.

@@ -1,9 +1,10 @@
 //! Output files.
 
+use ifrit_sim::Scenario;
 use std::{
     fs,
     io::{BufWriter, Write},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// Fails if writing to `output` would destroy `input`.
@@ -14,6 +15,23 @@ pub(super) fn check_distinct(input: &Path, output: &Path) -> Result<(), String> 
         }
         _ => Ok(()),
     }
+}
+
+/// Fails if an output would destroy an input of `scenario`, or the other output.
+pub(super) fn check_outputs(
+    scenario: &Scenario,
+    outputs: [&Option<PathBuf>; 2],
+) -> Result<(), String> {
+    if let [Some(one), Some(other)] = outputs
+        && one == other
+    {
+        return Err(format!("{} is named for two outputs", one.display()));
+    }
+
+    for output in outputs.into_iter().flatten() {
+        scenario.inputs().iter().try_for_each(|input| check_distinct(input, output))?;
+    }
+    Ok(())
 }
 
 /// Writes a file. Errors include its path.

@@ -2,7 +2,7 @@
 
 use super::{
     CommandResult,
-    file::{check_distinct, save},
+    file::{check_outputs, save},
     jobs::{self, Job, Tally},
     output,
     progress::Progress,
@@ -44,12 +44,10 @@ pub(super) fn is_scenario(path: &Path) -> bool {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    for output in args.trace.iter().chain(&args.report) {
-        check_distinct(&args.file, output)?;
-    }
-
     let scenario =
         Scenario::read_with(&args.file, &args.settings.all()).map_err(|error| error.to_string())?;
+    check_outputs(&scenario, [&args.trace, &args.report])?;
+
     match (args.seed, &scenario.seeds[..]) {
         (Some(seed), _) | (None, &[seed]) => run_in_process(args, &scenario, seed),
         (None, _) if args.trace.is_some() || args.report.is_some() || args.selection.wants_timeline() => {

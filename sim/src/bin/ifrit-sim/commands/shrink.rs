@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         .map_err(|error| format!("{}: {error}", out.display()))?;
 
     output::lines(&format!(
-        "{}: {} members, {:?}, {} entries, {} adversaries, after {} runs{}\n  reproduce: {}",
+        "{}: members: {}, until: {:?}, entries: {}, adversaries: {}, after {} runs{}\n  reproduce: {}",
         out.display(),
         shrunk.scenario.members,
         shrunk.scenario.until,

@@ -2,7 +2,7 @@
 
 use super::{
     CommandResult,
-    file::{check_distinct, save},
+    file::{check_outputs, save},
     jobs::{self, Job, Tally},
     output,
     study::{self, Run, Study},
@@ -98,7 +98,6 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 
     let selected = select_jobs(args, &study)?;
     for output in args.csv.iter().chain(&args.plot) {
-        args.files.iter().try_for_each(|input| check_distinct(input, output))?;
         // An output that cannot be written is reported before the runs rather than after them.
         let file = File::options().create(true).append(true).open(output);
         file.map_err(|error| format!("{}: {error}", output.display()))?;
@@ -140,6 +139,8 @@ fn select_jobs(args: &Args, study: &Study) -> Result<Vec<Job>, String> {
         for settings in &combinations {
             let scenario =
                 Scenario::read_with(file, settings).map_err(|error| error.to_string())?;
+            check_outputs(&scenario, [&args.csv, &args.plot])?;
+
             let seeds =
                 args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
             let job = |seed| Job { file: file.clone(), seed, settings: settings.clone() };
@@ -163,7 +164,7 @@ fn select_jobs(args: &Args, study: &Study) -> Result<Vec<Job>, String> {
     if let Some(Shard { index, of }) = args.shard {
         jobs = jobs.into_iter().skip(index).step_by(of).collect();
     }
-    Ok(jobs)
+    if jobs.is_empty() { Err("the shard has no runs".into()) } else { Ok(jobs) }
 }
 
 /// Prints the worst value of the main metrics, and the command of each run that has not passed.
