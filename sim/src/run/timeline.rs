@@ -63,18 +63,31 @@ impl<'a> Timeline<'a> {
         let scenario = self.scenario;
         let faults = scenario.at.iter().enumerate().filter(|(_, at)| at.action.is_fault());
         let ends = faults.filter_map(|(entry, at)| {
-            let last = self.occurrences(entry).last()?.t;
+            let last = self.occurrences(entry).last()?;
             Some(match &at.action {
                 // Certificate expiry is a separate disturbance that the runner schedules. It lasts
                 // until peers may drop the member.
-                Action::Certificate { .. } => last,
+                Action::Certificate { .. } => last.t,
                 Action::Churn { span: None, .. } => scenario.until,
-                action => last + action.span().unwrap_or_default(),
+                Action::Cut { span: Some(span), .. }
+                | Action::Partition { span: Some(span), .. } => {
+                    self.heal_after(last).unwrap_or(Duration::MAX).min(last.t + *span)
+                }
+                action => last.t + action.span().unwrap_or_default(),
             })
         });
 
         let stops = scenario.adversary.iter().filter_map(|adversary| adversary.until);
         ends.chain(stops).max().unwrap_or_default().min(scenario.until)
+    }
+
+    /// Returns the time of the first `heal` after an occurrence.
+    fn heal_after(&self, fault: Occurrence) -> Option<Duration> {
+        let heals =
+            self.scenario.at.iter().enumerate().filter(|(_, at)| at.action == Action::Heal {});
+        let next =
+            heals.filter_map(|(entry, _)| self.occurrences(entry).find(|heal| *heal > fault));
+        next.map(|heal| heal.t).min()
     }
 
     fn occurrences(&self, entry: usize) -> impl Iterator<Item = Occurrence> {

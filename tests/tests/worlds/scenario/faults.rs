@@ -140,3 +140,11 @@ fn contradictory_fault_trace_is_reported_with_its_line() {
     }
     assert!(with_trace("1,0,crash").unwrap_err().starts_with("1: the header must name"));
 }
+
+#[test]
+fn convergence_is_measured_from_an_early_heal() {
+    let cut = "[[at]]\nt = '1s'\ndo = { cut = { members = { ids = [3] }, for = '30s' } }";
+    let heal = "[[at]]\nt = '10s'\ndo = { heal = {} }";
+    let outcome = outcome(&format!("members = 6\nuntil = '40s'\n{cut}\n{heal}"), 1);
+    assert!(outcome.converged_after_s > Some(0.0), "{outcome:?}");
+}
