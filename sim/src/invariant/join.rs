@@ -49,6 +49,11 @@ impl Invariant for Join {
         let bound = BOUND.max(snapshot.params.patience * 5 / 2) * truth.slowdown;
 
         self.newcomers.retain(|newcomer, synced| {
+            // A sync needs links that deliver. `recovery` bounds the time to replace them.
+            if truth.severed >= Some(self.starts[newcomer]) {
+                return false;
+            }
+
             let fault = match synced {
                 Some(synced) if now.since(synced.at) < bound => return true,
                 Some(synced) => synced.fault(snapshot, *newcomer),

@@ -191,7 +191,7 @@ impl World {
     }
 
     /// Moves a stopped member to a new port. Packets to its old address are lost without a
-    /// response. Members that have it as a seed find it there, as they would through a host name.
+    /// response. Bare cores that have it as a seed find it there, as they would through a host name.
     pub fn change_address(&mut self, node: usize) {
         let addr = &mut self.processes[node].addr;
         self.by_addr.remove(addr);

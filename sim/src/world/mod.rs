@@ -476,6 +476,11 @@ impl World {
         self.setup.has_packets
     }
 
+    /// Returns what the members run.
+    pub fn stack(&self) -> Stack {
+        self.setup.stack
+    }
+
     /// Returns the spec from which the CA has created the network.
     pub(crate) fn spec(&self) -> &NetworkSpec {
         &self.setup.spec

@@ -304,11 +304,11 @@ impl Runner<'_> {
         true
     }
 
-    fn change_address(&mut self, member: usize, _: Mono) -> bool {
+    fn change_address(&mut self, member: usize, now: Mono) -> bool {
         let has_exited = self.has_exited(member);
         if has_exited {
             self.state.world.change_address(member);
-            self.state.truth.facts[member].has_moved = true;
+            self.state.truth.facts[member].moved = Some(now);
         }
         has_exited
     }
@@ -327,6 +327,7 @@ impl Runner<'_> {
     fn sever(&mut self, member: usize, now: Mono) -> bool {
         let RunState { world, truth, .. } = &mut self.state;
         world.sever(member);
+        truth.severed = Some(now);
         truth.slow_until = truth.slow_until.max(now + Duration::from_nanos(1));
         if !world.has_packets() {
             truth.history.record_cut(member, now + truth.grace);

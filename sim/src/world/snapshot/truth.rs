@@ -23,8 +23,8 @@ pub struct MemberFacts {
     pub last_epoch: u64,
     /// Time at which the member's disk was last erased.
     pub erased: Option<Mono>,
-    /// Whether the member has had more than one address.
-    pub has_moved: bool,
+    /// Time at which the member last got a new address.
+    pub moved: Option<Mono>,
     /// The value that the member last published in this run.
     pub published: Option<Publication>,
     /// Time at which the member's process crashed, or `None` while it is running.
@@ -129,6 +129,8 @@ pub struct GroundTruth {
     pub last_disturbance: Mono,
     /// Time at which a fault last began or ended so far, or at which the run started.
     pub last_fault: Mono,
+    /// Time at which links were last severed.
+    pub severed: Option<Mono>,
     /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
     /// certificate, round trips above the ping timeout, or a limit on CPU time or bandwidth.
     pub has_fault: bool,
@@ -157,7 +159,7 @@ impl GroundTruth {
             first_epoch: 0,
             last_epoch: 0,
             erased: None,
-            has_moved: false,
+            moved: None,
             published: None,
             crashed: None,
             left: None,
@@ -179,6 +181,7 @@ impl GroundTruth {
             history: History::new(members, params.ping_timeout),
             last_disturbance,
             last_fault: now,
+            severed: None,
             has_fault: false,
             oneway: false,
             slow_until: Mono(0),
