@@ -80,7 +80,12 @@ impl<'a> Document<'a> {
     /// a unit variant.
     ///
     /// `lists` and `strings` are the names of the keys that have these types.
-    pub(super) fn check_shapes(&self, lists: &[&str], strings: &[&str]) -> Result<(), Error> {
+    pub(super) fn check_shapes(
+        &self,
+        lists: &[&str],
+        pairs: &[&str],
+        strings: &[&str],
+    ) -> Result<(), Error> {
         let root = self.root.get_ref().iter();
         let mut pending: Vec<_> =
             root.map(|(name, value)| (name.to_string(), value.get_ref())).collect();
@@ -97,6 +102,9 @@ impl<'a> Document<'a> {
                     for (name, value) in table.iter() {
                         pending.push((format!("{key}.{name}"), value.get_ref()));
                     }
+                }
+                DeValue::Array(list) if pairs.contains(&name) && list.len() != 2 => {
+                    return Err(self.error(&key, "must have two elements"));
                 }
                 DeValue::Array(list) if lists.contains(&name) => {
                     for (i, value) in list.iter().enumerate() {

@@ -128,14 +128,22 @@ fn is_crash(event: &str) -> Result<bool, String> {
     }
 }
 
-/// Turns rows into entries. Unless all members are numbers, they are numbered as they appear.
+/// Turns rows into entries. Members with names are numbered as they appear.
 fn entries(rows: Vec<Row>, members: usize) -> Result<Vec<At>, Fault> {
-    let are_numbers = rows.iter().all(|row| row.member.parse::<usize>().is_ok());
+    let is_number = |row: &Row| row.member.parse::<usize>().is_ok();
+    if let Some(row) = rows.iter().find(|row| row.member.is_empty()) {
+        return Err((row.line, "the member is missing".into()));
+    }
+    if let Some(row) = rows.iter().find(|row| is_number(row) != is_number(&rows[0])) {
+        let reason = format!("`{}` and `{}` mix names and numbers", rows[0].member, row.member);
+        return Err((row.line, reason));
+    }
+
     let mut numbers = BTreeMap::new();
     let mut down = BTreeSet::new();
 
     let entry = |Row { line, t, member, is_crash }: Row| {
-        let given = member.parse().ok().filter(|_| are_numbers);
+        let given = member.parse().ok();
         let next = numbers.len();
         let number = *numbers.entry(member.clone()).or_insert_with(|| given.unwrap_or(next));
         if number >= members {

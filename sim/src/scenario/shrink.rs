@@ -137,7 +137,11 @@ fn timeline(scenario: &Scenario) -> Candidates {
     let part_len = len.div_ceil(PARTS_MAX).max(1);
     let parts = (0..len).step_by(part_len).filter(|_| part_len > 1);
     let singles = (0..len).filter_map(|entry| without(entry, 1));
-    parts.filter_map(|first| without(first, part_len)).chain(singles).collect()
+
+    // Random choices depend on the position of an entry, so this too has to be tried.
+    let sorted = changed(scenario, |to| to.at.sort_by_key(|at| at.t));
+    let sorted = sorted.map(|sorted| ("the disorder of the entries".to_owned(), sorted));
+    parts.filter_map(|first| without(first, part_len)).chain(singles).chain(sorted).collect()
 }
 
 fn links(scenario: &Scenario) -> Candidates {

@@ -37,6 +37,8 @@ const LISTS: &[&str] = &[
     "violations",
     "violations_allowed",
 ];
+/// Those of them with two elements. serde would ignore further ones.
+const PAIRS: &[&str] = &["between", "knows", "equal_digests"];
 /// Keys whose values name an enum variant.
 const STRINGS: &[&str] =
     &["start", "preset", "crypto", "stack", "contacts", "kind", "epoch", "withhold"];
@@ -58,7 +60,7 @@ pub(super) fn parse(file: &str, text: &str, settings: &[Setting]) -> Result<Scen
     }
 
     let mut scenario =
-        match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, STRINGS)) {
+        match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, PAIRS, STRINGS)) {
             // A misspelt key also looks like a wrong shape, but serde's error has the suggestion.
             (Err(error), Err(shape))
                 if error.key == shape.key && error.reason.starts_with("unknown key") =>
@@ -254,6 +256,10 @@ impl Validator<'_> {
             Action::Loss { burst: None, gap: Some(_), .. } => {
                 let reason = "requires `burst`, the mean duration of a burst";
                 return Err(self.document.error(&format!("{key}.gap"), reason));
+            }
+            Action::Certificate { age, .. } => {
+                let reason = "must be less than 1h, or members would keep their first certificates";
+                self.ensure(age < Duration::from_secs(3600), &format!("{key}.age"), reason)?;
             }
             Action::Churn { uptime, downtime, .. } => {
                 self.mean(&format!("{key}.uptime"), uptime)?;

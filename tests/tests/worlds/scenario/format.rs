@@ -191,6 +191,14 @@ fn contradictory_input_is_reported_with_its_line() {
         ("cut = { members = { count = 1 }, to = { count = 1 } }", "cut: selects packets twice"),
         ("loss = { rate = 1.0, burst = \"1s\" }", "loss.burst: requires `gap`"),
         ("revoke = { members = { ids = [1] }, to = { ids = [1] } }", "revoke.to: member 1 is also"),
+        (
+            "cut = { between = [{ count = 1 }, { count = 1 }, { count = 1 }] }",
+            "cut.between: must have two",
+        ),
+        (
+            "certificate = { members = { count = 1 }, valid = '1s', age = '1h' }",
+            "certificate.age: must be",
+        ),
         ("crash = { ids = [] }", "crash.ids: must not be empty"),
     ] {
         let found = parse_error(&format!("[[at]]\nt = \"1s\"\ndo = {{ {action} }}"));
