@@ -176,7 +176,10 @@ impl Snapshot<'_> {
         let both = format!("members {first} and {second}");
         match (0..self.world.len()).find(differs) {
             Some(member) => {
-                Finding::pair(first, member, format!("{both} disagree about member {member}"))
+                let is_accurate =
+                    self.views.live(first, member) == self.truth.facts[member].is_running();
+                let observer = if is_accurate { second } else { first };
+                Finding::pair(observer, member, format!("{both} disagree about member {member}"))
             }
             None => Finding::pair(first, second, format!("{both} have different digests")),
         }

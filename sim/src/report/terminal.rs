@@ -185,16 +185,14 @@ fn column(at: f64, end: f64) -> usize {
 /// Renders the smallest view in each column, relative to the largest expected size.
 fn views(columns: &[Vec<&Sample>]) -> String {
     let bar = |samples: &Vec<&Sample>| {
-        let share = |sample: &&Sample| {
-            f64::from(sample.view.min) / f64::from(sample.expected.max.max(sample.view.max).max(1))
-        };
+        let share =
+            |sample: &&Sample| f64::from(sample.view.min) / f64::from(sample.expected.max.max(1));
         match samples.iter().map(share).reduce(f64::min) {
             None => " ".into(),
             Some(_) if samples.iter().all(|sample| (sample.wrong, sample.excused) == (0, 0)) => {
                 paint(GOOD, BARS[7])
             }
-            // The full bar is reserved for accurate views.
-            Some(share) => paint(FAULT, BARS[((share * 7.0) as usize).min(6)]),
+            Some(share) => paint(FAULT, BARS[((share * 7.0) as usize).min(7)]),
         }
     };
     columns.iter().map(bar).collect()
@@ -315,10 +313,16 @@ fn stats(trace: &Trace) -> Vec<String> {
     let bytes = outcome.traffic.bytes_per_member_per_s;
     let [mean, max] = [bytes.mean, bytes.max].map(numbers::bytes);
 
+    let affected = |what, members: &[usize]| {
+        (!members.is_empty()).then(|| format!("{what}: {}", numbers::member_list(members)))
+    };
+
     let facts = [
         words::crashes(trace),
         excused_removals(&outcome.excused_removals),
-        Some(format!("signed: {}", words::records(trace))),
+        affected("full receive buffer", &outcome.overflowed),
+        affected("saturated uplink", &outcome.saturated),
+        Some(format!("correct members signed {}", words::records(trace))),
         Some(format!("sent per member: {mean}/s, at most {max}/s; {}", outcome.traffic.shares())),
     ];
     let mut lines = Vec::from_iter(facts.iter().flatten().map(|fact| indented(fact, 0)));

@@ -114,7 +114,7 @@ pub(super) fn violation(violation: &Violation) -> String {
 
 /// Returns the parts of an explanation that have any content: each a heading and its items.
 pub(super) fn explanation(trace: &Trace, explanation: &Explanation) -> Vec<(String, Vec<String>)> {
-    let Explanation { witness, knowledge, excuse, faults, other_faults } = explanation;
+    let Explanation { witness, knowledge, excuses, faults, other_faults } = explanation;
     let members =
         Vec::from_iter(BTreeSet::from_iter(witness.observer.into_iter().chain(witness.member)));
     let list = |bands: &[Band]| {
@@ -133,11 +133,9 @@ pub(super) fn explanation(trace: &Trace, explanation: &Explanation) -> Vec<(Stri
         ));
     }
     parts.push((format!("faults that affected {}", numbers::member_list(&members)), list(faults)));
-    parts.push(("faults elsewhere at that time".into(), list(other_faults)));
-    parts.push((
-        "outside the guarantees".into(),
-        Vec::from_iter(excuse.map(|it| it.describe().to_owned())),
-    ));
+    parts.push(("faults elsewhere around that time".into(), list(other_faults)));
+    parts.push(("conditions of the whole run".into(), trace.header.conditions.clone()));
+    parts.push(("outside the guarantees".into(), excuses.clone()));
 
     parts.retain(|(_, items)| !items.is_empty());
     parts
@@ -164,10 +162,11 @@ pub(super) fn records(trace: &Trace) -> String {
     let records = trace.outcome.records;
     let count = |count: u64, noun| numbers::plural(count as usize, noun);
     format!(
-        "{} and {}, including {}",
+        "{} and {}, including {}; {} against them arrived",
         count(records.accusations, "accusation"),
         count(records.notes, "note"),
-        count(records.rebuttals, "rebuttal")
+        count(records.rebuttals, "rebuttal"),
+        count(records.accused, "accusation")
     )
 }
 

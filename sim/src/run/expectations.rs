@@ -27,6 +27,8 @@ pub(super) struct Extra {
     pub(super) unnoticed: Option<Duration>,
     /// The same, at the time when the crashed member restarted.
     pub(super) unnoticed_at_restart: Duration,
+    /// Number of running members whose views are not checked at the end.
+    pub(super) exempt: usize,
     /// Whether any member was disturbed or partitioned.
     pub(super) has_disturbed: bool,
     /// Time from the last `send` entry to the end of the run.
@@ -149,6 +151,10 @@ impl Checks {
             None => "some view is wrong at the end".into(),
             Some(after_s) if after_s <= 0.0 => "before the last disturbance ended".into(),
             Some(after_s) => format!("{after_s} s after the last disturbance"),
+        };
+        let seen = match extra.exempt {
+            0 => seen,
+            exempt => format!("{seen}, not counting {}", plural(exempt, "disturbed member")),
         };
 
         if let Some(max) = expect.converged_within {

@@ -55,6 +55,10 @@ pub struct Outcome {
     pub detection: Detection,
     /// Each crash and its detection, in the order of the crashes.
     pub crashes: Vec<CrashDetection>,
+    /// The members whose receive buffers overflowed.
+    pub overflowed: Vec<usize>,
+    /// The members whose uplinks were saturated.
+    pub saturated: Vec<usize>,
     /// The records that correct members signed or had to answer.
     pub records: RecordCounts,
     /// Traffic sent by correct members.
@@ -223,7 +227,8 @@ pub struct Traffic {
     pub bytes_per_member_per_s: Rates,
     /// The mean rate, split into the kinds of [`ifrit_core::view::Traffic`] and `transport`, which is
     /// the rest: headers, handshakes, acknowledgements and retransmissions. Kinds without traffic are
-    /// omitted.
+    /// omitted. They include what a closed link or a saturated uplink has discarded, so their sum may be
+    /// higher than the rate.
     pub by_kind: BTreeMap<String, f64>,
 }
 

@@ -195,10 +195,16 @@ impl<'a> Witnesses<'a> {
         };
 
         let present = || (0..truth.facts.len()).filter(|member| truth.facts[*member].is_present());
-        let smallest =
-            || extreme_view(snapshot, present().min_by_key(|member| views.count(*member))?, false);
-        let largest =
-            || extreme_view(snapshot, present().max_by_key(|member| views.count(*member))?, true);
+        let smallest = || {
+            Some(extreme_view(
+                snapshot,
+                present().min_by_key(|member| views.count(*member))?,
+                false,
+            ))
+        };
+        let largest = || {
+            Some(extreme_view(snapshot, present().max_by_key(|member| views.count(*member))?, true))
+        };
 
         let mean =
             || Some(Finding::new(None, format!("the traffic is {}", usage.traffic().shares())));
@@ -232,20 +238,27 @@ fn is_member(fact: &MemberFacts) -> bool {
 }
 
 /// Describes a view that is too large or too small, with one member that makes it so.
-fn extreme_view(snapshot: &Snapshot<'_>, observer: usize, is_large: bool) -> Option<Finding> {
+fn extreme_view(snapshot: &Snapshot<'_>, observer: usize, is_large: bool) -> Finding {
     let facts = &snapshot.truth.facts;
     let is_wrong = |member: &usize| {
         snapshot.views.live(observer, *member) == is_large && is_member(&facts[*member]) != is_large
     };
-    let member = (0..facts.len()).find(is_wrong)?;
+    let detail = format!("member {observer} has a view of {}", snapshot.views.count(observer));
 
-    let size = snapshot.views.count(observer);
-    let fault = describe(snapshot, observer, member);
-    Some(Finding::pair(
-        observer,
-        member,
-        format!("member {observer} has a view of {size}, and {fault}"),
-    ))
+    match (0..facts.len()).find(is_wrong) {
+        Some(member) => Finding::pair(
+            observer,
+            member,
+            format!("{detail}, and {}", describe(snapshot, observer, member)),
+        ),
+        None => Finding::new(
+            None,
+            format!(
+                "{detail}, in which no member is {}",
+                if is_large { "stale" } else { "missing" }
+            ),
+        ),
+    }
 }
 
 /// Says how `observer` is wrong about `member`.
@@ -253,12 +266,13 @@ fn describe(snapshot: &Snapshot<'_>, observer: usize, member: usize) -> String {
     let fact = &snapshot.truth.facts[member];
     let listing =
         if snapshot.views.live(observer, member) { "still lists" } else { "does not list" };
+    let ago = |at: &Mono| numbers::seconds(snapshot.now().since(*at).as_secs_f64());
     let state = match fact {
-        MemberFacts { revoked: Some(_), .. } => "has been revoked",
-        MemberFacts { left: Some(_), .. } => "has left",
-        MemberFacts { crashed: Some(_), .. } => "has crashed",
-        _ if !snapshot.truth.connected(observer, member) => "is beyond a partition",
-        _ => "is running",
+        MemberFacts { revoked: Some(_), .. } => "has been revoked".into(),
+        MemberFacts { left: Some(at), .. } => format!("left {} ago", ago(at)),
+        MemberFacts { crashed: Some(at), .. } => format!("crashed {} ago", ago(at)),
+        _ if !snapshot.truth.connected(observer, member) => "is beyond a partition".into(),
+        _ => "is running".to_owned(),
     };
     format!("{listing} member {member}, which {state}")
 }

@@ -7,7 +7,7 @@ use crate::{
 };
 use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_node::Summary;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Maximum number of notifications that are kept for explanations. Each observer has an equal share,
 /// and its oldest are evicted.
@@ -53,9 +53,7 @@ impl Explanations {
             witness: witness.clone(),
             knowledge: pair
                 .and_then(|(observer, member)| self.knowledge(snapshot, observer, member)),
-            excuse: excusable.and_then(|(observer, member)| {
-                snapshot.truth.excuse(observer, member, snapshot.now())
-            }),
+            excuses: excusable.map(|pair| excuses(snapshot, pair)).unwrap_or_default(),
             // The ends of these faults are not known yet.
             faults: Vec::new(),
             other_faults: Vec::new(),
@@ -110,4 +108,23 @@ impl Explanations {
         }
         explanations
     }
+}
+
+/// Lists the assumptions of the guarantees that do not hold between two members.
+fn excuses(snapshot: &Snapshot<'_>, (observer, member): (usize, usize)) -> Vec<String> {
+    let world = snapshot.world;
+    let excuse = snapshot.truth.excuse(observer, member, snapshot.now());
+    let mut excuses = Vec::from_iter(excuse.map(|excuse| excuse.describe().to_owned()));
+
+    for member in BTreeSet::from([observer, member]) {
+        let skew_ms = world.clocks(member).wall.0.abs_diff(world.wall().0);
+        if u128::from(skew_ms) > snapshot.params.max_clock_skew.as_millis() {
+            excuses
+                .push(format!("the clock of member {member} is off by more than the maximum skew"));
+        }
+        if snapshot.truth.facts[member].expires.is_some_and(|at| at <= world.wall()) {
+            excuses.push(format!("the certificate of member {member} has expired"));
+        }
+    }
+    excuses
 }

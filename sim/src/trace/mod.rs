@@ -28,10 +28,7 @@ pub use labels::{adversary_label, label};
 pub use recorder::TraceRecorder;
 pub use replay::{Difference, ReplayResult, rerun};
 
-use crate::{
-    run::{Expectation, Outcome, Rates, Violation},
-    world::Excuse,
-};
+use crate::run::{Expectation, Outcome, Rates, Violation};
 use ifrit_node::Summary;
 use serde::{Deserialize, Serialize};
 
@@ -138,8 +135,8 @@ pub struct Explanation {
     pub witness: Violation,
     /// What `ifrit explain` would have printed on the observer, if the witness has one that was running.
     pub knowledge: Option<Summary>,
-    /// An assumption of the guarantees that did not hold between the observer and the member.
-    pub excuse: Option<Excuse>,
+    /// The assumptions of the guarantees that did not hold between the observer and the member.
+    pub excuses: Vec<String>,
     /// The latest faults until then that affected the observer or the member.
     pub faults: Vec<Band>,
     /// Other faults that were in progress, or had just ended.

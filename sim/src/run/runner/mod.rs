@@ -673,6 +673,12 @@ impl<'a> Runner<'a> {
             transitions: self.stats.transitions(),
             detection: self.stats.detection(),
             crashes: self.stats.crashes(),
+            overflowed: (0..world.len())
+                .filter(|member| world.overflowed_at(*member).is_some())
+                .collect(),
+            saturated: (0..world.len())
+                .filter(|member| world.net.saturated_at(*member).is_some())
+                .collect(),
             records: usage.records(),
             traffic: usage.traffic(),
             cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),
@@ -688,6 +694,11 @@ impl<'a> Runner<'a> {
             messages: self.messages.totals,
             unnoticed: self.stats.unnoticed(truth, now).map(|delay| delay.waited),
             unnoticed_at_restart: self.stats.unnoticed_at_restart(),
+            exempt: (0..world.len())
+                .filter(|member| {
+                    truth.facts[*member].is_present() && self.disturbances.exempt[*member]
+                })
+                .count(),
             has_disturbed: truth
                 .facts
                 .iter()

@@ -50,7 +50,7 @@ pub(crate) fn trace() -> Trace {
                     .into(),
                 findings: vec!["accused by <b>member 3</b>: once \u{1b}[2J".into()],
             }),
-            excuse: None,
+            excuses: Vec::new(),
             faults: Vec::new(),
             other_faults: vec![attack()],
         }],
@@ -213,6 +213,8 @@ fn outcome() -> Outcome {
             first_s: Some(4.0),
             last_s: Some(5.2),
         }],
+        overflowed: Vec::new(),
+        saturated: vec![8],
         records: RecordCounts { accusations: 1, accused: 52, rebuttals: 50, notes: 51 },
         traffic: Traffic {
             by_kind: [("pings".into(), 112.4), ("transport".into(), 500.0)].into(),

@@ -70,11 +70,12 @@ impl Metric {
 pub(super) const METRICS: &[Metric] = &[
     Metric::new(TRAFFIC, |it| Some(it.traffic.bytes_per_member_per_s.mean)).column("B/s"),
     Metric::new("bytes_per_member_per_s_max", |it| Some(it.traffic.bytes_per_member_per_s.max))
-        .worst("highest traffic: {} B/s"),
+        .worst("highest traffic of a member: {} B/s"),
     Metric::new("crashes", |it| Some(it.crashes.len() as f64)).column("crashes"),
     Metric::new("crashes_missed", |it| {
         Some(it.crashes.iter().filter(|crash| crash.missed_by > 0).count() as f64)
-    }),
+    })
+    .column("missed"),
     Metric::new("detection_s", |it| it.detection.all_s)
         .column("detection")
         .worst("slowest detection: {} s"),
