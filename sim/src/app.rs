@@ -53,15 +53,15 @@
 //!   member is busy.
 //!
 //! # Time and its cost
-//! Virtual time jumps from one packet or timer to the next, so an idle member costs well under 1 ms
-//! of CPU time per virtual second, and time in which all members have crashed or stopped costs
-//! nothing.
+//! Virtual time jumps from one packet or timer to the next, so an idle member costs less than 1 ms
+//! of CPU time per virtual second, and days in which all members have crashed or stopped cost next to
+//! nothing. A task that the test or another member spawns or wakes runs within a millisecond.
 //!
 //! tokio does not reveal its next timer. A member that runs tasks of your own, including handlers, is
 //! therefore also polled: every millisecond at first, and every 4 ms once its event loop has been idle
-//! for 16 ms. **Its `tokio::time` timers may fire that much late**, or up to a second after the member
-//! has stopped. The timers of the test itself are exact, and so is
-//! [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
+//! for 16 ms. **Its `tokio::time` timers may fire that much late**, which adds up in a loop of short
+//! sleeps. After the member has stopped, they may be late by 1/256 of the time since then. The timers
+//! of the test itself are exact, and so is [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
 //!
 //! Unoptimised dependencies are far slower. To optimise them, add this to your `Cargo.toml`:
 //!

@@ -510,3 +510,23 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
     let slept = net.run(sleeper).expect("the task does not panic");
     assert!((777..=781).contains(&slept.as_millis()), "{slept:?}");
 }
+
+#[test]
+fn task_that_the_test_spawns_on_a_member_runs_at_once() {
+    let mut net = Network::new(1);
+    let start = |builder: Builder<Virtual>| async {
+        Ok::<_, StartError>((builder.start().await?, tokio::runtime::Handle::current()))
+    };
+    let (member, runtime) = net.start_with(1, &Grant::default(), start).remove(0);
+
+    for is_stopped in [false, true] {
+        if is_stopped {
+            net.run(member.stop()).expect("nothing is unfinished");
+        }
+        net.run_for(Duration::from_secs(60));
+
+        let began = net.now();
+        net.run(runtime.spawn(async {})).expect("the task does not panic");
+        assert!(net.now() - began <= Duration::from_millis(1), "stopped: {is_stopped}");
+    }
+}

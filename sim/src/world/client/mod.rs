@@ -188,6 +188,13 @@ impl World {
 
     /// Schedules a step for each client whose tasks something outside it has woken.
     pub(crate) fn wake_clients(&mut self) {
+        // Only a user's tasks have channels and runtime handles that bypass the host.
+        for process in self.processes.iter().filter(|process| process.service.is_some()) {
+            if let Some(Program::Client(client)) = &process.program {
+                client.wake_if_runnable();
+            }
+        }
+
         for node in self.clients.shared.take_woken() {
             self.drain_actions(node);
         }

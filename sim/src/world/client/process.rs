@@ -26,8 +26,9 @@ pub(crate) const TICK: Duration = Duration::from_millis(1);
 /// Longest time between two steps of a process with tasks of its own. A step without work takes
 /// about 2 µs, and this is of the order of a packet's latency.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(4);
-/// The same once its member has stopped, so that no packet can be waiting for those tasks.
-const STOPPED_POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Once its member has stopped, the interval grows to this fraction of the time since then, so that a
+/// year takes a few thousand steps.
+const STOPPED_POLL_DIVISOR: u32 = 256;
 
 pub(in crate::world) struct ClientProcess {
     pub(super) host: Arc<Host>,
@@ -126,13 +127,22 @@ impl ClientProcess {
         let tasks = self.runtime.metrics().num_alive_tasks();
         let poll = (tasks > usize::from(self.node.is_some())).then(|| {
             let has_stopped = self.slot.is_some() && !state.has_sockets();
-            let max = if has_stopped { STOPPED_POLL_INTERVAL_MAX } else { POLL_INTERVAL_MAX };
             let last_step = self.ready_at - TICK;
-            last_step + (last_step.since(state.active_at) / 4).min(max)
+            let idle = last_step.since(state.active_at);
+
+            let least = if has_stopped { idle / STOPPED_POLL_DIVISOR } else { Duration::ZERO };
+            last_step + (idle / 4).min(POLL_INTERVAL_MAX).max(least)
         });
 
         let next = poll.into_iter().chain(state.next_deadline()).min()?;
         Some(next.max(now).max(self.ready_at))
+    }
+
+    /// Asks for a step if a task has been spawned or woken from outside the process.
+    pub(super) fn wake_if_runnable(&self) {
+        if self.runtime.metrics().global_queue_depth() > 0 {
+            self.host.wake();
+        }
     }
 
     pub(super) fn is_woken(&self) -> bool {
