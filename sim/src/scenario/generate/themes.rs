@@ -64,8 +64,15 @@ pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
         }
     } else if seed % 16 == 11 {
         let (cores, clients) = (recovery::cores, recovery::clients);
-        theme =
-            later.pick(&[paths as Theme, paths, cores, cores, recovery::without_packets, clients]);
+        theme = later.pick(&[
+            paths as Theme,
+            paths,
+            cores,
+            cores,
+            recovery::without_packets,
+            clients,
+            cpu,
+        ]);
     }
     let theme = given.unwrap_or(theme);
 
