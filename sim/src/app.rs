@@ -452,7 +452,12 @@ impl TestRuntime {
             let shared = Arc::clone(&shared);
             move || shared.set_now(Mono(0) + origin.get_or_init(Instant::now).elapsed())
         };
-        let runtime = paused_runtime().on_thread_unpark(follow).build();
+        // It must not jump while a member has work to do.
+        let check = {
+            let shared = Arc::clone(&shared);
+            move || shared.wake_runnable()
+        };
+        let runtime = paused_runtime().on_thread_park(check).on_thread_unpark(follow).build();
         let runtime = runtime.expect("the runtime needs no OS resources");
 
         let origin = runtime.block_on(async { *origin.get_or_init(Instant::now) });

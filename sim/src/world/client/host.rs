@@ -1,7 +1,9 @@
 //! The state that a client's tasks share with the world: time, timers and sockets.
 
-use crate::world::steps::StepLog;
-use crate::{rng::Rng, world::pki::WALL_START};
+use crate::{
+    rng::Rng,
+    world::{pki::WALL_START, steps::StepLog},
+};
 use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_driver::{driver::ReadBuffer, internals::NodeSlot};
 use std::{
@@ -9,12 +11,13 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     task::Waker,
     time::{Duration, Instant, SystemTime},
 };
+use tokio::runtime::RuntimeMetrics;
 
 /// Port assigned when a member binds to port 0.
 const DEFAULT_PORT: u16 = 7000;
@@ -31,6 +34,8 @@ pub(crate) struct Shared {
     origin: Instant,
     now: AtomicU64,
     woken: Mutex<Woken>,
+    /// The runtimes that run a user's tasks, by member.
+    runtimes: Mutex<BTreeMap<usize, (Weak<Host>, RuntimeMetrics)>>,
 }
 
 #[derive(Debug, Default)]
@@ -43,7 +48,7 @@ struct Woken {
 
 impl Shared {
     pub(in crate::world) fn new(origin: Instant) -> Self {
-        Self { origin, now: AtomicU64::new(0), woken: Mutex::default() }
+        Self { origin, now: AtomicU64::new(0), woken: Mutex::default(), runtimes: Mutex::default() }
     }
 
     pub(super) fn now(&self) -> Mono {
@@ -68,6 +73,19 @@ impl Shared {
         let mut woken = lock(&self.woken);
         woken.watcher = Some(watcher.clone());
         !woken.members.is_empty()
+    }
+
+    /// Includes a member in [`wake_runnable`](Self::wake_runnable).
+    pub(super) fn watch(&self, host: &Arc<Host>, runtime: RuntimeMetrics) {
+        lock(&self.runtimes).insert(host.member, (Arc::downgrade(host), runtime));
+    }
+
+    /// Wakes the members whose tasks have been spawned or woken from outside, through a runtime
+    /// handle or a channel. Their hosts know nothing of that.
+    pub(crate) fn wake_runnable(&self) {
+        let runtimes = lock(&self.runtimes);
+        let runnable = runtimes.values().filter(|(_, runtime)| runtime.global_queue_depth() > 0);
+        runnable.filter_map(|(host, _)| host.upgrade()).for_each(|host| host.wake());
     }
 
     pub(in crate::world) fn take_woken(&self) -> Vec<usize> {

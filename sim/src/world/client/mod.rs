@@ -125,11 +125,12 @@ impl World {
         }
 
         let service = process.service.clone().unwrap_or_else(service::service);
-        ClientProcess::new(
-            &service,
-            builder,
-            TlsRng::new(self.rng.bytes(Decision::Tls, node, life)),
-        )
+        let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
+        let client = ClientProcess::new(&service, builder, tls_rng);
+        if process.service.is_some() {
+            client.watch_tasks();
+        }
+        client
     }
 
     /// Runs a client's tasks until they are idle, and carries out what they have done.
@@ -188,13 +189,7 @@ impl World {
 
     /// Schedules a step for each client whose tasks something outside it has woken.
     pub(crate) fn wake_clients(&mut self) {
-        // Only a user's tasks have channels and runtime handles that bypass the host.
-        for process in self.processes.iter().filter(|process| process.service.is_some()) {
-            if let Some(Program::Client(client)) = &process.program {
-                client.wake_if_runnable();
-            }
-        }
-
+        self.clients.shared.wake_runnable();
         for node in self.clients.shared.take_woken() {
             self.drain_actions(node);
         }

@@ -138,11 +138,9 @@ impl ClientProcess {
         Some(next.max(now).max(self.ready_at))
     }
 
-    /// Asks for a step if a task has been spawned or woken from outside the process.
-    pub(super) fn wake_if_runnable(&self) {
-        if self.runtime.metrics().global_queue_depth() > 0 {
-            self.host.wake();
-        }
+    /// Makes sure that a step follows if a task is spawned or woken from outside the process.
+    pub(super) fn watch_tasks(&self) {
+        self.host.shared.watch(&self.host, self.runtime.metrics());
     }
 
     pub(super) fn is_woken(&self) -> bool {

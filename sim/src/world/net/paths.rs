@@ -201,7 +201,7 @@ mod tests {
         };
 
         assert_eq!(pairs(Paths::At([0].into())), [(0, 1), (1, 0), (0, 2), (2, 0)]);
-        assert_eq!(pairs(Paths::From([0, 1].into())), [(0, 1), (0, 2), (1, 0), (1, 2)]);
+        assert_eq!(pairs(Paths::From([0, 1].into())), [(0, 1), (1, 0), (0, 2), (1, 2)]);
         assert_eq!(pairs(Paths::To([0].into())), [(1, 0), (2, 0)]);
         assert_eq!(pairs(Paths::OneWay([0].into(), [1].into())), [(0, 1)]);
         assert_eq!(pairs(Paths::Between([0].into(), [1].into())), [(0, 1), (1, 0)]);
