@@ -90,7 +90,7 @@ fn removals(trace: &Trace) -> String {
     if !parts.is_empty() {
         parts.join("; ")
     } else if trace.samples.iter().any(|sample| sample.excused > 0) {
-        "views were wrong about disturbed members".into()
+        "some views were wrong, excused by a fault".into()
     } else {
         "no false removal".into()
     }
@@ -133,7 +133,8 @@ pub(super) fn explanation(trace: &Trace, explanation: &Explanation) -> Vec<(Stri
         ));
     }
     parts.push((format!("faults that affected {}", numbers::member_list(&members)), list(faults)));
-    parts.push(("faults elsewhere around that time".into(), list(other_faults)));
+    let place = if members.is_empty() { "" } else { " elsewhere" };
+    parts.push((format!("faults{place} around that time"), list(other_faults)));
     parts.push(("conditions of the whole run".into(), trace.header.conditions.clone()));
     parts.push(("outside the guarantees".into(), excuses.clone()));
 

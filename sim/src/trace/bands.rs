@@ -115,7 +115,7 @@ impl BandLog {
         let mut own = Vec::new();
         let mut others = Vec::new();
         for (band, struck) in self.faults.iter().filter(|(band, _)| band.from_s <= at_s) {
-            if struck.is_empty() || struck.iter().any(|member| members.contains(member)) {
+            if members.iter().any(|member| struck.is_empty() || struck.contains(member)) {
                 own.push(band);
             } else if band.until_s.is_none_or(|until| until >= since_s) {
                 others.push(band);

@@ -99,10 +99,8 @@ impl Explanations {
         explanations.sort_by(|a, b| a.witness.at_s.total_cmp(&b.witness.at_s));
 
         for explanation in &mut explanations {
-            let Violation { at_s, member: Some(member), observer, .. } = explanation.witness else {
-                continue;
-            };
-            let members = [member, observer.unwrap_or(member)];
+            let Violation { at_s, member, observer, .. } = explanation.witness;
+            let members = Vec::from_iter(member.into_iter().chain(observer));
             [explanation.faults, explanation.other_faults] =
                 bands.faults(&members, at_s - RECENT_S, at_s);
         }

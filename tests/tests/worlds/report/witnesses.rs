@@ -101,7 +101,7 @@ fn counters_survive_a_restart() {
 #[test]
 fn message_to_a_crashed_member_does_not_explain_a_lost_one() {
     let futile = "send = { members = { ids = [1] }, to = { ids = [2] } }";
-    let trace = run(&[("3s", futile), ("20s", LOSS), ("21s", SEND)], "messages_delivered = 1");
+    let trace = run(&[("3s", futile), ("20s", LOSS), ("21s", SEND)], "messages_delivered = 2");
     assert_eq!(trace.explanations[0].witness.member, Some(7), "{}", summary(&trace));
 }
 
