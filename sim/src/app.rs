@@ -53,9 +53,10 @@
 //!   member is busy.
 //!
 //! # Time and its cost
-//! Virtual time jumps from one packet or timer to the next, so an idle member costs less than 1 ms
-//! of CPU time per virtual second, and days in which all members have crashed or stopped cost next to
-//! nothing. A task that the test or another member spawns or wakes runs within a millisecond.
+//! Virtual time jumps from one packet or timer to the next. An idle member costs about 0.2 ms of CPU
+//! time per virtual second, or about 1 ms if it runs tasks of your own. Days in which all members have
+//! crashed or stopped cost next to nothing. A task that the test or another member spawns or wakes
+//! runs within a millisecond.
 //!
 //! tokio does not reveal its next timer. A member that runs tasks of your own, including handlers, is
 //! therefore also polled: every millisecond at first, and every 4 ms once its event loop has been idle
