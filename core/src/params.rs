@@ -87,6 +87,9 @@ pub enum ParamsError {
     /// The lease or the member count is zero.
     #[error("the lease and the member count must be non-zero")]
     Zero,
+    /// The lease is so short that no clock skew would be tolerated.
+    #[error("the lease must be at least {LEASE_TO_SKEW_RATIO} s")]
+    Lease,
     /// The value budget is out of range.
     #[error("the value rate must be between {VALUES_RATE} and {VALUES_RATE_MAX} bytes per second")]
     ValuesRate,
@@ -119,7 +122,7 @@ pub struct NetworkSpec {
     pub preset: Preset,
     /// Longest tolerated pause of a member. Defaults to the preset's value.
     pub patience: Option<Duration>,
-    /// Lease duration of a note. Computed if `None`.
+    /// Lease duration of a note, at least 16 s. Computed if `None`.
     pub lease: Option<Duration>,
     /// The [value budget](NetworkParams::values_rate), in bytes per second. Defaults to [`VALUES_RATE`].
     pub values_rate: u32,
@@ -163,6 +166,9 @@ impl NetworkParams {
             None => u64::from(LEASE_S) * u64::from(spec.members.max(10_000)) / 10_000,
         };
         let skew_limit_s = u32::try_from(lease_s / LEASE_TO_SKEW_RATIO).unwrap_or(u32::MAX);
+        if skew_limit_s == 0 {
+            return Err(ParamsError::Lease);
+        }
 
         let params = Self {
             id,

@@ -176,6 +176,12 @@ fn settings_replace_and_add_values() {
 }
 
 #[test]
+fn lease_that_tolerates_no_clock_skew_is_rejected() {
+    let error = parse_error("[network_params]\nlease = \"15s\"");
+    assert!(error.ends_with("the lease must be at least 16 s"), "{error}");
+}
+
+#[test]
 fn contradictory_input_is_reported_with_its_line() {
     for (action, error) in [
         (
