@@ -1,8 +1,14 @@
 //! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
 
-#[cfg(feature = "driver")]
-pub use crate::driver::lendable::NodeSlot;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use ifrit_node::Node;
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::{Arc, Mutex},
+};
+
+/// The place where an event loop leaves its node while it waits. Whoever takes the node out must put
+/// it back before the loop is polled again.
+pub type NodeSlot = Arc<Mutex<Option<Box<Node>>>>;
 
 /// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with
 /// the loopback address.

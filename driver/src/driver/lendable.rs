@@ -1,14 +1,11 @@
 //! Lets the simulator inspect the node of an idle event loop.
 
+use crate::internals::NodeSlot;
 use ifrit_node::Node;
 use std::{
     ops::{Deref, DerefMut},
-    sync::{Arc, Mutex, PoisonError},
+    sync::PoisonError,
 };
-
-/// The place where an event loop leaves its node while it waits. Whoever takes the node out must put
-/// it back before the loop is polled again.
-pub type NodeSlot = Arc<Mutex<Option<Box<Node>>>>;
 
 /// An event loop's node. Without a slot, as on every real runtime, it is never lent.
 pub(crate) struct Lendable {

@@ -17,7 +17,7 @@ mod datagrams;
 pub(crate) mod events;
 mod handler;
 pub(crate) mod inbox;
-pub(crate) mod lendable;
+mod lendable;
 pub(crate) mod limits;
 mod log;
 mod overflow;
@@ -52,7 +52,7 @@ use self::{
         AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, ShutdownOutcome,
         TaskResult,
     },
-    lendable::{Lendable, NodeSlot},
+    lendable::Lendable,
     log::EventLog,
     pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
@@ -163,7 +163,7 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) runtime: R,
     pub(crate) udp: BufferedSocket<R::Socket>,
     pub(crate) node: Node,
-    pub(crate) node_slot: Option<NodeSlot>,
+    pub(crate) node_slot: Option<crate::internals::NodeSlot>,
     pub(crate) clock: Clock,
     pub(crate) calls: Receiver<Call>,
     pub(crate) events: Publisher<Event>,

@@ -1,10 +1,8 @@
 //! Abstractions over the async runtime used by the event loop.
 
-use super::{
-    datagrams::{Datagrams, ReadBuffer},
-    lendable::NodeSlot,
-};
+use super::datagrams::{Datagrams, ReadBuffer};
 use crate::clock;
+use crate::internals::NodeSlot;
 use futures_util::future::BoxFuture;
 use ifrit_node::{Node, internals::provider};
 use rustls::crypto::CryptoProvider;

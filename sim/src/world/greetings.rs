@@ -3,12 +3,10 @@
 //! A greeting is a message. A client sends a request and opens a stream at the same time, so that each
 //! is the first to use the link.
 
-use super::{World, process::Program};
+use super::{World, client::GREETING, process::Program};
 use ifrit_core::{Input, Mono, Notification};
 use std::collections::BTreeMap;
 
-/// The body of a greeting. It is shorter than the messages of scenarios.
-pub(super) const BODY: &[u8] = b"greet\0";
 /// Number of members that each member greets in a round. In a small cluster, these are all.
 const RECIPIENTS_MAX: usize = 8;
 
@@ -58,7 +56,7 @@ impl Greetings {
     /// Returns `true` if a notification is about a greeting, and records any outcome.
     pub(super) fn consume(&mut self, observer: usize, notice: &Notification) -> bool {
         match notice {
-            Notification::Message { bytes, .. } => bytes[..] == *BODY,
+            Notification::Message { bytes, .. } => bytes[..] == *GREETING,
             Notification::Sent { token, result, .. } => {
                 self.end(observer, *token, result.map_err(|error| format!("message: {error}")))
             }
@@ -109,13 +107,13 @@ impl World {
             }
             Some(Program::Quic(_)) => {
                 // A node chooses its own tokens.
-                let sent = process.with_node(|node| node.send(now, to, BODY)).expect("it runs");
+                let sent = process.with_node(|node| node.send(now, to, GREETING)).expect("it runs");
                 self.greetings.pending.extend(sent.map(|token| ((from, token), greeting)));
                 sent.err()
             }
             _ => {
                 let token = self.greetings.begin(greeting);
-                let sent = self.try_deliver_event(from, Input::Send { to, token, bytes: BODY });
+                let sent = self.try_deliver_event(from, Input::Send { to, token, bytes: GREETING });
                 sent.inspect_err(|_| _ = self.greetings.pending.remove(&(from, token))).err()
             }
         };

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | `run` | event delivery to processes, and execution of their actions |
 //! | `schedule`, `cpu` | event ordering, process incarnations and CPU time |
-//! | `process`, `state_machine`, `quic`, `client` | a member's machine and the program that runs on it |
+//! | `process`, `state_machine`, `quic`, `client`, `clients` | a member's machine and the program that runs on it |
 //! | `net` | links, handshakes, latency, loss, partitions |
 //! | `interceptor` | Byzantine behaviour |
 //! | `journal`, `activity`, `steps` | what the members have done |
@@ -22,6 +22,7 @@
 
 mod activity;
 pub(crate) mod client;
+mod clients;
 mod control;
 mod converged;
 pub(crate) mod cpu;
@@ -63,7 +64,7 @@ pub use journal::Journal;
 pub use steps::CoreStep;
 
 use self::{
-    client::Clients,
+    clients::Clients,
     disk::Disk,
     event::EventKind,
     greetings::Greetings,

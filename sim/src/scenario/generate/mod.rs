@@ -3,7 +3,6 @@
 //!
 //! A seed identifies its scenario only as long as the random draws keep their order.
 
-mod recovery;
 mod themes;
 
 use crate::{

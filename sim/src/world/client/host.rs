@@ -95,15 +95,15 @@ impl Shared {
 
 /// The machine of one incarnation of a member.
 #[derive(Debug)]
-pub(super) struct Host {
-    pub(super) member: usize,
-    pub(super) id: MemberId,
-    pub(super) has_audits: bool,
-    pub(super) shared: Arc<Shared>,
-    pub(super) steps: Arc<StepLog>,
+pub(in crate::world) struct Host {
+    pub(in crate::world) member: usize,
+    pub(in crate::world) id: MemberId,
+    pub(in crate::world) has_audits: bool,
+    pub(in crate::world) shared: Arc<Shared>,
+    pub(in crate::world) steps: Arc<StepLog>,
     /// Whether a task is ready to run, or the tasks are running now.
-    pub(super) is_woken: AtomicBool,
-    pub(super) state: Mutex<HostState>,
+    pub(in crate::world) is_woken: AtomicBool,
+    pub(in crate::world) state: Mutex<HostState>,
 }
 
 impl Host {
@@ -145,7 +145,7 @@ pub(in crate::world) enum Output {
 }
 
 #[derive(Debug)]
-pub(super) struct HostState {
+pub(in crate::world) struct HostState {
     ip: IpAddr,
     /// Offset of the wall clock.
     pub(super) ahead_ms: i64,
@@ -182,7 +182,7 @@ impl Inbox {
 }
 
 impl HostState {
-    pub(super) fn new(ip: IpAddr, ahead_ms: i64, order: Rng, now: Mono) -> Self {
+    pub(in crate::world) fn new(ip: IpAddr, ahead_ms: i64, order: Rng, now: Mono) -> Self {
         Self {
             ip,
             ahead_ms,

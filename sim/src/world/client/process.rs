@@ -43,7 +43,7 @@ pub(in crate::world) struct ClientProcess {
     /// The event loop's node, between steps.
     node: Option<Box<Node>>,
     /// Number of the scenario's messages that have no outcome yet.
-    pub(super) unsent: usize,
+    pub(in crate::world) unsent: usize,
     /// The node's counters as last seen, because the event loop drops the node when it ends.
     pub(in crate::world) counters: Counters,
 }
@@ -57,7 +57,11 @@ enum Startup {
 
 impl ClientProcess {
     /// Creates a process, whose first step starts `service`.
-    pub(super) fn new(service: &Service, builder: Builder<Virtual>, tls_rng: TlsRng) -> Self {
+    pub(in crate::world) fn new(
+        service: &Service,
+        builder: Builder<Virtual>,
+        tls_rng: TlsRng,
+    ) -> Self {
         let host = builder.runtime().host;
         let runtime = paused_runtime().build().expect("the runtime needs no OS resources");
 
@@ -80,7 +84,7 @@ impl ClientProcess {
     }
 
     /// Runs all tasks until they are idle.
-    pub(super) fn step(&mut self, now: Mono) {
+    pub(in crate::world) fn step(&mut self, now: Mono) {
         // Wake-ups during the step need no further step.
         self.host.is_woken.store(true, Relaxed);
         if let Some(node) = &self.node {
@@ -116,7 +120,7 @@ impl ClientProcess {
     }
 
     /// Returns the time of the next step, unless a packet or another member's task comes first.
-    pub(super) fn next_step(&self, now: Mono) -> Option<Mono> {
+    pub(in crate::world) fn next_step(&self, now: Mono) -> Option<Mono> {
         if self.is_woken() {
             return Some(now.max(self.ready_at));
         }
@@ -139,15 +143,15 @@ impl ClientProcess {
     }
 
     /// Makes sure that a step follows if a task is spawned or woken from outside the process.
-    pub(super) fn watch_tasks(&self) {
+    pub(in crate::world) fn watch_tasks(&self) {
         self.host.shared.watch(&self.host, self.runtime.metrics());
     }
 
-    pub(super) fn is_woken(&self) -> bool {
+    pub(in crate::world) fn is_woken(&self) -> bool {
         self.host.is_woken.load(Relaxed)
     }
 
-    pub(super) fn take_outputs(&self) -> Vec<Output> {
+    pub(in crate::world) fn take_outputs(&self) -> Vec<Output> {
         core::mem::take(&mut lock(&self.host.state).outputs)
     }
 
@@ -165,7 +169,7 @@ impl ClientProcess {
     }
 
     /// Returns the time at which the node's monotonic clock read 0.
-    pub(super) fn booted_at(&self) -> Option<Mono> {
+    pub(in crate::world) fn booted_at(&self) -> Option<Mono> {
         self.slot.as_ref().map(|(_, at)| *at)
     }
 
@@ -177,7 +181,7 @@ impl ClientProcess {
         Some(result)
     }
 
-    pub(super) fn client(&self) -> Option<&Client> {
+    pub(in crate::world) fn client(&self) -> Option<&Client> {
         match &self.startup {
             Startup::Done(client, _) => Some(client),
             Startup::Pending(_) | Startup::Failed(_) => None,
@@ -185,7 +189,7 @@ impl ClientProcess {
     }
 
     /// Returns the result of the service's start once it is known, but the state only once.
-    pub(super) fn take_started(&mut self) -> Option<Started> {
+    pub(in crate::world) fn take_started(&mut self) -> Option<Started> {
         match &mut self.startup {
             Startup::Pending(_) => None,
             Startup::Done(client, state) => Some(Ok((client.clone(), state.take()?))),

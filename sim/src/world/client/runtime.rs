@@ -28,8 +28,8 @@ const YIELD_PPM: u32 = 250_000;
 /// The runtime of a simulated member.
 #[derive(Clone, Debug)]
 pub struct Virtual {
-    pub(super) host: Arc<Host>,
-    pub(super) dir: Arc<Path>,
+    pub(in crate::world) host: Arc<Host>,
+    pub(in crate::world) dir: Arc<Path>,
 }
 
 impl Virtual {

@@ -5,7 +5,7 @@ use super::{
     host::{Host, Output},
     process::ClientProcess,
 };
-use crate::world::{Publication, greetings::BODY};
+use crate::world::Publication;
 use futures_util::{
     TryFutureExt,
     future::{try_join, try_join_all, try_join3},
@@ -16,6 +16,8 @@ use ifrit_driver::{
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+/// The body of a greeting. It is shorter than the messages of scenarios.
+pub(in crate::world) const GREETING: &[u8] = b"greet\0";
 /// The request for the owners of some keys.
 const OWNERS: &str = "owners";
 const OWNED_KEYS: u8 = 16;
@@ -25,7 +27,7 @@ const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
 /// keeps them in order.
 const UNSENT_MAX: usize = ifrit_driver::CALLS_MAX / 2;
 
-pub(super) fn service() -> Service {
+pub(in crate::world) fn service() -> Service {
     Service::new(|builder| async { start(builder).await.map(|client| (client, ())) })
 }
 
@@ -58,11 +60,11 @@ async fn owners(client: &Client) -> Result<Bytes, Stopped> {
 
 /// Sends a request, a message and a stream at once.
 async fn send_one_of_each(client: &Client, to: MemberId) -> Result<(), String> {
-    let request = client.request(to, BODY).map_err(|error| format!("request: {error}"));
-    let message = client.send(to, BODY).map_err(|error| format!("message: {error}"));
+    let request = client.request(to, GREETING).map_err(|error| format!("request: {error}"));
+    let message = client.send(to, GREETING).map_err(|error| format!("message: {error}"));
     let echo = async {
         let mut stream = client.open_stream(to).await?;
-        stream.send(BODY).await?;
+        stream.send(GREETING).await?;
         stream.recv().await
     };
     let stream = echo.map_err(|error| format!("stream: {error}"));

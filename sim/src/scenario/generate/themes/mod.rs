@@ -1,7 +1,9 @@
 //! Themed random scenarios. Unless a theme sets the number of rings, there are 23. Some small
 //! clusters, in which rings cost little, have the CA's default of 35.
 
-use super::{ScenarioRng, entry_at, line, links, recovery};
+mod recovery;
+
+use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, scenario::preset_name, world::quic::SENDING_STRATEGIES};
 use core::time::Duration;
 use ifrit_core::{

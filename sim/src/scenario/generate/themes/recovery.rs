@@ -3,7 +3,7 @@
 //! Members greet each member that is reported up, and publish a value that must get past the last fault.
 //! When the bound has passed, they all greet each other.
 
-use super::{ScenarioRng, line, themes::Draft};
+use super::{Draft, ScenarioRng, line};
 use crate::invariant::recovery::{BOUND, OUTCOME_TIMEOUT};
 use core::ops::Range;
 use ifrit_core::params::{NetworkSpec, Preset};
