@@ -173,7 +173,7 @@ fn network_parameters_determine_intervals_and_timeouts() {
     changed(
         "wan",
         &["--members", "100", "--preset", "wan"],
-        &["derived.ping_interval_ms", "derived.misses", "derived.ping_timeout_ms"],
+        &["derived.ping_interval_ms", "derived.ping_timeout_ms"],
     );
     let rings = changed(
         "rings",

@@ -193,13 +193,8 @@ impl Network {
                 self.post(me, Input::Written { member: to, lane, bytes: bytes.len() as u32 });
             }
 
-            // `Dialing` starts the core's own timeout, so a slow failure does no harm.
-            Action::Dial { member, .. } => {
-                self.post(me, Input::Dialing { member });
-                if !self.connect(me, member) {
-                    self.post(me, Input::LinkDown { member });
-                }
-            }
+            // A dial that gets no response needs no outcome: the core times it out.
+            Action::Dial { member, .. } => _ = self.connect(me, member),
             Action::DialSeed { seed } => {
                 let member = self.seed.expect("the first member has started");
                 if self.connect(me, member) {

@@ -209,6 +209,7 @@ pub use self::{
         },
         config::{Config, ConfigError, LocalIdentity, PersistedState, Seeds},
         input::{Command, Inbox, Input, Lane, OwnedInput, Refused, SetValue},
+        link_error::LinkError,
     },
     limits::{
         ADDRS_MAX, BROADCAST_MAX, DATAGRAM_MAX, FRAME_MAX, GRANT_MAX, MEMBER_NAME_MAX, MESSAGE_MAX,

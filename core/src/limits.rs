@@ -96,19 +96,9 @@ pub const INBOX_BYTES_MAX: usize = 256 * 1024;
 /// Number of (payload, signature) pairs cached as invalid. If an evicted pair is received again,
 /// the link is charged for another verification.
 pub(crate) const FAILED_MEMORY: usize = 1024;
-/// Number of ping timeouts after which a dial counts as a miss (R5). A handshake needs more round
-/// trips than a ping, plus CPU time on both sides, and can take seconds on a machine where a
-/// hundred members start concurrently.
-pub const DIAL_PINGS: u32 = 16;
-/// Maximum number of queued dials to ring neighbours (R5). A longer queue would go stale, because
-/// the neighbours change with each new member while a network starts.
-pub(crate) const DIALS_AHEAD: usize = 2;
-/// Maximum number of consecutive misses required for an accusation (R5). Without this cap, a
-/// Byzantine member could make its monitors wait ever longer.
-pub const MISSES_MAX: u32 = 16;
-/// Number of missed pings per monitored member for which a late pong still counts (R5): as many as
-/// can precede an accusation.
-pub(crate) const LATE_PONGS_MAX: usize = MISSES_MAX as usize;
+/// Maximum number of recent dials in progress at which further links to ring neighbours wait (R5). The
+/// neighbours change with each new member while a network starts, so more would mostly be wasted.
+pub(crate) const MAINTENANCE_DIALS_MAX: usize = 4;
 /// Time for the accusation backoff to decay from its maximum to zero (R5). On a machine that stalls
 /// constantly, this allows about one false accusation per minute.
 pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
@@ -118,9 +108,9 @@ pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
 pub(crate) const WITNESSES: usize = 6;
 /// Number of other unresponsive monitored members that indicates a common cause (R5).
 pub(crate) const WITNESSES_SILENT: usize = 2;
-/// Maximum number of misses before witnesses are pinged (R5). At 20 % packet loss, one ping in 500
-/// reaches this count.
-pub(crate) const WITNESS_MISSES_MAX: u32 = 6;
+/// The round of a monitor's volley in which it pings the witnesses (R5). At 20 % packet loss in each direction,
+/// one volley in a thousand gets that far.
+pub(crate) const WITNESS_ROUND: usize = VOLLEY / 2;
 /// Suspicion threshold that indicates a common cause (R5): one in this many non-skippable members is
 /// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
 /// below it.
@@ -128,8 +118,6 @@ pub(crate) const SUSPECTS_SHARE: usize = 32;
 /// Number of round-trip samples needed to report a member as too distant for the preset (R5). A
 /// single slow sample may be a stall.
 pub(crate) const DISTANT_SAMPLES: u64 = 3;
-/// Minimum number of other monitored members needed to use the median of their loss rates (R5).
-pub(crate) const MEDIAN_OTHERS_MIN: usize = 3;
 /// Number of rounds of probes in each of a test's two volleys (R28). At 20 % packet loss in each
 /// direction, all of them go unanswered less than once in a million times. It is fixed, so that no
 /// peer can lower it.
@@ -189,10 +177,19 @@ pub(crate) const RELAYED_PER_SECOND: u64 = 100;
 /// Time after a member's return during which going down again is reported as flapping (R31).
 pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);
 
-/// Initial backoff between dials to a member (R12). Doubles up to [`DIAL_BACKOFF_MAX`].
+/// Initial backoff between the rounds of dials that maintain a link (R12). Doubles up to [`DIAL_BACKOFF_MAX`].
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
-/// Maximum backoff between dials to a member (R12).
+/// Maximum backoff between those rounds (R12), and the penalty for misbehaviour (R10).
 pub(crate) const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// Minimum interval between the rounds of dials to a member that something is waiting for (R12). A caller that
+/// retries in a loop then costs both ends a thousandth of a core.
+pub const DEMAND_DIAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which the next address of a member is dialled too, as RFC 8305 recommends, unless the preset's round
+/// trip is longer.
+pub const DIAL_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Time after which a round of dials fails. QUIC and TCP both retransmit after 1, 3 and 7 s, and a request with
+/// the usual timeout of 10 s still learns the reason.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum backoff between unproductive syncs with a peer (R13).
 pub(crate) const WALK_SPACING_MAX: Duration = Duration::from_secs(60);
 /// Number of unproductive syncs allowed before backoff starts (R13).
@@ -362,8 +359,6 @@ pub const MESSAGE_OVERHEAD: usize = 256;
 /// Maximum number of message bytes waiting for a link, across all recipients: 64 full windows.
 /// Beyond it, each recipient may still queue one message, so that none can block the others.
 pub(crate) const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
-/// Time for which messages wait for a link: enough for three dials, given [`DIAL_BACKOFF_MIN`].
-pub const MESSAGE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time after which an event loop is warned that it has never reported the outcome of a kind of
 /// action. It exceeds the usual handshake and name resolution timeouts of 10 s.

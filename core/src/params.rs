@@ -5,8 +5,7 @@ use crate::{
     codes::{BODY_PROBE, BODY_VERSION},
     limits::{
         ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, DETECTION_SLOWDOWN_MAX,
-        MISSES_MAX, NOTE_BUCKET, SEARCHES_MAX, TESTS_PER_SECOND, VALUES_RATE, VALUES_RATE_MAX,
-        VOLLEY,
+        NOTE_BUCKET, SEARCHES_MAX, TESTS_PER_SECOND, VALUES_RATE, VALUES_RATE_MAX, VOLLEY,
     },
     util::rate_limit::RateLimit,
 };
@@ -438,7 +437,7 @@ fn min_patience(members: u32, preset: Preset) -> Duration {
 /// Maximum patience: half of the one-minute link timeout, because a member without links cannot
 /// rebut.
 pub(crate) const PATIENCE_MAX: Duration = Duration::from_secs(30);
-/// Minimum ratio of the patience to the ping timeout, so that the pings before an accusation take
+/// Minimum ratio of the patience to the ping timeout, so that the ping and the volley before an accusation take
 /// about a fifth of the patience (R5).
 const PINGS_PER_PATIENCE: u32 = 20;
 
@@ -461,8 +460,6 @@ struct Timings {
     ping_timeout_min: Duration,
     /// Maximum interval between pings to a member, across all its monitors.
     ping_period: Duration,
-    /// Initial estimate of the loss rate of a ping or its pong, in ppm.
-    loss_ppm: u32,
 }
 
 impl Timings {
@@ -478,7 +475,6 @@ impl Timings {
                 ping_timeout: ms(100),
                 ping_timeout_min: ms(50),
                 ping_period: ms(250),
-                loss_ppm: 10_000,
             },
             Preset::Lan => Self {
                 patience: ms(2000),
@@ -489,7 +485,6 @@ impl Timings {
                 ping_timeout: ms(150),
                 ping_timeout_min: ms(50),
                 ping_period: ms(434),
-                loss_ppm: 20_000,
             },
             Preset::Wan => Self {
                 patience: ms(8000),
@@ -500,7 +495,6 @@ impl Timings {
                 ping_timeout: ms(1000),
                 ping_timeout_min: ms(400),
                 ping_period: ms(1000),
-                loss_ppm: 40_000,
             },
         }
     }
@@ -542,8 +536,6 @@ pub struct Params {
     pub ping_timeout: Duration,
     /// Ping timeout when round trips are short.
     pub ping_timeout_min: Duration,
-    /// Initial estimate of the loss rate, in ppm (R5).
-    pub loss_ppm: u32,
     /// Number of contacts with which a newcomer synchronises (R16).
     pub contacts: usize,
     /// Number of members to which a record is pushed (R7).
@@ -594,7 +586,6 @@ impl Params {
             ping_period,
             ping_timeout: times.ping_timeout,
             ping_timeout_min: (patience / PINGS_PER_PATIENCE).min(times.ping_timeout_min),
-            loss_ppm: times.loss_ppm,
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
             detection: Duration::ZERO,
@@ -670,9 +661,24 @@ impl Params {
     }
 
     /// Returns the longest time from a crash until a monitor accuses (R5). The worst case is a single
-    /// monitor, which waits for its turn, retries, and applies the maximum backoff.
+    /// monitor that a last note reaches after Δ. It then waits for its turn, for a ping to time out, for the
+    /// longest delay, and for one more timeout.
     pub fn accusation_time(&self) -> Duration {
-        self.ping_interval() + self.ping_timeout * (MISSES_MAX + 1) + self.patience
+        let turn = self.ping_interval() + self.ping_timeout;
+        let timeout = self.ping_timeout.max(self.slow_rtt());
+        self.delta + turn + timeout * 2 + self.test_duration()
+    }
+
+    /// Returns the interval between the rounds of a monitor's volley (R5), which lasts about two of the
+    /// shortest ping timeouts.
+    pub(crate) fn monitor_spacing(&self) -> Duration {
+        (self.ping_timeout_min * 3).min(self.ping_timeout) / 20
+    }
+
+    /// Returns the time from an unanswered ping to the accusation, if round trips are short and nothing suggests
+    /// overload (R5).
+    pub fn quick_accusation_time(&self) -> Duration {
+        self.ping_timeout_min * 2 + self.monitor_spacing() * (VOLLEY as u32 - 1)
     }
 
     /// Returns the refill interval of the per-member note limit (R12). Correct members never sign
@@ -693,26 +699,10 @@ impl Params {
     }
 
     /// Estimates the time from a crash until all members have detected it: half a ping period, the
-    /// missed pings, one push and one test. `loss_ppm` is the loss rate measured by the
-    /// monitors. For display only; the bound is [`Params::detection`].
-    pub fn expected_detection(&self, loss_ppm: u32) -> Duration {
-        let probes = self.ping_timeout_min * self.misses(loss_ppm);
-        self.ping_period / 2 + probes + self.batch_window + self.push_time + self.test_duration()
-    }
-
-    /// Returns the number of consecutive misses that trigger an accusation (R5): the smallest m
-    /// with lossᵐ ≤ 10⁻⁶, clamped between 3 and [`MISSES_MAX`].
-    pub fn misses(&self, loss_ppm: u32) -> u32 {
-        const FALSE_POSITIVE_RATE: u64 = 1_000_000; // 10⁻⁶ in units of 10⁻¹²
-        let mut chance: u64 = 1_000_000_000_000;
-
-        for misses in 1..MISSES_MAX {
-            chance = (u128::from(chance) * u128::from(loss_ppm.min(1_000_000)) / 1_000_000) as u64;
-            if chance <= FALSE_POSITIVE_RATE && misses >= 3 {
-                return misses;
-            }
-        }
-        MISSES_MAX
+    /// monitor's volley, one push and one test. For display only; the bound is [`Params::detection`].
+    pub fn expected_detection(&self) -> Duration {
+        let accusation = self.ping_period / 2 + self.quick_accusation_time();
+        accusation + self.batch_window + self.push_time + self.test_duration()
     }
 }
 

@@ -67,7 +67,7 @@ impl Cluster {
     fn new(members: u32) -> Self {
         let mut victim = Victim::with_seeds(0);
         // A failed dial would make the victim accuse further members.
-        victim.dials = DialOutcome::Queued;
+        victim.dials = DialOutcome::NoResponse;
         victim.advance(Duration::from_millis(100));
         (1..=members).for_each(|n| victim.introduce(n));
 

@@ -174,9 +174,11 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
                 humantime::format_duration(timeout)
             ),
         ),
-        RequestError::Unreachable => (
+        RequestError::Unreachable(reason) => (
             StatusCode::BAD_GATEWAY,
-            format!("cannot reach {member}: `ifrit explain` shows its state and addresses"),
+            format!(
+                "cannot reach {member}: {reason}; `ifrit explain` shows its state and addresses"
+            ),
         ),
         RequestError::Refused => (
             StatusCode::BAD_GATEWAY,

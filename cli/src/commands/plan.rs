@@ -19,10 +19,10 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit plan --members 100 --byzantine 0.1 --loss 0.01
+  ifrit plan --members 100 --byzantine 0.1
   ifrit plan --members 1000 --byzantine 0.2 --preset wan --json | jq .detection_bound_ms
 
-To create the planned network, run `ifrit ca init` with the same flags, except --loss.")]
+To create the planned network, run `ifrit ca init` with the same flags.")]
 pub(crate) struct PlanArgs {
     /// Expected number of members.
     #[arg(long, value_name = "COUNT", default_value_t = 1000,
@@ -34,9 +34,6 @@ pub(crate) struct PlanArgs {
     /// Acceptable probability that a member has too many Byzantine monitors.
     #[arg(long, value_name = "SHARE", default_value = "1e-6", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
-    /// Fraction of pings that are lost, below 1 [default: 0.01 to 0.04, depending on the preset]
-    #[arg(long, value_name = "SHARE", value_parser = parse_fraction)]
-    pub(crate) loss: Option<Ppm>,
     /// Deployment environment.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
@@ -86,7 +83,6 @@ struct Plan {
     network: NetworkParams,
     params: Params,
     members: u32,
-    loss_ppm: u32,
 }
 
 /// The number of attackers that cannot delay a detection in a network of a given size.
@@ -115,12 +111,7 @@ impl Plan {
             .map_err(|error| bad_input(error.to_string()))?;
         let params = Params::derive(&network);
 
-        let loss_ppm = args.loss.map_or(params.loss_ppm, |loss| loss.0);
-        if loss_ppm >= 1_000_000 {
-            return Err(bad_input("--loss must be below 1"));
-        }
-
-        Ok(Self { members: args.members, loss_ppm, network, params })
+        Ok(Self { members: args.members, network, params })
     }
 
     /// Returns the expected number of distinct monitors per member.
@@ -195,16 +186,6 @@ impl Plan {
         [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with_patience).collect()
     }
 
-    /// Returns the probability that a ping starts a run of missed pings long enough to trigger a
-    /// false accusation.
-    fn false_positive_rate(&self) -> f64 {
-        (f64::from(self.loss_ppm) / 1e6).powf(f64::from(self.misses()))
-    }
-
-    fn misses(&self) -> u32 {
-        self.params.misses(self.loss_ppm)
-    }
-
     fn json(&self) -> Value {
         let other_patience = self.with_other_patience().into_iter().map(|other| {
             json!({
@@ -224,7 +205,6 @@ impl Plan {
             "byzantine": f64::from(self.network.byzantine_ppm) / 1e6,
             "epsilon": f64::from(self.network.epsilon_ppm) / 1e6,
             "preset": parameters::preset(self.network.preset),
-            "loss": f64::from(self.loss_ppm) / 1e6,
             "attackers": self.network.byzantine_max(),
             "rings": self.params.rings,
             "risk": self.network.risk(0),
@@ -234,7 +214,6 @@ impl Plan {
             "lease_ms": self.params.lease.as_millis() as u64,
             "monitors": round(self.monitors()),
             "links": round(self.links()),
-            "false_accusation_rate": self.false_positive_rate(),
             "idle_bytes_per_s": self.idle_bytes().round() as u64,
             "value_change_interval_ms": self.value_change_interval().as_millis() as u64,
             "value_bytes_per_s_max": self.value_bytes_max().round() as u64,
@@ -246,23 +225,18 @@ impl Plan {
         for parameter in parameters::all(&self.network) {
             plan[parameter.key] = parameter.value;
         }
-
-        // These depend on the loss, so they are set after the parameters, which ignore `--loss`.
-        plan["misses"] = json!(self.misses());
-        plan["expected_detection_ms"] = json!(self.expected_detection().as_millis() as u64);
         plan
     }
 
     fn expected_detection(&self) -> Duration {
-        self.params.expected_detection(self.loss_ppm)
+        self.params.expected_detection()
     }
 
     fn text(&self) -> String {
         let heading = format!(
-            "{} members, preset {}, {} % of pings lost",
+            "{} members, preset {}",
             self.members,
             parameters::preset(self.network.preset),
-            f64::from(self.loss_ppm) / 1e4,
         );
         let mut parts = vec![
             paint(BOLD, heading),
@@ -291,12 +265,6 @@ impl Plan {
 
     fn estimates_table(&self) -> String {
         let Self { network, params, .. } = self;
-        let false_positives = match self.false_positive_rate() {
-            rate if rate <= 0.0 => "no false positives".to_owned(),
-            rate => {
-                format!("one false positive per {:.0e} pings, which the member rebuts", 1.0 / rate)
-            }
-        };
 
         let row =
             |name: &str, value: String, description: String| [name.to_owned(), value, description];
@@ -335,11 +303,6 @@ impl Plan {
                     "by its monitors in turn; once per ring every {}",
                     format_duration(params.ping_interval())
                 ),
-            ),
-            row(
-                "misses",
-                self.misses().to_string(),
-                format!("consecutive missed pings trigger an accusation; {false_positives}"),
             ),
             row(
                 "detection time",
@@ -424,19 +387,12 @@ fn megabytes(bytes: u64) -> String {
 mod tests {
     use super::*;
 
-    fn plan(
-        members: u32,
-        byzantine: u32,
-        loss: Option<u32>,
-        preset: Preset,
-    ) -> anyhow::Result<Plan> {
-        let loss = loss.map(Ppm);
+    fn plan(members: u32, byzantine: u32, preset: Preset) -> anyhow::Result<Plan> {
         Plan::new(&PlanArgs {
             values_rate: NetworkSpec::default().values_rate,
             members,
             byzantine: Ppm(byzantine),
             epsilon: Ppm(1_000),
-            loss,
             preset,
             patience: None,
         })
@@ -444,7 +400,7 @@ mod tests {
 
     #[test]
     fn plan_matches_network_created_by_ca() {
-        let plan = plan(1000, 100_000, None, Preset::Lan).expect("valid plan");
+        let plan = plan(1000, 100_000, Preset::Lan).expect("valid plan");
         let json = plan.json();
         assert_eq!((&json["rings"], &json["tolerance"]), (&json!(23), &json!(11)));
         assert_eq!(json["attackers"], json!(100));
@@ -457,27 +413,21 @@ mod tests {
     }
 
     #[test]
-    fn higher_loss_increases_misses_and_detection_time() {
-        let lossless = plan(100, 100_000, Some(0), Preset::Lan).expect("valid plan");
-        let lossy = plan(100, 100_000, Some(300_000), Preset::Lan).expect("valid plan");
-        assert_eq!((lossless.misses(), lossy.misses()), (3, 12));
-        assert!(lossy.expected_detection() > lossless.expected_detection());
-        assert!(lossy.false_positive_rate() <= 1e-6);
+    fn longer_patience_increases_the_detection_time() {
+        let plan = plan(100, 100_000, Preset::Lan).expect("valid plan");
         let detection_times: Vec<_> =
-            lossless.with_other_patience().iter().map(Plan::expected_detection).collect();
+            plan.with_other_patience().iter().map(Plan::expected_detection).collect();
         assert!(detection_times.len() == 6 && detection_times.is_sorted(), "{detection_times:?}");
-        assert!(plan(100, 100_000, Some(1_000_000), Preset::Lan).is_err());
     }
 
     #[test]
     fn small_networks_have_fewer_monitors_than_rings() {
         let monitors =
-            |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").monitors();
+            |members| plan(members, 100_000, Preset::Lan).expect("valid plan").monitors();
         assert!(monitors(5) > 3.0 && monitors(5) <= 4.0);
         assert!(monitors(100_000) > 30.9 && monitors(100_000) <= 31.0);
         // A member has links to both its predecessors and its successors.
-        let links =
-            |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").links();
+        let links = |members| plan(members, 100_000, Preset::Lan).expect("valid plan").links();
         assert!(links(5) > monitors(5) && links(5) <= 4.0);
         assert!(links(100_000) > 61.9 && links(100_000) <= 62.0);
     }
@@ -487,16 +437,16 @@ mod tests {
         for (members, byzantine, attackers) in
             [(10, 100_000, 1), (20, 200_000, 4), (5, 100_000, 0), (4, 10_000, 0), (3, 100_000, 0)]
         {
-            let plan = plan(members, byzantine, None, Preset::Lan).expect("valid plan");
+            let plan = plan(members, byzantine, Preset::Lan).expect("valid plan");
             assert_eq!(plan.json()["attackers"], json!(attackers), "{members}");
         }
-        let text = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").text();
+        let text = |members| plan(members, 100_000, Preset::Lan).expect("valid plan").text();
         assert!(text(5).contains("no delay with") && !text(3).contains("With fewer"));
     }
 
     #[test]
     fn infeasible_plans_are_rejected() {
-        assert!(plan(100, 500_000, None, Preset::Lan).is_err());
-        assert!(plan(100, 0, None, Preset::Lan).is_err());
+        assert!(plan(100, 500_000, Preset::Lan).is_err());
+        assert!(plan(100, 0, Preset::Lan).is_err());
     }
 }

@@ -3,7 +3,7 @@
 
 use super::format_duration;
 use ifrit_core::{
-    internals::{MISSES_MAX, SERVED_MIN, SERVED_RATE},
+    internals::{SERVED_MIN, SERVED_RATE},
     params::{NetworkParams, Params, Preset},
 };
 use serde_json::{Value, json};
@@ -125,15 +125,9 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         time(
             "ping_timeout_ms",
             params.ping_timeout_min,
-            "ping timeout; later replies count as missed",
+            "ping timeout; a missed ping starts a volley of probes",
         ),
         time("ping_timeout_max_ms", params.ping_timeout, "ping timeout on high-latency links"),
-        number(
-            "misses",
-            params.misses(params.loss_ppm),
-            "consecutive missed pings that trigger an accusation",
-        ),
-        number("misses_max", MISSES_MAX, "miss threshold at the highest measured loss"),
         time(
             "rebuttal_timeout_ms",
             params.rebuttal_timeout,
@@ -146,7 +140,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         ),
         time(
             "expected_detection_ms",
-            params.expected_detection(params.loss_ppm),
+            params.expected_detection(),
             "typical time until all members detect a crash",
         ),
         time(

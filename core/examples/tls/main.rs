@@ -129,7 +129,9 @@ impl Host {
         loop {
             match self.protocol.poll_action() {
                 Action::Packet { .. } => unreachable!("`has_packets` is false"),
-                Action::Datagram { to, token, bytes } => self.send_datagram(to, token, &bytes)?,
+                Action::Datagram { to, bytes } => {
+                    _ = self.links.get_mut(&to).map(|link| link.send_datagram(&bytes))
+                }
                 Action::Frame { to, lane, bytes } => {
                     if let Some(link) = self.links.get_mut(&to) {
                         link.send_frame(lane, &bytes);
@@ -137,7 +139,6 @@ impl Host {
                 }
 
                 Action::Dial { member, addr, .. } => {
-                    self.handle(Input::Dialing { member })?;
                     self.open(TcpStream::connect(addr), Origin::Member(member))?;
                 }
                 Action::DialSeed { seed } => {
@@ -220,10 +221,6 @@ impl Host {
 
     fn on_handshake_failed(&mut self, origin: Origin) -> Result<(), Refused> {
         match origin {
-            // If the peer's own dial has succeeded, this one no longer matters.
-            Origin::Member(member) if !self.links.contains_key(&member) => {
-                self.handle(Input::LinkDown { member })
-            }
             Origin::Seed(seed) => self.handle(Input::SeedDown { seed }),
             Origin::Member(_) | Origin::Accepted => Ok(()),
         }
@@ -305,14 +302,6 @@ impl Host {
             return Ok(false);
         };
         Ok(!is_drained)
-    }
-
-    fn send_datagram(&mut self, to: MemberId, token: u64, bytes: &[u8]) -> Result<(), Refused> {
-        let is_queued = self.links.get_mut(&to).is_some_and(|link| link.send_datagram(bytes));
-        if !is_queued {
-            self.handle(Input::SendFailed { token })?;
-        }
-        Ok(())
     }
 
     /// Writes to all sockets. Returns `true` if that has fed the core any input.

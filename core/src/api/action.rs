@@ -2,7 +2,7 @@
 
 use crate::{
     MemberId, Mono, Wall,
-    api::input::Lane,
+    api::{input::Lane, link_error::LinkError},
     records::{accusation::Accusation, cause::Cause},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -14,12 +14,10 @@ use serde::Serialize;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[must_use]
 pub enum Action {
-    /// Send an unreliable datagram over a link.
+    /// Send an unreliable datagram over a link. It may be dropped.
     Datagram {
         /// The destination, whose link is up.
         to: MemberId,
-        /// Identifies the datagram in [`Input::SendFailed`](crate::Input::SendFailed).
-        token: u64,
         /// The datagram.
         bytes: Vec<u8>,
     },
@@ -44,23 +42,22 @@ pub enum Action {
         /// The frame.
         bytes: Vec<u8>,
     },
-    /// Open a link. Respond with `Dialing` when the dial starts, and then with `LinkUp` or
-    /// `LinkDown`.
+    /// Open a link. Respond with `LinkUp` or `DialFailed`.
+    ///
+    /// Dials to several addresses of one member may overlap. The first link ends them all, and so does
+    /// [`Action::Disconnect`], which follows after 8 s.
     Dial {
         /// The member to dial. The peer's certificate must have this id.
         member: MemberId,
         /// The address to dial.
         addr: SocketAddr,
-        /// Whether the member is down in the local view. If so, the dial will probably fail, so
-        /// send a cheap probe first.
-        is_down: bool,
     },
     /// Resolve a seed again and open a link to it. Respond with `SeedUp` or `SeedDown`.
     DialSeed {
         /// Index of the seed.
         seed: u16,
     },
-    /// Close the link to a member or cancel the dial to it, and discard any frames that have not been
+    /// Close the link to a member or cancel the dials to it, and discard any frames that have not been
     /// delivered. No response is needed: the core has already dropped its state for the link.
     Disconnect {
         /// The peer.
@@ -112,7 +109,7 @@ pub enum DisconnectReason {
     Leaving,
     /// Both sides have agreed to close the link, and all their messages have been answered (R26).
     Drained,
-    /// The link has stopped delivering, or its peer is down (R38).
+    /// The link has stopped delivering, its peer is down (R38), or the dials have timed out.
     Unresponsive,
     /// The link or dial is for an earlier run or address of the member (R38).
     Outdated,
@@ -138,8 +135,8 @@ pub enum WaitReason {
     Contact,
     /// The next announcement, request or sync.
     Gossip,
-    /// The next dial for a queued message, or its timeout.
-    Message,
+    /// The next dial, or its timeout.
+    Dial,
 }
 
 /// A protocol violation by a peer.
@@ -370,6 +367,13 @@ pub enum Notification {
         /// `Ok` if the recipient's core has delivered the message to its event loop.
         result: Result<(), SendError>,
     },
+    /// The outcome of all [`Input::NeedLink`](crate::Input::NeedLink) for a member since the last outcome.
+    Link {
+        /// The peer.
+        member: MemberId,
+        /// `Ok` if the link is up and not stale.
+        result: Result<(), LinkError>,
+    },
     /// A lane has made no progress for 12Δ to 16Δ: [`Input::Written`](crate::Input::Written) has not
     /// accounted for its bytes, or a message is unanswered. Either the peer is not reading, or the
     /// transport breaks its contract. Emitted once per stall.
@@ -388,10 +392,9 @@ pub enum Notification {
 /// The reason that a message was not confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 pub enum SendError {
-    /// The recipient is unknown, is down or has left, or no link to it came up within
-    /// [`MESSAGE_DIAL_TIMEOUT`](crate::limits::MESSAGE_DIAL_TIMEOUT).
-    #[error("the member is unreachable; the message was not delivered")]
-    Unreachable,
+    /// The recipient is not live, or no link to it could be opened.
+    #[error("the member is unreachable: {0}; the message was not delivered")]
+    Unreachable(LinkError),
     /// The recipient's inbox is closed, or the sender has left, expired or been revoked.
     #[error("the member refused the message: it accepts no messages, or none from this member")]
     Refused,
@@ -403,9 +406,6 @@ pub enum SendError {
 /// A kind of [`Action`] whose outcome the event loop has failed to report. Displays as advice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 pub enum Unreported {
-    /// [`Action::Dial`].
-    #[error("Action::Dial must be followed by Input::Dialing, or crashes are not detected")]
-    Dial,
     /// [`Action::DialSeed`].
     #[error(
         "Action::DialSeed must be followed by Input::SeedUp or Input::SeedDown, or the member cannot join"
@@ -422,7 +422,7 @@ pub enum Unreported {
 }
 
 impl Unreported {
-    pub(crate) const ALL: [Self; 4] = [Self::Dial, Self::DialSeed, Self::Persist, Self::Packet];
+    pub(crate) const ALL: [Self; 3] = [Self::DialSeed, Self::Persist, Self::Packet];
 }
 
 impl Notification {
@@ -509,6 +509,7 @@ impl Notification {
             | Self::Overloaded { .. }
             | Self::Message { .. }
             | Self::Sent { .. }
+            | Self::Link { .. }
             | Self::Unreported(_)
             | Self::SeedsUnreachable => None,
         }

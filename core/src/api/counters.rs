@@ -285,6 +285,7 @@ impl NotificationCounts {
             Notification::ValuesMissing { .. } => &mut self.values_missing,
             Notification::Message { .. }
             | Notification::Sent { .. }
+            | Notification::Link { .. }
             | Notification::LaneStalled { .. }
             | Notification::Unreported(_) => return,
         };

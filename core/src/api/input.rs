@@ -1,6 +1,9 @@
 //! Inputs to a [`Protocol`](crate::Protocol).
 
-use crate::{MemberId, api::config::Seeds};
+use crate::{
+    MemberId,
+    api::{config::Seeds, link_error::LinkError},
+};
 use alloc::{string::String, vec::Vec};
 use core::{
     net::{IpAddr, SocketAddr},
@@ -54,17 +57,20 @@ pub enum Input<'a> {
         /// verifies it again.
         certificate: &'a [u8],
     },
-    /// A requested dial has started or is already in progress. Its timeout runs from this input,
-    /// which excludes time spent queued behind other dials (R5). Never rejected.
-    Dialing {
-        /// The member being dialled.
-        member: MemberId,
-    },
-    /// A link went down or a dial failed. A failure without a preceding [`Input::Dialing`] is not
-    /// held against the member. Never rejected.
+    /// A link went down. Never rejected.
     LinkDown {
         /// The peer.
         member: MemberId,
+    },
+    /// An [`Action::Dial`](crate::Action::Dial) has failed, so the next address is tried at once. Optional:
+    /// without it, the dial times out. Never rejected.
+    DialFailed {
+        /// The member that was dialled.
+        member: MemberId,
+        /// The address that was dialled.
+        addr: SocketAddr,
+        /// The reason, which is passed on to whoever waits for the link.
+        error: LinkError,
     },
     /// A seed was reached and identified as `member`. Send [`Input::LinkUp`] first, unless the link
     /// was already up.
@@ -78,11 +84,6 @@ pub enum Input<'a> {
     SeedDown {
         /// Index of the seed.
         seed: u16,
-    },
-    /// A datagram could not be sent, so it does not count as a missed ping (R5).
-    SendFailed {
-        /// The token from [`Action::Datagram`](crate::Action::Datagram).
-        token: u64,
     },
     /// The peer acknowledged the last ping or a later packet, which counts as a response to the
     /// ping. Report either all acknowledgements or none; without them, every ping requires a pong.
@@ -148,17 +149,12 @@ pub enum Input<'a> {
     /// notices that its timers are late. Send it before the input that woke the loop. On Linux, it
     /// is the increase of the second field of `/proc/thread-self/schedstat`. Never rejected.
     RunQueueDelay(Duration),
-    /// The link carries other traffic, or is about to. It is then not idle for the next 16Δ, and is
-    /// checked if it has been silent (R38). Repeat this about once per Δ, and start no new exchange while
-    /// the link [is stale](crate::view::View::is_link_stale). Optional. Never rejected.
-    LinkUsed {
-        /// The peer.
-        member: MemberId,
-    },
-    /// Closes a link without losing a message in either direction (R26). New messages wait for the next
-    /// link, and [`Action::Disconnect`](crate::Action::Disconnect) follows once the peer has answered the
-    /// earlier ones, or else when the link is idle. Optional. Never rejected.
-    CloseLink {
+    /// Asks for a working link, for traffic that does not pass through the core. The member is dialled (R12),
+    /// or its link is checked if it [is stale](crate::view::View::is_link_stale) (R38).
+    /// [`Notification::Link`](crate::Notification::Link) reports the outcome.
+    ///
+    /// The link is then not idle for 16Δ. Repeat this about once per Δ while it is in use. Never rejected.
+    NeedLink {
         /// The peer.
         member: MemberId,
     },

@@ -4,3 +4,4 @@ pub(crate) mod action;
 pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod input;
+pub(crate) mod link_error;

@@ -5,28 +5,18 @@
 //! however many members have crashed for good. Each round also covers one other ring, because a
 //! predecessor on the first may be Byzantine.
 
-use crate::{
-    MemberId, Mono, Rng,
-    limits::HEAL_BATCH_MAX,
-    liveness::packet::{self, ANY_RUN, Challenge, Nonce},
-    membership::Membership,
-};
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
-use core::{net::SocketAddr, time::Duration};
+use crate::{MemberId, Mono, Rng, limits::HEAL_BATCH_MAX, membership::Membership};
+use alloc::{collections::BTreeSet, vec::Vec};
+use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Heal {
     next_round: Mono,
-    /// The target of each unanswered probe of the current round.
-    outstanding: BTreeMap<Nonce, (MemberId, SocketAddr)>,
 }
 
 impl Heal {
     pub(crate) fn new(first_round: Mono) -> Self {
-        Self { next_round: first_round, outstanding: BTreeMap::new() }
+        Self { next_round: first_round }
     }
 
     pub(crate) fn next_round(&self) -> Mono {
@@ -47,23 +37,10 @@ impl Heal {
         }
 
         self.next_round = now + period;
-        self.outstanding.clear();
 
         let mut lost = Vec::from_iter(lost(rng));
         rng.sample(&mut lost, HEAL_BATCH_MAX);
         lost
-    }
-
-    /// Returns the challenge of a new probe.
-    pub(crate) fn challenge(&mut self, to: MemberId, addr: SocketAddr, rng: &mut Rng) -> Challenge {
-        let nonce = packet::nonce(rng);
-        self.outstanding.insert(nonce, (to, addr));
-        Challenge { nonce, run: ANY_RUN }
-    }
-
-    /// Spends an outstanding nonce, which entitles one answer to a signature check.
-    pub(crate) fn take_probe(&mut self, nonce: &Nonce) -> Option<(MemberId, SocketAddr)> {
-        self.outstanding.remove(nonce)
     }
 }
 

@@ -369,7 +369,7 @@ impl Bootstrap {
             // respond.
             known.was_tried = members.by_id(member).is_none_or(|peer| peer.note.addrs().is_empty());
             known.first_dialed.get_or_insert(now);
-            dialer.dial(*member, members, out, now);
+            dialer.maintain(*member, members, out, now);
         }
     }
 
@@ -382,7 +382,7 @@ impl Bootstrap {
         now: Mono,
     ) {
         for member in self.referred.waiting(members) {
-            dialer.dial(member, members, out, now);
+            dialer.maintain(member, members, out, now);
         }
     }
 

@@ -1,11 +1,13 @@
 //! The failure detector: decides which members to monitor and when to accuse an unresponsive member
 //! (R5, R6).
 //!
-//! [`survey`] selects the members to monitor, and [`turns`] schedules each monitor's pings. A ping
-//! that times out is a miss and triggers fast retries. After enough consecutive misses, the member
-//! is accused. The threshold is derived from the loss rate that this monitor measures to all
-//! *other* members, so that a member cannot train its monitors to be more tolerant by deliberately
-//! dropping pings.
+//! [`survey`] selects the members to monitor, and [`turns`] schedules each monitor's pings. The verdict
+//! rests on a volley of probes, which needs no link and no estimate of the loss:
+//!
+//! ```text
+//!  turn ─► ping ── timeout ──► volley ── timeout ──► accusation ─► further pings
+//!   ▲───────┴────── any response ─┴─────────────────────────────────────┘
+//! ```
 //!
 //! **Acknowledgements.** The transport acknowledges each ping, and the acknowledgement counts as a
 //! response, like a pong. It is authenticated, and comes from the peer's process rather than its
@@ -14,61 +16,46 @@
 //! third of all idle traffic. If the transport does not report acknowledgements, pings request
 //! pongs.
 //!
-//! **Late responses.** A pong may arrive after its ping has been counted as a miss. It proves
-//! liveness and resets the consecutive misses, but the ping still counts as lost. Thus, if round
-//! trips take longer than the ping timeout, the miss threshold soon rises above the number of
-//! misses that occur before a late pong arrives. The round-trip time is recorded as usual;
-//! otherwise links that are too slow for the network's Δ would go undetected.
-//!
-//! **Timeouts.** The ping timeout is likewise derived from the round-trip times to all *other*
-//! members. Monitors wait longer when all members are slow, for example on a busy machine, or when
-//! their own links are poor. A distant member gets a timeout that covers its own round-trip time,
-//! up to Δ/2, so a member that delays its responses only slows the detection of its own crash.
-//!
 //! **Overload.** An accusation is delayed by up to one patience after signs of overload
 //! ([`backoff`]), and while many members are unresponsive or suspected at the same time. To detect
-//! this, a monitor pings a few *witnesses* before accusing.
+//! this, a monitor pings a few *witnesses* during its volley. A delay that is known in advance defers the
+//! volley too, so a short pause costs only a few pings.
 
 mod backoff;
 mod connections;
 pub(crate) mod join_burst;
 mod statistics;
 mod survey;
+mod target;
 mod turns;
 
 pub use statistics::{Monitored, RecentPings, RoundTrip};
 
 use crate::{
     MemberId, Mono, Now,
-    limits::{
-        DETECTION_SLOWDOWN_MAX, DIAL_PINGS, LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX,
-        SUSPECTS_SHARE, WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
-    },
+    limits::{SUSPECTS_SHARE, WITNESS_ROUND, WITNESSES, WITNESSES_SILENT},
     membership::{Ix, Membership, Touched},
-    params::{PATIENCE_MAX, Params},
-    records::mask::Mask,
+    params::Params,
     util::id_map::{IdMap, IdSet},
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 use backoff::Backoff;
 use connections::Schedule;
 use core::time::Duration;
 use survey::{Assignment, Survey};
-use turns::next_turn;
-
-/// Weight of a new sample in a loss estimate: 1/16.
-const LOSS_SHIFT: u32 = 4;
-/// Ping timeout as a multiple of the median round-trip time.
-const RTT_MULTIPLIER: u32 = 4;
+use target::{Due, Target};
 
 /// The next step to take for a monitored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
+    /// Send a ping or, without a link, a probe. [`Detector::on_ping`] must follow.
     Ping(MemberId),
-    /// The member has missed enough consecutive pings to be accused.
+    /// Send a round of the volley: one probe on each route.
+    Probe(MemberId),
+    /// The member has not responded since before its volley.
     Accuse(MemberId),
 }
 
@@ -96,70 +83,13 @@ pub(crate) struct Detector {
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
     backoff: Backoff,
-    /// Times of the last witness ping and of the last timely response to any ping.
+    /// Times of the last witness ping and of the last response to any ping.
     last_witness_ping: Option<Mono>,
     last_response: Mono,
     /// Whether many members are currently suspected.
     has_many_suspects: bool,
     /// Whether a member has been reported as too distant for the preset.
     has_distant_member: bool,
-}
-
-/// The state of a monitored member.
-#[derive(Debug)]
-struct Target {
-    /// Epoch of the member's note. A new note resets the misses.
-    epoch: u64,
-    /// Rings on which the member is monitored, and rings enabled in its mask.
-    rings: Mask,
-    enabled: Mask,
-    next: Mono,
-    /// Time of this member's next turn, which `next` precedes if there is a reason to ping sooner.
-    turn: Mono,
-    /// Counts the turns, from an arbitrary start.
-    turns: u8,
-    pending: Option<Pending>,
-    /// The missed pings whose pongs may still arrive.
-    missed: VecDeque<MissedPing>,
-    /// Token of the last ping that was acknowledged before any pong for it arrived.
-    acked: Option<u64>,
-    misses: u32,
-    /// Time of the first of the consecutive misses.
-    first_miss: Mono,
-    /// Time of the last ping.
-    pinged: Mono,
-    /// Time of the member's last response, link or new note.
-    heard: Mono,
-    /// Last time at which R12 did not allow another dial.
-    rate_limited: Option<Mono>,
-    /// Estimated ping loss in ppm, or `None` before the first sample.
-    loss: Option<u32>,
-    /// Whether a ping has been missed with no pong received since.
-    is_escalated: bool,
-    /// Whether the last response was timely. `None` if unknown, or if a member that always
-    /// responded in time has gone silent and may have crashed.
-    in_time: Option<bool>,
-    round_trip: RoundTrip,
-    recent: RecentPings,
-}
-
-/// An outstanding ping, or a dial in place of a ping.
-#[derive(Clone, Copy, Debug)]
-struct Pending {
-    token: u64,
-    sent: Mono,
-    missed_at: Mono,
-    /// For a dial that is still running, the time at which it started.
-    dialed: Option<Mono>,
-    /// Whether the member has shown that it is alive without responding to this ping.
-    is_alive: bool,
-}
-
-/// A ping that has timed out.
-#[derive(Clone, Copy, Debug)]
-struct MissedPing {
-    token: u64,
-    sent: Mono,
 }
 
 impl Detector {
@@ -228,11 +158,9 @@ impl Detector {
 
         let is_monitored = |(ix, assignment): (&Ix, &Assignment)| {
             let note = &members.peer(*ix).note;
-            self.targets.get(&note.id()).is_some_and(|target| {
-                target.rings == assignment.rings
-                    && target.enabled == note.mask()
-                    && target.epoch == note.epoch()
-            })
+            self.targets
+                .get(&note.id())
+                .is_some_and(|target| target.is_current(note, assignment.rings))
         };
         let is_same = |seen: &[Ix], stored: &IdSet| {
             seen.len() == stored.len() && seen.iter().all(|ix| stored.contains(&members.id(*ix)))
@@ -258,6 +186,7 @@ impl Detector {
         for id in gone {
             let target = self.targets.remove(&id).expect("id was collected from `targets` above");
             self.queue.remove(&(target.deadline(), id));
+            self.schedule.remove(&id);
         }
 
         for (ix, assignment) in monitored {
@@ -267,172 +196,44 @@ impl Detector {
 
     /// Starts to monitor a member, or updates its target with its current note and rings.
     fn monitor(&mut self, ix: Ix, assignment: Assignment, members: &Membership, now: Now) {
-        let id = members.id(ix);
         let note = &members.peer(ix).note;
-        let rings = assignment.rings;
-        let enabled = note.mask();
-        let turn = || next_turn(members.params(), &id, rings, enabled, now);
+        let params = members.params();
 
-        let new_target = || Target {
-            epoch: note.epoch(),
-            rings,
-            enabled,
-            // If the preceding member is accused, this target may be unmonitored, so ping it
-            // immediately.
-            next: if assignment.follows_suspect { now.mono } else { turn() },
-            turn: turn(),
-            turns: id.0[4] ^ self.me.0[4],
-            pending: None,
-            missed: VecDeque::new(),
-            acked: None,
-            misses: 0,
-            first_miss: now.mono,
-            pinged: now.mono,
-            heard: now.mono,
-            rate_limited: None,
-            loss: None,
-            is_escalated: false,
-            in_time: None,
-            round_trip: RoundTrip::default(),
-            recent: RecentPings::default(),
-        };
-        let target = self.targets.get_or_insert_with(id, new_target);
-        let old_deadline = target.deadline();
-
-        if target.epoch != note.epoch() {
-            target.epoch = note.epoch();
-            target.heard = now.mono;
-            target.misses = 0;
-            if target.is_escalated {
-                // The member is alive; only its link was unresponsive.
-                target.in_time = Some(false);
-            }
-        }
-
-        if target.rings != rings || target.enabled != enabled {
-            target.rings = rings;
-            target.enabled = enabled;
-            target.turn = target.turn.min(turn());
-            target.next = target.next.min(turn());
-        }
-
-        if target.deadline() != old_deadline {
-            self.queue.remove(&(old_deadline, id));
-        }
-        self.queue.insert((target.deadline(), id));
+        let new_target = || Target::new(&self.me, note, assignment, params, now);
+        self.targets.get_or_insert_with(note.id(), new_target);
+        self.update_target(&note.id(), |target| target.update(note, assignment.rings, params, now));
     }
 
-    // ---- pings and misses ----
+    // ---- pings and volleys ----
 
     /// Returns the time at which the next step is due.
     pub(crate) fn next(&self) -> Option<Mono> {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// Returns the next step that is due. After [`Step::Ping`], call [`Detector::on_ping`] or
-    /// [`Detector::dial_in_place_of_ping`].
+    /// Returns the next step that is due.
     pub(crate) fn poll(&mut self, params: &Params, now: Now) -> Option<Step> {
         loop {
-            let (at, id) = self.queue.first().copied().filter(|(at, _)| *at <= now.mono)?;
-            self.queue.remove(&(at, id));
+            let (_, id) = self.queue.first().copied().filter(|(at, _)| *at <= now.mono)?;
+            let delay = self.accusation_delay(&id, params, now.mono);
 
-            let step = self.poll_target(&id, params, now);
-            let target = self.targets.get(&id)?;
-            self.queue.insert((target.deadline(), id));
-
-            if step.is_some() {
-                return step;
-            }
-        }
-    }
-
-    /// Handles a target's deadline: its next ping is due, or its outstanding ping has timed out.
-    fn poll_target(&mut self, id: &MemberId, params: &Params, now: Now) -> Option<Step> {
-        let target = self.targets.get_mut(id)?;
-        let Some(pending) = target.pending.take() else {
-            if target.next == target.turn {
-                target.turns = target.turns.wrapping_add(1);
-                if target.skips_turn(params) {
-                    target.await_turn(id, params, now);
-                    return None;
+            match self.update_target(&id, |target| target.poll(delay, params, now))? {
+                Due::Nothing => {}
+                Due::Miss => {
+                    mark!(R5Miss);
+                    self.missed += 1;
                 }
+                Due::Ping => return Some(Step::Ping(id)),
+                Due::Round(round) => {
+                    // Witnesses are pinged ahead of the accusation, because their silence delays it.
+                    if round == WITNESS_ROUND {
+                        self.ping_witnesses(params, now.mono);
+                    }
+                    return Some(Step::Probe(id));
+                }
+                Due::Accusation => return Some(Step::Accuse(id)),
             }
-
-            target.next = now.mono + params.ping_timeout;
-            return Some(Step::Ping(*id));
-        };
-
-        // A dial's timeout is recomputed, so that it is extended only while the slowdown lasts
-        // (R34).
-        let dial_timeout = params.stretch(params.ping_timeout * DIAL_PINGS);
-        let dial_ends = pending.dialed.map(|at| at + dial_timeout);
-        if let Some(end) = dial_ends
-            && end > now.mono
-            && !target.is_overdue(params, now.mono)
-        {
-            let missed_at = end.min(now.mono + params.delta);
-            target.pending = Some(Pending { missed_at, ..pending });
-            return None;
         }
-
-        target.missed.push_back(MissedPing { token: pending.token, sent: pending.sent });
-        if target.missed.len() > LATE_PONGS_MAX {
-            target.missed.pop_front();
-        }
-
-        if pending.is_alive {
-            target.misses = 0;
-            target.is_escalated = false;
-            target.in_time = Some(false);
-            target.await_turn(id, params, now);
-            self.add_sample(id, true, params);
-            return None;
-        }
-
-        mark!(R5Miss);
-        self.missed += 1;
-        target.count_miss(params, now.mono);
-        self.on_miss(id, params, now.mono)
-    }
-
-    /// Handles a miss by retrying the ping, delaying, or accusing the member (R5).
-    fn on_miss(&mut self, id: &MemberId, params: &Params, now: Mono) -> Option<Step> {
-        // Cap the retries so that, in total, they take no longer for a distant member than for a
-        // nearby one.
-        let timeout = self.ping_timeout(id, params);
-        let retry_time = params.stretch(params.ping_timeout * MISSES_MAX);
-        let max_misses = retry_time.as_nanos() / timeout.as_nanos().max(1);
-        let max_misses = u32::try_from(max_misses).unwrap_or(u32::MAX);
-        let needed = self.misses_needed(id, params).min(max_misses);
-        self.add_sample(id, true, params);
-
-        // Witnesses are pinged ahead of the accusation, because their silence delays it.
-        let target = self.targets.get(id)?;
-        if target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX) {
-            self.ping_witnesses(params, now);
-        }
-
-        let delay = params.stretch(self.accusation_delay(id, params, now));
-        let target = self.targets.get_mut(id)?;
-        let is_overdue = target.is_overdue(params, now);
-        if target.misses < needed && !is_overdue {
-            target.next = now + params.ping_timeout;
-            return Some(Step::Ping(*id));
-        }
-
-        // Ping the member again later, whether or not it is accused now. One more miss then reaches
-        // the threshold again.
-        target.misses = needed.saturating_sub(1).max(1);
-        target.next = now + params.stretch(params.ping_timeout * 4);
-
-        let due = target.first_miss + delay;
-        if now < due && !is_overdue {
-            mark!(R5Delayed);
-            target.next = target.next.min(due - timeout).max(now);
-            return None;
-        }
-
-        Some(Step::Accuse(*id))
     }
 
     /// Immediately pings a few other members, least recently pinged first. Limited to once per Δ,
@@ -446,24 +247,26 @@ impl Detector {
         }
         self.last_witness_ping = Some(now);
 
-        let is_idle = |target: &Target| {
-            target.pending.is_none() && target.misses == 0 && target.round_trip.count > 0
-        };
-        let idle = self.targets.iter().filter(|(_, target)| is_idle(target));
-        let mut idle: Vec<(Mono, MemberId)> =
-            idle.map(|(id, target)| (target.pinged, *id)).collect();
+        let idle =
+            self.targets.iter().filter(|(_, target)| target.is_idle() && target.is_measured());
+        let mut idle: Vec<_> = idle.map(|(id, target)| (target.pinged(), *id)).collect();
         idle.sort_unstable();
 
         for (_, id) in idle.into_iter().take(WITNESSES) {
-            self.update_target(&id, |target| target.next = now);
+            self.update_target(&id, |target| target.ping_by(now));
         }
     }
 
-    /// Returns the delay between the first miss and an accusation, at most the patience (R5).
+    /// Returns the delay that signs of overload put between the first miss and an accusation, at most the
+    /// patience (R5).
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
         planted!(NoBackoff => return Duration::ZERO);
+        if !self.is_silent(accused) {
+            return Duration::ZERO;
+        }
+
         let others = self.targets.iter().filter(|(id, _)| *id != accused);
-        let silent = others.filter(|(_, target)| target.misses > 0).count();
+        let silent = others.filter(|(_, target)| target.is_silent()).count();
         if silent >= WITNESSES_SILENT || self.has_many_suspects {
             return params.patience;
         }
@@ -476,109 +279,13 @@ impl Detector {
         self.backoff.raise(params.patience / 2, params, now);
     }
 
-    /// Returns the number of consecutive misses required for an accusation (R5). It is derived from
-    /// the median loss to all *other* monitored members, never from the loss to the accused.
-    fn misses_needed(&self, accused: &MemberId, params: &Params) -> u32 {
-        planted!(OwnLoss => return params.misses(self.loss_of(accused).unwrap_or(params.loss_ppm)));
-        let others = self.targets.iter().filter(|(id, _)| *id != accused);
-        let losses: Vec<u32> = others.filter_map(|(_, target)| target.loss).collect();
-        if losses.len() < MEDIAN_OTHERS_MIN {
-            return params.misses(params.loss_ppm);
-        }
-
-        mark!(R5Median);
-        params.misses(median(losses).unwrap_or_default().max(params.loss_ppm))
-    }
-
-    /// Returns the ping timeout for a member (R5), derived from the median of the latest round-trip
-    /// times to all *other* monitored members. If most of them respond late or not at all, the
-    /// problem is probably local and the maximum timeout applies. The bounds are fixed, so a few
-    /// attackers have little influence even if few other members are monitored. The timeout is
-    /// extended, up to Δ/2, if the member's own latest round-trip time requires it.
-    fn ping_timeout(&self, pinged: &MemberId, params: &Params) -> Duration {
-        let min = params.stretch(params.ping_timeout_min);
-        let max = params.stretch(params.ping_timeout);
-
-        let is_other =
-            |(id, target): &(&MemberId, &Target)| *id != pinged && target.round_trip.count > 0;
-        let rtt = |target: &Target| match target.in_time {
-            Some(true) => target.round_trip.last,
-            _ => params.ping_timeout,
-        };
-        let others = self.targets.iter().filter(is_other).map(|(_, target)| rtt(target));
-        let median_rtt = median(others.collect());
-        let usual_timeout = median_rtt.map_or(max, |rtt| (rtt * RTT_MULTIPLIER).clamp(min, max));
-
-        let own =
-            self.targets.get(pinged).map(|target| target.round_trip).filter(|own| own.count > 0);
-        let own_timeout = own.map_or(max, |own| (own.last * 3 / 2).min(params.slow_rtt()));
-
-        usual_timeout.max(own_timeout)
-    }
-
-    /// Updates the moving average of a member's ping loss.
-    fn add_sample(&mut self, id: &MemberId, is_lost: bool, params: &Params) {
-        let Some(target) = self.targets.get_mut(id) else { return };
-        let loss = target.loss.get_or_insert(params.loss_ppm);
-        let sample_ppm = if is_lost { 1_000_000 } else { 0 };
-        *loss = *loss - (*loss >> LOSS_SHIFT) + (sample_ppm >> LOSS_SHIFT);
-    }
-
-    /// Records that a ping was sent, and returns its token.
-    pub(crate) fn on_ping(&mut self, id: &MemberId, now: Mono, params: &Params) -> u64 {
-        self.on_sent(id, now, self.ping_timeout(id, params))
-    }
-
-    /// Records a ping, or a dial in place of a ping, that counts as a miss after `timeout`. Returns
-    /// its token.
-    fn on_sent(&mut self, id: &MemberId, now: Mono, timeout: Duration) -> u64 {
+    /// Records a ping, or the probe in its place, and returns its token. `can_probe` is `false` if a volley
+    /// depends on a handshake or a retransmission.
+    pub(crate) fn on_ping(&mut self, id: &MemberId, can_probe: bool, now: Mono) -> u64 {
         self.token += 1;
         let token = self.token;
-
-        let missed_at = now + timeout;
-        let pending = Pending { token, sent: now, missed_at, dialed: None, is_alive: false };
-        self.update_target(id, |target| {
-            target.pending = Some(pending);
-            target.pinged = now;
-        });
+        self.update_target(id, |target| target.on_ping(token, can_probe, now));
         token
-    }
-
-    /// Waits for a dial in place of a ping, which may have `started` earlier.
-    fn await_dial(&mut self, id: &MemberId, started: Mono, params: &Params, now: Mono) {
-        let end = started + params.ping_timeout * DIAL_PINGS;
-        let overdue_at = self.targets.get(id).and_then(|target| target.overdue_at(params));
-        let remaining = overdue_at.map_or(end, |at| at.min(end)).since(now);
-        self.on_sent(id, now, remaining.max(params.stretch(params.ping_timeout)));
-
-        if let Some(pending) = self.targets.get_mut(id).and_then(|target| target.pending.as_mut()) {
-            pending.dialed = Some(started);
-        }
-    }
-
-    /// Handles the failure of a dial made in place of a ping, which immediately counts as a miss.
-    pub(crate) fn on_dial_failed(&mut self, id: &MemberId, now: Mono) {
-        let missed = |pending: Pending| Pending { missed_at: now, dialed: None, ..pending };
-        self.update_target(id, |target| target.pending = target.pending.map(missed));
-    }
-
-    /// Schedules a retry without counting a miss, because nothing was sent: the dial was
-    /// rate-limited or has not started, or the ping could not be sent.
-    fn on_withheld(&mut self, id: &MemberId, retry_at: Mono) {
-        self.update_target(id, |target| {
-            target.pending = None;
-            target.next = retry_at;
-        });
-    }
-
-    /// Handles a failure to send the ping identified by `token`.
-    pub(crate) fn on_unsent(&mut self, token: u64, now: Mono, params: &Params) {
-        let has_token =
-            |target: &Target| target.pending.is_some_and(|pending| pending.token == token);
-        let pinged = self.targets.iter().find(|(_, target)| has_token(target)).map(|(id, _)| *id);
-        if let Some(id) = pinged {
-            self.on_withheld(&id, now + params.ping_timeout);
-        }
     }
 
     /// Handles a timely or late pong. Returns whether it matches a ping sent by this member, and
@@ -590,36 +297,23 @@ impl Detector {
         now: Now,
         params: &Params,
     ) -> (bool, Option<Duration>) {
-        let Some(target) = self.targets.get_mut(id) else { return (false, None) };
-
-        if let Some(missed) = target.take_missed(token) {
-            let rtt = now.mono.since(missed.sent);
-            target.round_trip.add(rtt);
-
-            // An on-path attacker may have withheld an old pong in order to release it after a
-            // crash.
-            if rtt <= params.stretch(params.rebuttal_timeout) {
-                self.on_late_response(id);
-            }
-            return (true, Some(rtt));
-        }
-
-        // The acknowledgement has already counted as the response.
-        if target.acked == Some(token) {
-            target.acked = None;
+        let ping = self.targets.get_mut(id).and_then(|target| target.take_ping(token));
+        let Some(ping) = ping else { return (false, None) };
+        if ping.is_acked {
             return (true, None);
         }
 
-        let Some(pending) = target.pending.filter(|pending| pending.token == token) else {
-            return (false, None);
-        };
-        let rtt = now.mono.since(pending.sent);
-        self.on_response(id, rtt, now, params);
+        // An on-path attacker may have withheld an old pong in order to release it after a crash.
+        let rtt = now.mono.since(ping.sent);
+        if rtt <= params.stretch(params.rebuttal_timeout) {
+            self.on_response(id, now, params);
+        }
+        self.update_target(id, |target| target.add_round_trip(rtt));
         (true, Some(rtt))
     }
 
-    /// Handles an acknowledgement of the last ping or a later packet. Returns `true` if it is the
-    /// first response to that ping.
+    /// Handles an acknowledgement of the last datagram or a later packet. Returns `true` if it is the
+    /// first response to a ping.
     pub(crate) fn on_acked(
         &mut self,
         id: &MemberId,
@@ -628,53 +322,26 @@ impl Detector {
         params: &Params,
     ) -> bool {
         self.has_acks = true;
-        let Some(target) = self.targets.get_mut(id) else { return false };
-        let Some(pending) = target.pending else {
-            self.on_late_response(id);
+        if self.targets.get(id).is_none_or(Target::is_idle) {
             return false;
-        };
+        }
 
         mark!(R5AckedOnly);
-        target.acked = Some(pending.token);
-        self.on_response(id, rtt, now, params);
+        self.update_target(id, |target| target.on_acked(rtt));
+        self.on_response(id, now, params);
         true
     }
 
     /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a
     /// miss, a pong is also required.
     pub(crate) fn is_acked(&self, id: &MemberId) -> bool {
-        self.has_acks && self.targets.get(id).is_some_and(|target| !target.is_escalated)
+        self.has_acks && !self.is_silent(id)
     }
 
-    /// Handles a timely response to the last ping.
-    fn on_response(&mut self, id: &MemberId, rtt: Duration, now: Now, params: &Params) {
-        self.last_response = now.mono;
-        self.update_target(id, |target| {
-            target.pending = None;
-            target.heard = now.mono;
-            target.misses = 0;
-
-            if !target.is_escalated && params.slowdown == 1 {
-                target.recent.add(false);
-            }
-            target.in_time = Some(!target.is_escalated);
-            target.is_escalated = false;
-
-            target.await_turn(id, params, now);
-            target.round_trip.add(rtt);
-        });
-        self.add_sample(id, false, params);
-    }
-
-    /// Handles evidence of liveness other than a timely response to the last ping.
-    fn on_late_response(&mut self, id: &MemberId) {
-        let Some(target) = self.targets.get_mut(id) else { return };
-        target.misses = 0;
-        if target.is_escalated {
-            target.in_time = Some(false);
-        }
-        if let Some(pending) = &mut target.pending {
-            pending.is_alive = true;
+    /// Handles a pong, an acknowledgement or the answer to a probe.
+    pub(crate) fn on_response(&mut self, id: &MemberId, now: Now, params: &Params) {
+        if self.update_target(id, |target| target.on_response(params, now)).is_some() {
+            self.last_response = now.mono;
         }
     }
 
@@ -689,32 +356,31 @@ impl Detector {
             let monitored = members.successor(ring, accused);
             let Some(id) = monitored.map(|ix| members.id(ix)) else { continue };
             self.update_target(&id, |target| {
-                if next_turn(params, &id, target.rings, target.enabled, now) < next_turns {
+                if target.next_turn(params, now) < next_turns {
                     mark!(R5MissedTurn);
-                    target.next = target.next.min(now.mono);
+                    target.ping_by(now.mono);
                 }
             });
         }
     }
 
-    /// Handles a new link to a member by resetting its misses and pinging it immediately.
+    /// Handles a new link to a member, which counts as a response, and pings it immediately.
     pub(crate) fn on_link_up(&mut self, id: &MemberId, now: Mono) {
-        self.update_target(id, |target| {
-            target.pending = None;
-            target.misses = 0;
-            target.is_escalated = false;
-            target.next = now;
-            target.heard = now;
-            target.missed.clear();
-        });
+        self.schedule.remove(id);
+        self.update_target(id, |target| target.on_link_up(now));
     }
 
     /// Modifies a target and updates its position in the queue.
-    fn update_target(&mut self, id: &MemberId, update: impl FnOnce(&mut Target)) {
-        let Some(target) = self.targets.get_mut(id) else { return };
+    fn update_target<T>(
+        &mut self,
+        id: &MemberId,
+        update: impl FnOnce(&mut Target) -> T,
+    ) -> Option<T> {
+        let target = self.targets.get_mut(id)?;
         self.queue.remove(&(target.deadline(), *id));
-        update(target);
+        let result = update(target);
         self.queue.insert((target.deadline(), *id));
+        Some(result)
     }
 
     // ---- accusations ----
@@ -740,91 +406,6 @@ impl Detector {
 
     pub(crate) fn has_pending_accusations(&self) -> bool {
         !self.pending_accusations.is_empty()
-    }
-}
-
-/// Returns the median (the upper median for an even count), or `None` if `samples` is empty.
-fn median<T: Copy + Ord>(mut samples: Vec<T>) -> Option<T> {
-    if samples.is_empty() {
-        return None;
-    }
-
-    let middle = samples.len() / 2;
-    let (_, median, _) = samples.select_nth_unstable(middle);
-    Some(*median)
-}
-
-impl Target {
-    /// Returns the time by which the detection bound requires an accusation (R5). The latest note
-    /// may have been on its way for Δ.
-    fn accuse_by(&self, params: &Params) -> Mono {
-        self.heard + params.stretch(params.accusation_time() - params.delta)
-    }
-
-    /// Returns that time if a rate limit has delayed the dial, which then gets only what is left.
-    fn overdue_at(&self, params: &Params) -> Option<Mono> {
-        (self.rate_limited >= Some(self.heard)).then(|| self.accuse_by(params))
-    }
-
-    /// Returns `true` if a rate limit has delayed the dial, and the accusation can wait no longer.
-    fn is_overdue(&self, params: &Params, now: Mono) -> bool {
-        self.overdue_at(params).is_some_and(|at| at <= now)
-    }
-
-    /// Records a ping that has timed out without any sign of life.
-    fn count_miss(&mut self, params: &Params, now: Mono) {
-        if self.misses == 0 {
-            self.first_miss = now;
-        }
-
-        // A slow monitor cannot tell a lost response from one that it has not read yet.
-        if !self.is_escalated && params.slowdown == 1 {
-            self.recent.add(true);
-        }
-
-        self.misses += 1;
-        self.is_escalated = true;
-        if self.in_time == Some(true) {
-            self.in_time = None;
-        }
-    }
-
-    /// Removes and returns the missed ping with this token.
-    fn take_missed(&mut self, token: u64) -> Option<MissedPing> {
-        let at = self.missed.iter().position(|missed| missed.token == token)?;
-        self.missed.remove(at)
-    }
-
-    fn await_turn(&mut self, id: &MemberId, params: &Params, now: Now) {
-        self.turn = next_turn(params, id, self.rings, self.enabled, now);
-        self.next = self.turn;
-    }
-
-    /// Returns `true` if the current turn is skipped. A slow monitor takes only one turn in 2, 4 or
-    /// 8 (R34). Once the member has responded, it skips at most every other turn, and only if the
-    /// link stays open for that long.
-    fn skips_turn(&self, params: &Params) -> bool {
-        let max_stride = if self.round_trip.count == 0 {
-            DETECTION_SLOWDOWN_MAX
-        } else if params.ping_interval() <= PATIENCE_MAX {
-            2
-        } else {
-            1
-        };
-        self.turns.trailing_zeros() < params.slowdown.min(max_stride).ilog2()
-    }
-
-    /// Returns the target's next deadline: the timeout of the outstanding ping, or the time of the
-    /// next ping.
-    fn deadline(&self) -> Mono {
-        self.pending.map_or(self.next, |pending| pending.missed_at)
-    }
-}
-
-#[cfg(ifrit_bug)]
-impl Detector {
-    fn loss_of(&self, member: &MemberId) -> Option<u32> {
-        self.targets.get(member)?.loss
     }
 }
 

@@ -1,6 +1,6 @@
 //! Statistics on monitored members, for the protocol and for operators.
 
-use super::Detector;
+use super::{Detector, Target};
 use crate::{MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
 use core::time::Duration;
 
@@ -88,24 +88,21 @@ pub struct Monitored {
     pub rings: Mask,
     /// Ping round-trip times.
     pub round_trip: RoundTrip,
-    /// Pings missed since the last pong.
+    /// Pings missed since the last response.
     pub misses: u32,
-    /// Recent ping loss rate in parts per million. Before the first ping, this is the rate assumed
-    /// by the network parameters.
-    pub loss_ppm: u32,
     /// The outcomes of the latest pings.
     pub recent: RecentPings,
 }
 
 impl Detector {
-    /// Returns the total number of missed pings.
+    /// Returns the total number of missed pings, without retries.
     pub(crate) fn missed(&self) -> u64 {
         self.missed
     }
 
     /// Returns `true` if the member missed its last ping.
     pub(crate) fn is_silent(&self, id: &MemberId) -> bool {
-        self.targets.get(id).is_some_and(|target| target.misses > 0)
+        self.targets.get(id).is_some_and(Target::is_silent)
     }
 
     /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first
@@ -122,30 +119,25 @@ impl Detector {
 
     /// Returns `true` if the round trips to a member are steady, and all too slow for the preset.
     pub(crate) fn is_distant(&self, id: &MemberId, params: &Params) -> bool {
-        let round_trip = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
+        let round_trip =
+            self.targets.get(id).map(|target| target.statistics().round_trip).unwrap_or_default();
         round_trip.is_steady() && round_trip.min > params.ping_timeout * params.slowdown
     }
 
-    pub(crate) fn monitored(&self, assumed_ppm: u32) -> impl Iterator<Item = Monitored> + '_ {
-        self.targets.iter().map(move |(id, target)| Monitored {
-            id: *id,
-            rings: target.rings,
-            round_trip: target.round_trip,
-            misses: target.misses,
-            loss_ppm: target.loss.unwrap_or(assumed_ppm),
-            recent: target.recent,
-        })
+    pub(crate) fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
+        self.targets.values().map(Target::statistics)
     }
 
     /// Returns the outcomes of the latest pings to a member. They are empty unless it is monitored.
     pub(crate) fn recent_pings(&self, id: &MemberId) -> RecentPings {
-        self.targets.get(id).map(|target| target.recent).unwrap_or_default()
+        self.targets.get(id).map(|target| target.statistics().recent).unwrap_or_default()
     }
 
     /// Returns the round-trip times to a member, if it has answered its latest ping.
     pub(crate) fn current_round_trip(&self, id: &MemberId) -> Option<RoundTrip> {
-        let target = self.targets.get(id).filter(|target| !target.is_escalated)?;
-        (target.round_trip.count > 0).then_some(target.round_trip)
+        let target =
+            self.targets.get(id).filter(|target| target.is_measured() && !target.is_silent())?;
+        Some(target.statistics().round_trip)
     }
 }
 

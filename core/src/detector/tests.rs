@@ -1,77 +1,126 @@
 //! Failure detector tests that run without a network.
 
 use super::*;
-use crate::membership::fixture::{RINGS, id, network, now, world};
+use crate::{
+    limits::VOLLEY,
+    membership::fixture::{RINGS, id, network, now, world},
+};
 
-#[test]
-fn r5_acknowledged_ping_is_not_missed() {
-    let members = world(&network(RINGS));
-    let params = members.params();
-    let mut detector = Detector::new(id(0), true, Mono(0));
-    detector.on_changes(&Touched::all(), &members, now(0));
+/// A monitor whose members all acknowledge its pings at once, except one.
+struct Monitor {
+    detector: Detector,
+    members: Membership,
+    ms: u64,
+    suspect: MemberId,
+    is_silent: bool,
+    can_probe: bool,
+    /// The token of the last ping to the suspect.
+    token: u64,
+}
 
-    let mut pings = 0;
-    for at in (0..60_000).step_by(50).map(now) {
-        while let Some(step) = detector.poll(params, at) {
-            let Step::Ping(member) = step else {
-                panic!("unexpected {step:?} for a responsive member")
-            };
-            assert_eq!(
-                detector.is_acked(&member),
-                pings > 0,
-                "only the first ping should request a pong"
-            );
+impl Monitor {
+    fn new() -> Self {
+        let members = world(&network(RINGS));
+        let mut detector = Detector::new(id(0), true, Mono(0));
+        detector.on_changes(&Touched::all(), &members, now(0));
+        let suspect = *detector.targets.keys().next().unwrap();
 
-            detector.on_ping(&member, at.mono, params);
-            assert!(detector.on_acked(&member, Duration::ZERO, at, params));
-            pings += 1;
+        let mut monitor =
+            Self { detector, members, ms: 0, suspect, is_silent: false, can_probe: true, token: 0 };
+        monitor.run_until(|monitor, _| monitor.ms > 60_000);
+        assert_eq!(monitor.detector.missed(), 0);
+        monitor.is_silent = true;
+        monitor
+    }
+
+    /// Returns the steps for the suspect and their times, up to the point at which `is_done`.
+    fn run_until(&mut self, is_done: impl Fn(&Self, &[(u64, Step)]) -> bool) -> Vec<(u64, Step)> {
+        let mut steps = Vec::new();
+        while !is_done(self, &steps) {
+            let mono = self.detector.next().unwrap();
+            self.ms = mono.0 / 1_000_000;
+            let now = Now { mono, ..now(self.ms) };
+
+            let params = self.members.params();
+            while let Some(step) = self.detector.poll(params, now) {
+                let (Step::Ping(member) | Step::Probe(member) | Step::Accuse(member)) = step;
+                let is_ping = step == Step::Ping(member);
+                let token = is_ping.then(|| self.detector.on_ping(&member, self.can_probe, mono));
+
+                if member == self.suspect && self.is_silent {
+                    self.token = token.unwrap_or(self.token);
+                    steps.push((self.ms, step));
+                } else {
+                    assert!(is_ping, "unexpected {step:?} for a responsive member");
+                    assert!(self.detector.on_acked(&member, Duration::ZERO, now, params));
+                }
+            }
         }
+        steps
     }
 
-    assert!(pings > 0 && detector.missed() == 0);
-}
-
-/// Returns the ping timeout for one member when another responds after `late` ms and the rest after
-/// `usual` ms.
-fn timeout(usual: u64, late: u64) -> Duration {
-    let members = world(&network(15));
-    let mut detector = Detector::new(id(0), true, Mono(0));
-    detector.on_changes(&Touched::all(), &members, now(0));
-    let monitored: Vec<MemberId> = detector.targets.keys().copied().collect();
-    assert!(monitored.len() > 3, "need one attacker and a correct majority");
-    for (index, member) in monitored.iter().enumerate() {
-        let token = detector.on_ping(member, now(0).mono, members.params());
-        let responded_at = now([1, late].get(index).copied().unwrap_or(usual));
-        detector.on_pong(member, token, responded_at, members.params());
+    /// Returns the time from the first unanswered ping to the accusation, and the numbers of pings and rounds.
+    fn accuse(&mut self) -> (Duration, usize, usize) {
+        let steps = self.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Accuse(_)))));
+        let count = |kind| steps.iter().filter(|(_, step)| *step == kind).count();
+        let time = Duration::from_millis(self.ms - steps[0].0);
+        (time, count(Step::Ping(self.suspect)), count(Step::Probe(self.suspect)))
     }
-    detector.ping_timeout(&monitored[0], members.params())
 }
 
 #[test]
-fn r5_ping_timeout_tracks_median_rtt_despite_attacker() {
-    let ms = Duration::from_millis;
-    for late in [0, 1, 30, 100] {
-        assert_eq!(timeout(1, late), ms(50), "lower bound");
-        assert_eq!(timeout(30, late), ms(120));
-        assert_eq!(timeout(60, late), ms(150), "upper bound");
+fn r5_missed_ping_starts_one_volley() {
+    let mut monitor = Monitor::new();
+    let (time, pings, rounds) = monitor.accuse();
+    assert_eq!((pings, rounds), (1, VOLLEY));
+    assert_eq!(time.as_millis(), monitor.members.params().quick_accusation_time().as_millis());
+
+    let (_, pings, rounds) = monitor.accuse();
+    assert_eq!((pings, rounds), (1, 0), "the member has been silent since that volley");
+}
+
+#[test]
+fn r5_answer_ends_the_volley_and_the_next_miss_starts_another() {
+    let mut monitor = Monitor::new();
+    monitor.run_until(|_, steps| steps.len() == VOLLEY);
+    let params = monitor.members.params();
+    monitor.detector.on_response(&monitor.suspect, now(monitor.ms), params);
+
+    let (_, pings, rounds) = monitor.accuse();
+    assert_eq!((pings, rounds), (1, VOLLEY));
+}
+
+#[test]
+fn r5_overload_defers_the_volley() {
+    let mut monitor = Monitor::new();
+    let params = *monitor.members.params();
+    for _ in 0..2 {
+        monitor.detector.on_rebuttal(&params, now(monitor.ms).mono);
     }
+
+    let steps = monitor.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Probe(_)))));
+    assert!(monitor.ms - steps[0].0 > 1_700 && steps.len() < 10, "{steps:?}");
+}
+
+#[test]
+fn r5_monitor_that_cannot_probe_waits_for_a_whole_test() {
+    let mut monitor = Monitor::new();
+    monitor.can_probe = false;
+    let params = *monitor.members.params();
+
+    let (time, ..) = monitor.accuse();
+    let earliest = params.test_duration();
+    assert!((earliest..earliest + params.ping_timeout).contains(&time), "{time:?}");
 }
 
 #[test]
 fn r5_withheld_pong_does_not_prove_liveness() {
-    let members = world(&network(RINGS));
-    let params = members.params();
     for (delay, is_alive) in [(1_000, true), (5_000, false)] {
-        let mut detector = Detector::new(id(0), true, Mono(0));
-        detector.on_changes(&Touched::all(), &members, now(0));
-        let member =
-            *detector.targets.keys().next().expect("at least one member should be monitored");
+        let mut monitor = Monitor::new();
+        let sent = monitor.run_until(|_, steps| steps.len() == 2)[0].0;
 
-        let token = detector.on_ping(&member, Mono(0), params);
-        while detector.poll(params, now(200)).is_some() {}
-        assert!(detector.is_silent(&member));
-
-        detector.on_pong(&member, token, now(delay), params);
-        assert_eq!(!detector.is_silent(&member), is_alive, "after {delay} ms");
+        let Monitor { detector, members, suspect, token, .. } = &mut monitor;
+        detector.on_pong(suspect, *token, now(sent + delay), members.params());
+        assert_eq!(!detector.is_silent(suspect), is_alive, "after {delay} ms");
     }
 }

@@ -1,6 +1,5 @@
 //! Detects an event loop that never reports the outcome of a kind of action. Such a member appears
-//! to work, but fails later: without [`Input::Dialing`], for example, it never accuses a crashed
-//! member.
+//! to work, but fails later: without [`Input::Persisted`], for example, it runs out of epochs.
 
 use crate::{
     Mono,
@@ -33,7 +32,6 @@ impl Outcomes {
     /// Settles the kind of action whose outcome `input` reports, if any.
     pub(crate) fn on_input(&mut self, input: &Input<'_>) {
         let kind = match input {
-            Input::Dialing { .. } => Unreported::Dial,
             Input::SeedUp { .. } | Input::SeedDown { .. } => Unreported::DialSeed,
             Input::Persisted { .. } => Unreported::Persist,
             Input::Datagram { .. }
@@ -42,10 +40,9 @@ impl Outcomes {
             | Input::Written { .. }
             | Input::LinkUp { .. }
             | Input::LinkDown { .. }
-            | Input::SendFailed { .. }
+            | Input::DialFailed { .. }
             | Input::PeerAlive { .. }
-            | Input::LinkUsed { .. }
-            | Input::CloseLink { .. }
+            | Input::NeedLink { .. }
             | Input::Wake
             | Input::RunQueueDelay(_)
             | Input::Command(_)
@@ -82,14 +79,14 @@ mod tests {
     #[test]
     fn only_the_unreported_kind_is_flagged_and_only_once() {
         let mut outcomes = Outcomes::default();
-        for kind in [Unreported::Persist, Unreported::Dial] {
+        for kind in [Unreported::Persist, Unreported::DialSeed] {
             outcomes.on_action(kind, Mono(0));
         }
         outcomes.on_input(&Input::Persisted { seq: 0 });
         let due = outcomes.next().expect("the dial is unreported");
         assert_eq!(outcomes.take_overdue(Mono(due.0 - 1)), None);
-        assert_eq!(outcomes.take_overdue(due), Some(Unreported::Dial));
-        outcomes.on_action(Unreported::Dial, due);
+        assert_eq!(outcomes.take_overdue(due), Some(Unreported::DialSeed));
+        outcomes.on_action(Unreported::DialSeed, due);
         assert_eq!(outcomes.next(), None);
     }
 }

@@ -1,450 +1,473 @@
-//! Dials members with exponential backoff (R12).
+//! Decides every dial to a member (R12).
+//!
+//! A member is dialled in *rounds*. A round tries each of its addresses, the proven one first, and starts
+//! the next without waiting for a silent one (RFC 8305). It belongs to no caller, and ends with a link, with
+//! the failure of all its dials, or with its timeout.
+//!
+//! | reason | starts a round |
+//! |---|---|
+//! | [`Dialer::demand`]: something waits for the link | at most once per second |
+//! | [`Dialer::maintain`]: the rings or the join need it | after a backoff and, if the last round failed, an answer to a probe |
 
 use super::Outbox;
 use crate::{
     MemberId, Mono,
-    api::action::Action,
-    limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN},
+    api::{
+        action::{Action, DisconnectReason},
+        link_error::LinkError,
+    },
+    limits::{
+        DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, DIAL_TIMEOUT,
+        MAINTENANCE_DIALS_MAX,
+    },
     membership::Membership,
+    params::Params,
     records::note::Note,
     util::id_map::IdMap,
 };
+use alloc::{
+    collections::{BTreeSet, VecDeque},
+    vec::Vec,
+};
 use core::{net::SocketAddr, time::Duration};
 
-/// Per-member dial state.
-#[derive(Debug, Default)]
+/// The dials to all members.
+#[derive(Debug)]
 pub(crate) struct Dialer {
-    members: IdMap<Dial>,
+    peers: IdMap<Peer>,
+    /// The deadline of each member that has a round, or is waiting for one.
+    timers: BTreeSet<(Mono, MemberId)>,
+    events: VecDeque<DialEvent>,
+    has_packets: bool,
     /// Whether the local member is leaving, in which case it no longer dials.
     is_stopped: bool,
 }
 
-#[derive(Debug)]
-struct Dial {
-    stage: Stage,
-    /// Time at which the last dial started or was requested.
-    started_at: Mono,
+/// Something that other components must react to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DialEvent {
+    /// Probe the member, and pass an answer to [`Dialer::on_answer`].
+    Probe(MemberId),
+    /// A round has ended without a link.
+    RoundFailed(MemberId),
+    /// The demand for a link has failed.
+    DemandFailed(MemberId, LinkError),
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    round: Option<Round>,
+    /// Time at which the last round started.
+    dialed: Option<Mono>,
+    /// Time of the last probe in place of a round, unless the member has answered since.
+    probed: Option<Mono>,
+    /// Earliest time for maintenance, and the backoff that led to it.
     next: Mono,
     backoff: Duration,
-    attempts: usize,
-    /// The address of the last dial.
-    addr: Option<SocketAddr>,
-    /// The address at which the member has answered a probe since the last dial.
-    answered_at: Option<SocketAddr>,
-    /// Whether the last dial failed.
-    has_failed: bool,
-    /// Whether the dial started before the member's current note arrived, in which case its result
-    /// is ignored.
-    stale: bool,
-    /// Whether the backoff was reset for a new note and no handshake has completed since.
-    has_restarted: bool,
-    /// Whether the backoff is the penalty for misbehaviour, which an answer does not end.
-    is_penalised: bool,
-    /// Whether the member has answered a probe since a dial last ended.
+    penalty_ends: Mono,
+    /// Whether a demand has been neither met nor failed.
+    is_demanded: bool,
+
+    /// The address that last answered a probe.
+    proven: Option<SocketAddr>,
+    /// Whether the member has answered a probe since the last round ended.
     has_answered: bool,
-    /// Number of dials since the last handshake that failed although the member had answered.
+    /// The reason that the last round failed, unless there has been a link since.
+    error: Option<LinkError>,
+    /// Number of rounds since the last link that failed although the member had answered.
     blocked: u32,
 }
 
-impl Dial {
-    /// Creates an idle entry that allows no dial before `next`.
-    fn new(next: Mono) -> Self {
-        Self {
-            stage: Stage::Idle,
-            started_at: Mono(0),
-            next,
-            backoff: DIAL_BACKOFF_MIN,
-            attempts: 0,
-            addr: None,
-            answered_at: None,
-            has_failed: false,
-            stale: false,
-            has_restarted: false,
-            is_penalised: false,
-            has_answered: false,
-            blocked: 0,
-        }
-    }
-
-    /// Returns `true` if the member has neither been dialled nor misbehaved.
-    fn is_first(&self) -> bool {
-        self.attempts == 0 && self.backoff == DIAL_BACKOFF_MIN
-    }
-
-    /// Resets the backoff, while still allowing at most one dial per 5 s.
-    fn reset_backoff(&mut self) {
-        self.backoff = DIAL_BACKOFF_MIN;
-        self.next = self.next.min(self.started_at + DIAL_BACKOFF_MIN);
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Idle,
-    /// The dial was requested but has not started.
-    Queued,
-    Running,
+#[derive(Debug)]
+struct Round {
+    started: Mono,
+    untried: VecDeque<SocketAddr>,
+    /// The addresses whose dial is in progress.
+    pending: Vec<SocketAddr>,
+    next_attempt: Mono,
+    deadline: Mono,
+    /// The reason that the first dial failed.
+    error: Option<LinkError>,
+    /// Whether a demand started the round. Any other may be about to time out when a demand arrives, so
+    /// its failure leads to a new round.
+    is_for_demand: bool,
+    /// Whether the member has returned or moved since the round began, so that a failure says nothing.
+    is_outdated: bool,
 }
 
 impl Dialer {
-    /// Dials a member unless it is already connected. Returns `true` if it is connected or a dial
-    /// was requested.
-    pub(crate) fn dial(
+    pub(crate) fn new(has_packets: bool) -> Self {
+        Self {
+            peers: IdMap::default(),
+            timers: BTreeSet::new(),
+            events: VecDeque::new(),
+            has_packets,
+            is_stopped: false,
+        }
+    }
+
+    // ---- reasons to dial ----
+
+    /// Dials a member that has no link, now or within a second. Either a link or
+    /// [`DialEvent::DemandFailed`] follows.
+    pub(crate) fn demand(
         &mut self,
         member: MemberId,
         members: &Membership,
         out: &mut Outbox,
         now: Mono,
-    ) -> bool {
+    ) {
+        if !out.is_connected(&member) {
+            self.update(member, |peer| peer.is_demanded = true);
+            self.advance(member, members, out, now);
+        }
+    }
+
+    /// Dials or probes a member that has no link, unless its backoff forbids that.
+    pub(crate) fn maintain(
+        &mut self,
+        member: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         if out.is_connected(&member) {
-            return true;
+            return;
+        }
+        let Ok(addrs) = self.addrs_to_dial(&member, members, now) else { return };
+
+        let peer = self.peers.get_or_insert_with(member, Peer::default);
+        planted!(Redials => peer.next = now);
+        planted!(Redials => peer.has_answered = true);
+        if peer.round.is_some() || peer.next > now {
+            return;
         }
 
-        let Some(peer) = members.by_id(&member) else { return false };
-        let addrs = peer.note.addrs();
-        if addrs.is_empty() || self.is_stopped {
-            return false;
+        // An unanswered handshake costs as much as 30 probes.
+        if self.has_packets && peer.error.is_some() && !peer.has_answered {
+            peer.probed = Some(now);
+            peer.back_off(now);
+            self.events.push_back(DialEvent::Probe(member));
+            return;
         }
-        let Some(dial) = self.begin(member, now) else { return false };
 
-        // Prefer an address that has answered a probe. Otherwise, try each address in turn.
-        let answered_at = dial.answered_at.take().filter(|addr| addrs.contains(addr));
-        let addr = answered_at.unwrap_or(addrs[(dial.attempts - 1) % addrs.len()]);
-        dial.addr = Some(addr);
+        let params = members.params();
+        self.update(member, |peer| peer.start_round(addrs, params, now));
+        self.advance(member, members, out, now);
+    }
 
-        let is_down = answered_at.is_none() && members.is_timed_out(&member);
-        out.push(Action::Dial { member, addr, is_down });
-        true
+    /// Returns `true` if links to ring neighbours should wait for the dials in progress.
+    pub(crate) fn is_busy(&self, params: &Params, now: Mono) -> bool {
+        // An older round is probably waiting for a dead address, which takes no CPU time.
+        let is_active = |round: &&Round| {
+            !round.is_for_demand && now < round.started + params.stretch(params.delta)
+        };
+        let rounds = self.timers.iter().filter_map(|(_, id)| self.peers.get(id)?.round.as_ref());
+        rounds.filter(is_active).count() >= MAINTENANCE_DIALS_MAX
+    }
+
+    /// Defers the first dial to `member` until `until`, so that the peer can dial first.
+    pub(crate) fn let_peer_dial(&mut self, member: MemberId, until: Mono) {
+        self.peers.get_or_insert_with(member, || Peer { next: until, ..Peer::default() });
     }
 
     pub(crate) fn stop(&mut self) {
         self.is_stopped = true;
     }
 
-    /// Requests a dial if the backoff allows it.
-    fn begin(&mut self, member: MemberId, now: Mono) -> Option<&mut Dial> {
-        let dial = self.members.get_or_insert_with(member, || Dial::new(now));
-        planted!(Redials => dial.next = now);
-        if dial.stage != Stage::Idle || dial.next > now {
-            return None;
+    /// Returns the member's addresses, or the reason that it cannot be dialled.
+    fn addrs_to_dial(
+        &self,
+        member: &MemberId,
+        members: &Membership,
+        now: Mono,
+    ) -> Result<Vec<SocketAddr>, LinkError> {
+        if self.is_stopped {
+            return Err(LinkError::Leaving);
+        }
+        if self.peers.get(member).is_some_and(|peer| now < peer.penalty_ends) {
+            return Err(LinkError::Penalised);
         }
 
-        dial.stage = Stage::Queued;
-        dial.is_penalised = false;
-        dial.started_at = now;
-        dial.has_failed = false;
-        dial.stale = false;
-
-        dial.next = now + dial.backoff;
-        dial.backoff = (dial.backoff * 2).min(DIAL_BACKOFF_MAX);
-        dial.attempts += 1;
-        Some(dial)
+        let addrs = members.by_id(member).ok_or(LinkError::NotLive)?.note.addrs();
+        if addrs.is_empty() { Err(LinkError::NoAddress) } else { Ok(addrs) }
     }
 
-    /// Marks a requested dial as started. Returns `false` if no dial was requested.
-    pub(crate) fn started(&mut self, member: &MemberId, now: Mono) -> bool {
-        let Some(dial) = self.members.get_mut(member).filter(|dial| dial.stage == Stage::Queued)
-        else {
+    // ---- rounds ----
+
+    pub(crate) fn next(&self) -> Option<Mono> {
+        let timer = self.timers.first().map(|(at, _)| *at);
+        if self.events.is_empty() { timer } else { Some(Mono(0)) }
+    }
+
+    /// Starts the dials that are due, and ends the rounds that have timed out.
+    pub(crate) fn poll(&mut self, members: &Membership, out: &mut Outbox, now: Mono) {
+        while let Some(&(_, member)) = self.timers.first().filter(|(at, _)| *at <= now) {
+            self.advance(member, members, out, now);
+        }
+    }
+
+    pub(crate) fn next_event(&mut self) -> Option<DialEvent> {
+        self.events.pop_front()
+    }
+
+    /// Takes the steps that are due for one member.
+    fn advance(&mut self, member: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
+        let params = members.params();
+        self.end_round_if_over(member, out, now);
+
+        let is_waiting = |peer: &Peer| peer.is_demanded && peer.round.is_none();
+        if self.peers.get(&member).is_some_and(is_waiting) {
+            match self.addrs_to_dial(&member, members, now) {
+                Ok(addrs) => self.update(member, |peer| {
+                    if peer.next_demand() <= now {
+                        peer.start_round(addrs, params, now);
+                    }
+                }),
+                Err(error) => self.fail_demand(member, error),
+            }
+        }
+
+        let attempt = self.update(member, |peer| peer.round.as_mut()?.poll_attempt(params, now));
+        if let Some(addr) = attempt {
+            out.push(Action::Dial { member, addr });
+        }
+    }
+
+    fn end_round_if_over(&mut self, member: MemberId, out: &mut Outbox, now: Mono) {
+        let ended = self.update(member, |peer| peer.round.take_if(|round| round.is_over(now)));
+        let Some(round) = ended else { return };
+
+        if !round.pending.is_empty() {
+            let reason = if round.is_outdated {
+                DisconnectReason::Outdated
+            } else {
+                DisconnectReason::Unresponsive
+            };
+            out.push(Action::Disconnect { member, reason });
+        }
+        if round.is_outdated {
+            return;
+        }
+
+        let error = round.failure();
+        self.update(member, |peer| {
+            peer.blocked = peer.blocked.saturating_add(peer.has_answered.into());
+            peer.has_answered = false;
+            peer.error = Some(error);
+        });
+        self.events.push_back(DialEvent::RoundFailed(member));
+        if round.is_for_demand {
+            self.fail_demand(member, error);
+        }
+    }
+
+    fn fail_demand(&mut self, member: MemberId, error: LinkError) {
+        self.update(member, |peer| peer.is_demanded = false);
+        self.events.push_back(DialEvent::DemandFailed(member, error));
+    }
+
+    // ---- outcomes and evidence ----
+
+    /// Handles the failure of the dial to one address. The next address is due at once.
+    pub(crate) fn on_failed(
+        &mut self,
+        member: MemberId,
+        addr: SocketAddr,
+        error: LinkError,
+        now: Mono,
+    ) {
+        self.update_round(member, |round| {
+            let Some(at) = round.pending.iter().position(|pending| *pending == addr) else {
+                return;
+            };
+            round.pending.remove(at);
+            round.next_attempt = now;
+
+            // An address that this host cannot use says less about the member than any other result.
+            if round.error.is_none_or(|first| first == LinkError::Unroutable) {
+                round.error = Some(error);
+            }
+        });
+    }
+
+    /// Handles a completed handshake in either direction, and returns `true` if this member wanted the link.
+    /// The intervals between rounds still apply, in case the peer closes every link at once.
+    pub(crate) fn on_link_up(&mut self, member: MemberId) -> bool {
+        if !self.peers.contains_key(&member) {
             return false;
-        };
-
-        dial.stage = Stage::Running;
-        dial.started_at = now;
-        dial.next = dial.next.max(now + DIAL_BACKOFF_MIN);
-        true
-    }
-
-    /// Returns `true` if a dial to `member` was requested but has not started.
-    pub(crate) fn is_queued(&self, member: &MemberId) -> bool {
-        self.members.get(member).is_some_and(|dial| dial.stage == Stage::Queued)
-    }
-
-    /// Returns the number of dials that were requested but have not started.
-    pub(crate) fn queued(&self) -> usize {
-        self.members.values().filter(|dial| dial.stage == Stage::Queued).count()
-    }
-
-    /// Defers the first dial to `member` until `until`, so that the peer can dial first. Has no
-    /// effect if it was dialled before.
-    pub(crate) fn let_peer_dial(&mut self, member: MemberId, until: Mono) {
-        self.members.get_or_insert_with(member, || Dial::new(until));
-    }
-
-    /// Returns the start time of the running dial to `member`, if it started after the member's
-    /// current note arrived.
-    pub(crate) fn running_since(&self, member: &MemberId) -> Option<Mono> {
-        let dial =
-            self.members.get(member).filter(|dial| dial.stage == Stage::Running && !dial.stale);
-        dial.map(|dial| dial.started_at)
-    }
-
-    /// Returns the earliest time at which the member may be dialled again.
-    pub(crate) fn next(&self, member: &MemberId) -> Option<Mono> {
-        self.members.get(member).map(|dial| dial.next)
-    }
-
-    /// Returns `true` if an earlier dial or the member's misbehaviour prevents a dial now.
-    pub(crate) fn is_backing_off(&self, member: &MemberId, now: Mono) -> bool {
-        self.members.get(member).is_some_and(|dial| dial.next > now && !dial.is_first())
-    }
-
-    /// Records a failed dial. Returns `true` if the failure counts against the member.
-    pub(crate) fn failed(&mut self, member: &MemberId) -> bool {
-        let Some(dial) = self.members.get_mut(member) else { return false };
-        let was_running = dial.stage == Stage::Running;
-        dial.stage = Stage::Idle;
-
-        if was_running && dial.has_answered {
-            dial.has_answered = false;
-            dial.blocked = dial.blocked.saturating_add(1);
         }
 
-        let counts = was_running && !dial.stale;
-        dial.has_failed |= counts;
-        counts
+        self.update(member, |peer| {
+            let was_wanted = peer.round.is_some() || peer.is_demanded;
+            let Peer { dialed, next, backoff, proven, .. } = *peer;
+            *peer = Peer { dialed, next, backoff, proven, ..Peer::default() };
+
+            planted!(WaitsStay => return was_wanted);
+            peer.reset_backoff();
+            was_wanted
+        })
     }
 
-    /// Returns the number of dials that have failed since the last handshake, although the member
-    /// answered probes at its address.
+    /// Handles a signed answer from `addr`, which ends the backoff. That address cannot be a third party's,
+    /// because only the member has seen the probe's nonce.
+    pub(crate) fn on_answer(&mut self, note: &Note, addr: SocketAddr, now: Mono) {
+        // A newcomer probes everybody, and most of those answers tell the dialer nothing.
+        if note.addrs().len() == 1 && !self.peers.contains_key(&note.id()) {
+            return;
+        }
+
+        self.update(note.id(), |peer| {
+            peer.proven = Some(addr);
+            peer.has_answered = true;
+            peer.probed = None;
+            peer.reset_backoff();
+            peer.next = peer.next.max(now);
+        });
+    }
+
+    /// Handles a note that replaces `previous`. It ends the backoff, but a failed address must still answer
+    /// a probe, so a stream of notes cannot direct handshakes at a third party.
+    pub(crate) fn on_note(&mut self, note: &Note, previous: &Note, params: &Params) {
+        let Some(peer) = self.peers.get_mut(&note.id()) else { return };
+        peer.reset_backoff();
+
+        if note.run() != previous.run() || note.addrs() != previous.addrs() {
+            self.on_returned(note.id(), params);
+        }
+    }
+
+    /// Handles a member that has come up, restarted or moved. A round from before then may wait for seconds
+    /// to retransmit, so it is replaced as soon as another may start.
+    pub(crate) fn on_returned(&mut self, member: MemberId, params: &Params) {
+        planted!(OldRunLinkKept => return);
+        self.update_round(member, |round| {
+            round.is_outdated = true;
+            round.deadline = round.started + params.stretch(DEMAND_DIAL_INTERVAL);
+        });
+    }
+
+    /// Stops dialling a member that has misbehaved (R10), until the penalty ends or it dials in.
+    pub(crate) fn penalise(&mut self, member: MemberId, now: Mono) {
+        self.update(member, |peer| peer.penalty_ends = now + DIAL_BACKOFF_MAX);
+    }
+
+    /// Returns the number of rounds that have failed since the last link, although the member answered
+    /// probes at its address.
     pub(crate) fn blocked(&self, member: &MemberId) -> u32 {
-        self.members.get(member).map_or(0, |dial| dial.blocked)
+        self.peers.get(member).map_or(0, |peer| peer.blocked)
     }
 
     /// Returns the members for which [`Dialer::blocked`] is not zero.
     pub(crate) fn all_blocked(&self) -> impl Iterator<Item = MemberId> {
-        self.members.iter().filter(|(_, dial)| dial.blocked > 0).map(|(id, _)| *id)
+        self.peers.iter().filter(|(_, peer)| peer.blocked > 0).map(|(id, _)| *id)
     }
 
-    /// Returns `true` if a dial started in the last 5 s has failed, either because there was no
-    /// response or because a different member responded.
-    pub(crate) fn has_just_failed(&self, member: &MemberId, now: Mono) -> bool {
-        let dial = self.members.get(member);
-        dial.is_some_and(|dial| dial.has_failed && now.since(dial.started_at) < DIAL_BACKOFF_MIN)
+    /// Returns the reason that the last round failed, unless there has been a link since.
+    pub(crate) fn error(&self, member: &MemberId) -> Option<LinkError> {
+        self.peers.get(member)?.error
     }
 
-    /// Handles a new note from the member (R5), which proves that it is running, possibly after a
-    /// restart or at a new address. Earlier failures no longer count, and neither does a dial in
-    /// progress: if its first packet was lost, the retransmission follows only seconds later. The
-    /// backoff is reset, but only once until the next handshake. Otherwise, a member could
-    /// advertise a victim's address and have it dialled every 5 s by signing a stream of notes
-    /// (R12).
-    pub(crate) fn renewed(&mut self, member: &MemberId) {
-        let Some(dial) = self.members.get_mut(member) else { return };
-        dial.has_failed = false;
-        dial.stale = dial.stage == Stage::Running;
-
-        if !dial.has_restarted {
-            dial.has_restarted = true;
-            dial.reset_backoff();
-        }
-    }
-
-    /// Gives up a dial to an address that `note` no longer lists. Returns `true` if there was one.
-    pub(crate) fn cancel_if_moved(&mut self, note: &Note) -> bool {
-        let Some(dial) = self.members.get_mut(&note.id()) else { return false };
-        let has_moved = dial.stage != Stage::Idle
-            && dial.addr.is_some_and(|addr| !note.addrs().contains(&addr));
-        if has_moved {
-            dial.stage = Stage::Idle;
-        }
-        has_moved
-    }
-
-    /// Handles a signed answer from `addr`, which ends the backoff. The next dial uses that address,
-    /// which cannot be a third party's: only the member has seen the probe's nonce.
-    pub(crate) fn on_answer(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
-        if let Some(dial) = self.members.get_mut(&member) {
-            dial.answered_at = Some(addr);
-            dial.has_answered = true;
-            dial.has_failed = false;
-            self.forgive_failures(&member);
-        } else {
-            self.members.insert(member, Dial { answered_at: Some(addr), ..Dial::new(now) });
-        }
-    }
-
-    /// Handles a completed handshake, inbound or outbound, and returns `true` if this member had
-    /// dialled. Resets the backoff but still allows at most one dial per 5 s (R12), so that a peer
-    /// that closes every link immediately is not redialled in a tight loop.
-    pub(crate) fn completed(&mut self, member: &MemberId) -> bool {
-        let Some(dial) = self.members.get_mut(member) else { return false };
-        dial.has_failed = false;
-        dial.has_restarted = false;
-        dial.has_answered = false;
-        dial.blocked = 0;
-
-        let was_dialing = dial.stage != Stage::Idle;
-        dial.stage = Stage::Idle;
-        planted!(WaitsStay => return was_dialing);
-        dial.reset_backoff();
-        was_dialing
-    }
-
-    /// Allows a dial 5 s after the previous one. The caller must limit how often it does this.
-    pub(crate) fn reset_backoff(&mut self, member: &MemberId) {
-        if let Some(dial) = self.members.get_mut(member) {
-            dial.reset_backoff();
-        }
-    }
-
-    /// Like [`Dialer::reset_backoff`], but leaves the penalty for misbehaviour in place.
-    pub(crate) fn forgive_failures(&mut self, member: &MemberId) {
-        if let Some(dial) = self.members.get_mut(member).filter(|dial| !dial.is_penalised) {
-            dial.reset_backoff();
-        }
-    }
-
-    /// Applies the maximum backoff to a member that misbehaved.
-    pub(crate) fn back_off(&mut self, member: MemberId, now: Mono) {
-        let next = now + DIAL_BACKOFF_MAX;
-        let penalised = Dial {
-            started_at: now,
-            backoff: DIAL_BACKOFF_MAX,
-            is_penalised: true,
-            ..Dial::new(next)
-        };
-        self.members.insert(member, penalised);
-    }
-
-    /// Removes idle entries whose backoff has long expired.
+    /// Forgets the members whose backoff and penalty have long ended.
     pub(crate) fn sweep(&mut self, now: Mono) {
-        self.members
-            .retain(|_, dial| dial.stage != Stage::Idle || now < dial.next + DIAL_BACKOFF_MAX);
+        self.peers.retain(|_, peer| {
+            peer.deadline().is_some() || now < (peer.next + DIAL_BACKOFF_MAX).max(peer.penalty_ends)
+        });
+    }
+
+    /// Modifies a member's entry, which is created if necessary, and updates its timer.
+    fn update<T>(&mut self, member: MemberId, update: impl FnOnce(&mut Peer) -> T) -> T {
+        let peer = self.peers.get_or_insert_with(member, Peer::default);
+        if let Some(at) = peer.deadline() {
+            self.timers.remove(&(at, member));
+        }
+
+        let result = update(peer);
+
+        if let Some(at) = peer.deadline() {
+            self.timers.insert((at, member));
+        }
+        result
+    }
+
+    fn update_round(&mut self, member: MemberId, update: impl FnOnce(&mut Round)) {
+        if self.peers.contains_key(&member) {
+            self.update(member, |peer| peer.round.as_mut().map(update));
+        }
+    }
+}
+
+impl Peer {
+    fn deadline(&self) -> Option<Mono> {
+        match &self.round {
+            Some(round) if round.untried.is_empty() && !round.pending.is_empty() => {
+                Some(round.deadline)
+            }
+            Some(round) => Some(round.next_attempt.min(round.deadline)),
+            None => self.is_demanded.then(|| self.next_demand()),
+        }
+    }
+
+    /// Returns the earliest time at which a demand may start a round.
+    fn next_demand(&self) -> Mono {
+        self.dialed.map_or(Mono(0), |at| at + DEMAND_DIAL_INTERVAL)
+    }
+
+    fn start_round(&mut self, mut addrs: Vec<SocketAddr>, params: &Params, now: Mono) {
+        addrs.sort_by_key(|addr| Some(*addr) != self.proven);
+
+        self.dialed = Some(now);
+        self.back_off(now);
+        self.round = Some(Round {
+            started: now,
+            untried: addrs.into(),
+            pending: Vec::new(),
+            next_attempt: now,
+            deadline: now + params.stretch(DIAL_TIMEOUT),
+            error: None,
+            is_for_demand: self.is_demanded,
+            is_outdated: false,
+        });
+    }
+
+    fn back_off(&mut self, now: Mono) {
+        self.backoff = (self.backoff * 2).clamp(DIAL_BACKOFF_MIN, DIAL_BACKOFF_MAX);
+        self.next = now + self.backoff;
+    }
+
+    /// Resets the backoff, while still allowing maintenance at most one attempt per 5 s.
+    fn reset_backoff(&mut self) {
+        if let Some(attempted) = self.dialed.max(self.probed) {
+            self.backoff = Duration::ZERO;
+            self.next = self.next.min(attempted + DIAL_BACKOFF_MIN);
+        }
+    }
+}
+
+impl Round {
+    fn is_over(&self, now: Mono) -> bool {
+        self.deadline <= now || (self.untried.is_empty() && self.pending.is_empty())
+    }
+
+    /// Returns the reason for a round that is over.
+    fn failure(&self) -> LinkError {
+        let is_informative =
+            |error: &LinkError| *error != LinkError::Unroutable || self.pending.is_empty();
+        self.error.filter(is_informative).unwrap_or(LinkError::TimedOut)
+    }
+
+    /// Returns the next address, if it is due.
+    fn poll_attempt(&mut self, params: &Params, now: Mono) -> Option<SocketAddr> {
+        if now < self.next_attempt {
+            return None;
+        }
+
+        let addr = self.untried.pop_front()?;
+        self.pending.push(addr);
+        self.next_attempt = now + params.stretch(DIAL_ATTEMPT_DELAY.max(params.ping_timeout));
+        Some(addr)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const PEER: MemberId = MemberId([7; 32]);
-
-    #[test]
-    fn r12_answer_ends_the_backoff_but_not_a_penalty() {
-        let mut dialer = Dialer::default();
-        let addr = SocketAddr::from(([10, 0, 0, 1], 1));
-
-        dialer.back_off(PEER, Mono(0));
-        dialer.on_answer(PEER, addr, Mono(0));
-        let penalty_ends = Mono(0) + DIAL_BACKOFF_MAX;
-        assert_eq!(dialer.next(&PEER), Some(penalty_ends));
-
-        assert!(dialer.begin(PEER, penalty_ends).is_some());
-        dialer.on_answer(PEER, addr, penalty_ends);
-        assert_eq!(dialer.next(&PEER), Some(penalty_ends + DIAL_BACKOFF_MIN));
-    }
-
-    fn at(ms: u64) -> Mono {
-        Mono(ms * 1_000_000)
-    }
-
-    /// Requests a dial and starts it immediately.
-    fn begin(dials: &mut Dialer, ms: u64) -> bool {
-        dials.begin(PEER, at(ms)).is_some() && dials.started(&PEER, at(ms))
-    }
-
-    #[test]
-    fn r5_queued_dial_does_not_count_as_failure() {
-        let mut dials = Dialer::default();
-        assert!(dials.begin(PEER, at(0)).is_some());
-        assert!(dials.is_queued(&PEER) && dials.running_since(&PEER).is_none());
-        assert!(dials.begin(PEER, at(60_000)).is_none(), "dial is still queued");
-        assert!(
-            !dials.failed(&PEER) && !dials.has_just_failed(&PEER, at(10)),
-            "dial never started"
-        );
-
-        assert!(dials.begin(PEER, at(60_000)).is_some() && dials.started(&PEER, at(70_000)));
-        assert_eq!(dials.running_since(&PEER), Some(at(70_000)));
-        assert!(dials.failed(&PEER) && dials.has_just_failed(&PEER, at(74_999)));
-        assert!(dials.begin(PEER, at(74_999)).is_none(), "at most one dial may start per 5 s");
-    }
-
-    #[test]
-    fn r12_redials_are_rate_limited_when_peer_closes_links() {
-        let mut dials = Dialer::default();
-        let mut count = 0;
-        for ms in (0..60_000).step_by(10) {
-            if begin(&mut dials, ms) {
-                count += 1;
-                assert!(dials.completed(&PEER));
-                dials.failed(&PEER);
-            }
-        }
-        assert_eq!(count, 12);
-    }
-
-    #[test]
-    fn r12_note_flood_does_not_increase_dial_rate() {
-        let mut dials = Dialer::default();
-        let mut count = 0;
-        for ms in (0..600_000).step_by(1_000) {
-            count += u32::from(begin(&mut dials, ms));
-            dials.failed(&PEER);
-            dials.renewed(&PEER);
-        }
-        assert!(count <= 14, "{count} in ten minutes");
-    }
-
-    #[test]
-    fn r12_completed_handshake_resets_backoff() {
-        let mut dials = Dialer::default();
-        for ms in [0, 5_000, 15_000, 35_000] {
-            assert!(begin(&mut dials, ms));
-            dials.failed(&PEER);
-        }
-
-        assert!(dials.begin(PEER, at(41_000)).is_none(), "backoff should be 40 s");
-        assert!(!dials.completed(&PEER), "handshake was inbound");
-        assert!(begin(&mut dials, 41_000));
-    }
-
-    #[test]
-    fn r5_dial_failure_is_cleared_by_timeout_or_new_note() {
-        let mut dials = Dialer::default();
-        assert!(begin(&mut dials, 0));
-        assert!(!dials.has_just_failed(&PEER, at(10)), "dial is still in progress");
-
-        dials.failed(&PEER);
-        assert!(
-            dials.has_just_failed(&PEER, at(4_999)) && !dials.has_just_failed(&PEER, at(5_000))
-        );
-
-        dials.renewed(&PEER);
-        assert!(!dials.has_just_failed(&PEER, at(20)));
-
-        assert!(begin(&mut dials, 5_000) && dials.completed(&PEER));
-        dials.failed(&PEER);
-        assert!(!dials.has_just_failed(&PEER, at(5_010)), "a closed link is not a failed dial");
-    }
-
-    #[test]
-    fn r5_dial_started_before_new_note_is_ignored() {
-        let mut dials = Dialer::default();
-        let mut now = 0;
-        for backoff in [5_000, 10_000, 20_000] {
-            assert!(begin(&mut dials, now) && dials.running_since(&PEER).is_some());
-            dials.failed(&PEER);
-            now += backoff;
-        }
-
-        assert!(begin(&mut dials, now));
-        dials.renewed(&PEER);
-        assert!(dials.running_since(&PEER).is_none());
-        assert!(dials.begin(PEER, at(now + 5_000)).is_none(), "stale dial is still in progress");
-
-        dials.failed(&PEER);
-        assert!(!dials.has_just_failed(&PEER, at(now + 10)));
-        assert!(dials.begin(PEER, at(now + 4_999)).is_none(), "still one dial per 5 s");
-
-        assert!(
-            begin(&mut dials, now + 5_000) && dials.running_since(&PEER).is_some(),
-            "backoff should have been reset"
-        );
-        dials.failed(&PEER);
-        assert!(
-            dials.has_just_failed(&PEER, at(now + 5_010)),
-            "a dial started after the note should count"
-        );
-    }
-}
+mod tests;

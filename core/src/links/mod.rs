@@ -5,7 +5,7 @@ mod outbox;
 mod quota;
 mod work;
 
-pub(crate) use dialer::Dialer;
+pub(crate) use dialer::{DialEvent, Dialer};
 pub(crate) use outbox::{Outbox, Stall, Tally};
 pub(crate) use quota::{Purpose, UploadQuota};
 pub(crate) use work::{MessageBudget, WorkBudget, frame_cost};

@@ -201,10 +201,10 @@ impl Outbox {
     /// Returns the kind of the next action, if the driver must report its outcome.
     pub(crate) fn next_to_report(&self) -> Option<Unreported> {
         match self.queue.front()? {
-            Action::Dial { .. } => Some(Unreported::Dial),
             Action::DialSeed { .. } => Some(Unreported::DialSeed),
             Action::Persist { .. } => Some(Unreported::Persist),
             Action::Datagram { .. }
+            | Action::Dial { .. }
             | Action::Frame { .. }
             | Action::Packet { .. }
             | Action::Disconnect { .. }

@@ -194,7 +194,7 @@ impl Search {
         let likely = [shared.relays.latest_for(member), self.successor].into_iter().flatten();
         if round == VOLLEY - 1 {
             for peer in likely.clone().chain(known_relay).chain([*member]) {
-                ctx.dialer.dial(peer, ctx.members, ctx.out, ctx.now.mono);
+                ctx.dial(peer);
             }
         }
 
@@ -210,9 +210,7 @@ impl Search {
 /// Returns the member's direct routes. A transport without packets first dials it.
 fn open_direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
     if !ctx.has_packets {
-        // Otherwise the check could fail without any dial.
-        ctx.dialer.reset_backoff(&note.id());
-        ctx.dialer.dial(note.id(), ctx.members, ctx.out, ctx.now.mono);
+        ctx.dial(note.id());
     }
 
     route::direct_routes(note, ctx)

@@ -14,6 +14,7 @@
 
 mod audit;
 mod check;
+mod direct;
 mod forwarder;
 mod link_checks;
 pub(crate) mod packet;
@@ -24,6 +25,7 @@ mod route;
 mod schedule;
 mod subject;
 
+pub(crate) use direct::DirectProbes;
 pub(crate) use forwarder::{Forwarder, Requester};
 pub(crate) use link_checks::LinkChecks;
 pub(crate) use responder::Responder;
@@ -70,7 +72,7 @@ impl Path {
             Self::Addr(to, local) => out.push(Action::Packet { to, local, bytes }),
             Self::Link(to) if out.is_connected(&to) => {
                 let bytes = [&[DATAGRAM_PACKET], &bytes[..]].concat();
-                out.push(Action::Datagram { to, token: 0, bytes });
+                out.push(Action::Datagram { to, bytes });
             }
             Self::Link(_) => {}
         }
@@ -82,7 +84,7 @@ impl Path {
 pub(crate) struct Context<'a> {
     pub(crate) me: MemberId,
     pub(crate) members: &'a Membership,
-    pub(crate) network: &'a NetworkParams,
+    pub(crate) network: NetworkParams,
     pub(crate) has_packets: bool,
     /// Whether the observer checks members without an accusation (R35).
     pub(crate) is_auditing: bool,
@@ -90,6 +92,13 @@ pub(crate) struct Context<'a> {
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
     pub(crate) now: Now,
+}
+
+impl Context<'_> {
+    /// Dials a member that has no link, because probes to or through it need one (R12).
+    fn dial(&mut self, member: MemberId) {
+        self.dialer.demand(member, self.members, self.out, self.now.mono);
+    }
 }
 
 /// The observer's verdicts on all other members.
@@ -336,7 +345,7 @@ impl Liveness {
         // The nonce is spent first, so that each probe costs at most one signature check (R27).
         let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
 
-        let signed = answer.signed(&id, answered.probe().challenge.run, ctx.network)?;
+        let signed = answer.signed(&id, answered.probe().challenge.run, &ctx.network)?;
         if !trust.verify(&peer.certificate.key(), &signed) {
             return None;
         }

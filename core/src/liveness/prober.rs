@@ -192,13 +192,12 @@ impl Prober {
 
             let addrs = test.addrs.iter().filter(|addr| to_all || is_validated(addr));
             routes.extend(addrs.copied().map(Route::Addr));
-        } else {
+        } else if is_decisive && !ctx.out.is_connected(member) {
             // The test's budget replaces the dial backoff, or a test could fail without any dial.
-            if is_decisive && !ctx.out.is_connected(member) {
-                self.unvalidated_rounds.take(1, limit(1, params), now);
-                ctx.dialer.reset_backoff(member);
-            }
-            ctx.dialer.dial(*member, ctx.members, ctx.out, now);
+            self.unvalidated_rounds.take(1, limit(1, params), now);
+            ctx.dial(*member);
+        } else {
+            ctx.dialer.maintain(*member, ctx.members, ctx.out, now);
         }
 
         // The addresses get a head start, so that one of them is validated.

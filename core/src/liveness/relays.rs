@@ -34,7 +34,7 @@ impl RelayChoice {
             // successor each time, so that a later attempt can use that link.
             let successor = successors.first().copied();
             if let Some(successor) = successor {
-                ctx.dialer.dial(successor, ctx.members, ctx.out, ctx.now.mono);
+                ctx.dialer.maintain(successor, ctx.members, ctx.out, ctx.now.mono);
             }
             successor
         } else {

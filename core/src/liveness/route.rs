@@ -38,7 +38,7 @@ impl Probe {
         };
 
         if let Some(path) = path {
-            path.send(packet::probe(target, &challenge, observer, ctx.network), ctx.out);
+            path.send(packet::probe(target, &challenge, observer, &ctx.network), ctx.out);
         }
         Self { challenge, route }
     }

@@ -450,7 +450,7 @@ impl Subject {
         }
 
         if !ctx.has_packets {
-            ctx.dialer.dial(member, ctx.members, ctx.out, now);
+            ctx.dialer.maintain(member, ctx.members, ctx.out, now);
         }
 
         let mut routes = direct_routes(note, ctx);

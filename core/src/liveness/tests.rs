@@ -50,11 +50,11 @@ impl Observer {
 
     fn call(&mut self, call: impl FnOnce(&mut Liveness, &mut Context<'_>)) {
         let Self { liveness, members, network, out, rng, ms, .. } = self;
-        let (dialer, now) = (&mut Dialer::default(), now(*ms));
+        let (dialer, now) = (&mut Dialer::new(true), now(*ms));
         let mut ctx = Context {
             me: id(0),
             members,
-            network,
+            network: *network,
             has_packets: true,
             is_auditing: true,
             dialer,
@@ -197,15 +197,18 @@ fn r28_test_without_packets_dials_despite_the_backoff() {
     let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
     members.apply_note(certificate(1), Arc::new(note.clone()), now(0));
 
-    let mut dialer = Dialer::default();
-    dialer.back_off(id(1), Mono(0));
+    let mut dialer = Dialer::new(false);
+    let mut out = Outbox::default();
+    dialer.maintain(id(1), &members, &mut out, Mono(0));
+    dialer.on_failed(id(1), note.addrs()[0], crate::LinkError::Refused, Mono(0));
+    dialer.poll(&members, &mut out, Mono(0));
 
     let mut out = Outbox::default();
-    let now = now(6_000);
+    let now = now(2_000);
     let mut ctx = Context {
         me: id(0),
         members: &members,
-        network: &network,
+        network,
         has_packets: false,
         is_auditing: true,
         dialer: &mut dialer,
@@ -218,7 +221,7 @@ fn r28_test_without_packets_dials_despite_the_backoff() {
     prober.start(Some(accuse(&network, 2, 1, 0, 2)), &note, now.mono);
     prober.poll(&note, &liveness.shared, &mut ctx);
 
-    assert!(ctx.dialer.is_queued(&id(1)));
+    assert!(matches!(ctx.out.pop(), Some(Action::Dial { .. })));
     assert!(prober.ready_at(true, &note, &ctx) > now.mono, "the dial must be charged");
 }
 

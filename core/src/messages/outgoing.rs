@@ -2,12 +2,13 @@
 
 use super::{MessageFrame, cost};
 use crate::{
-    MemberId, Mono,
+    MemberId,
     api::{
         action::{Notification, SendError},
         input::Lane,
+        link_error::LinkError,
     },
-    limits::{MESSAGE_DIAL_TIMEOUT, MESSAGE_WINDOW, MESSAGES_QUEUED_MAX, PAGE},
+    limits::{MESSAGE_WINDOW, MESSAGES_QUEUED_MAX, PAGE},
     links::{Outbox, Stall},
 };
 use alloc::{
@@ -25,12 +26,11 @@ pub(crate) struct OutgoingMessages {
     channels: BTreeMap<MemberId, Channel>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Queue {
     messages: Vec<Queued>,
     /// Total cost of `messages`.
     cost: usize,
-    deadline: Mono,
 }
 
 #[derive(Debug)]
@@ -76,24 +76,11 @@ impl OutgoingMessages {
     }
 
     /// Queues a message until there is a link to its recipient.
-    pub(crate) fn enqueue(&mut self, to: MemberId, token: u64, bytes: &[u8], now: Mono) {
-        let deadline = now + MESSAGE_DIAL_TIMEOUT;
-        let queue =
-            self.queued.entry(to).or_insert(Queue { messages: Vec::new(), cost: 0, deadline });
-
+    pub(crate) fn enqueue(&mut self, to: MemberId, token: u64, bytes: &[u8]) {
+        let queue = self.queued.entry(to).or_default();
         queue.messages.push(Queued { token, bytes: bytes.to_vec() });
         queue.cost += cost(bytes.len());
         self.queued_cost += cost(bytes.len());
-    }
-
-    /// Restarts the dial timeouts of the recipients whose link is still draining, as it does while
-    /// either inbox is paused.
-    pub(crate) fn postpone_dials(&mut self, now: Mono) {
-        for (to, queue) in &mut self.queued {
-            if self.channels.get(to).is_some_and(|channel| channel.is_draining) {
-                queue.deadline = now + MESSAGE_DIAL_TIMEOUT;
-            }
-        }
     }
 
     /// Sends a message over the link to `to`.
@@ -200,9 +187,13 @@ impl OutgoingMessages {
     }
 
     /// Fails the messages that are waiting for a link to `to`.
-    pub(crate) fn fail_queued(&mut self, to: MemberId, out: &mut Outbox) {
+    pub(crate) fn fail_queued(&mut self, to: MemberId, error: LinkError, out: &mut Outbox) {
         for Queued { token, .. } in self.dequeue(&to) {
-            out.notify(Notification::Sent { to, token, result: Err(SendError::Unreachable) });
+            out.notify(Notification::Sent {
+                to,
+                token,
+                result: Err(SendError::Unreachable(error)),
+            });
         }
     }
 
@@ -210,11 +201,6 @@ impl OutgoingMessages {
         let Some(queue) = self.queued.remove(to) else { return Vec::new() };
         self.queued_cost -= queue.cost;
         queue.messages
-    }
-
-    /// Returns the members to dial, each with the time at which its messages fail.
-    pub(crate) fn to_dial(&self) -> impl Iterator<Item = (MemberId, Mono)> {
-        self.queued.iter().map(|(to, queue)| (*to, queue.deadline))
     }
 
     pub(crate) fn has_queued(&self, to: &MemberId) -> bool {
@@ -236,7 +222,7 @@ mod tests {
         for to in (0..100).map(|n| MemberId([n; 32])) {
             assert!(outgoing.has_capacity(&to, false));
             while outgoing.has_capacity(&to, false) {
-                outgoing.enqueue(to, 0, &[0; PAGE], Mono(0));
+                outgoing.enqueue(to, 0, &[0; PAGE]);
             }
         }
 

@@ -108,10 +108,7 @@ fn expected_detection_time_is_below_bound() {
             let spec = NetworkSpec { members, preset, ..spec_with_23_rings() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
             let params = Params::derive(&network);
-            for loss_ppm in [0, params.loss_ppm, 999_999] {
-                let expected = params.expected_detection(loss_ppm);
-                assert!(expected < params.detection, "{preset:?} {members} {loss_ppm}");
-            }
+            assert!(params.expected_detection() < params.detection, "{preset:?} {members}");
         }
     }
 }
@@ -162,7 +159,7 @@ fn r4_crash_is_detected_shortly_after_patience() {
             &with_patience(1_000, Preset::Lan, Some(ms(patience))).expect("valid spec"),
         );
 
-        let probes = params.ping_timeout_min * params.misses(params.loss_ppm);
+        let probes = params.quick_accusation_time();
         let detection = params.ping_period + probes + params.batch_window + params.rebuttal_timeout;
         assert!(detection <= ms(patience + margin), "{detection:?} with {patience} ms");
         assert!(params.ping_period * pings >= ms(434), "{patience}");

@@ -18,15 +18,13 @@ impl Protocol {
     pub(super) fn admit(&self, input: &Input<'_>, now: Now) -> Result<(), Refused> {
         match input {
             Input::Wake
-            | Input::Dialing { .. }
+            | Input::DialFailed { .. }
             | Input::LinkDown { .. }
             | Input::SeedDown { .. }
-            | Input::SendFailed { .. }
             | Input::PeerAlive { .. }
             | Input::Written { .. }
             | Input::SetInbox(_)
-            | Input::LinkUsed { .. }
-            | Input::CloseLink { .. }
+            | Input::NeedLink { .. }
             | Input::RunQueueDelay(_)
             | Input::Persisted { .. } => Ok(()),
             Input::Send { to, bytes, .. } => {

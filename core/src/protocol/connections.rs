@@ -3,23 +3,26 @@
 use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
-    api::action::{Action, DisconnectReason, Misbehaviour, Notification},
+    api::{
+        action::{Action, DisconnectReason, Misbehaviour, Notification},
+        link_error::LinkError,
+    },
     certificate::Certificate,
 };
 use alloc::{sync::Arc, vec::Vec};
 
 impl Protocol {
     pub(super) fn on_link_up(&mut self, member: MemberId, der: &[u8], now: Now) {
-        let is_dialed = self.dialer.completed(&member);
+        let is_dialed = self.dialer.on_link_up(member);
         if is_dialed {
-            self.detector.on_dial_slot(now.mono);
+            self.detector.on_dial_possible(now.mono);
         }
 
         let certificate = match self.check_certificate(&member, der, now) {
             Ok(certificate) => certificate,
             Err(Some(kind)) => {
                 self.blame(member, kind);
-                self.dialer.back_off(member, now.mono);
+                self.dialer.penalise(member, now.mono);
                 self.refuse_link(member, DisconnectReason::Misbehaviour);
                 return;
             }
@@ -30,6 +33,7 @@ impl Protocol {
         };
         if self.membership.ignores(&member) {
             self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
+            self.fail_waiters(member, LinkError::NotLive);
             return;
         }
 
@@ -48,6 +52,12 @@ impl Protocol {
     fn refuse_link(&mut self, member: MemberId, reason: DisconnectReason) {
         self.remove_link(&member);
         self.out.push(Action::Disconnect { member, reason });
+
+        let is_crowded = reason == DisconnectReason::Crowded;
+        self.fail_waiters(
+            member,
+            if is_crowded { LinkError::Busy } else { LinkError::Authentication },
+        );
     }
 
     /// Registers an accepted link with each component, and sends its first frames.
@@ -73,7 +83,7 @@ impl Protocol {
         self.detector.on_link_up(&member, now.mono);
 
         self.greet(member, now.mono);
-        self.messages.on_link_working(member, &mut self.out);
+        self.serve_waiters(member);
         if self.values.number(&self.me) > 0 {
             // The last change may have been pushed before this link existed (R22).
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
@@ -134,12 +144,9 @@ impl Protocol {
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {
         self.lists.on_closed(&member);
-        if self.dialer.failed(&member) {
-            self.detector.on_dial_failed(&member, self.now.mono);
-        }
-
         self.remove_link(&member);
         self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, self.now.mono);
+        self.renew_demand(member, self.now.mono);
     }
 
     /// Drops all state that is kept for the link to `member`, if there is one.
@@ -174,12 +181,12 @@ impl Protocol {
         }
     }
 
-    /// Closes the link and backs off from dialling the peer (R10). Used only for behaviour that
+    /// Closes the link and stops dialling the peer for a while (R10). Used only for behaviour that
     /// cannot be accidental.
     pub(super) fn on_misbehaviour(&mut self, peer: MemberId, kind: Misbehaviour, now: Mono) {
         self.blame(peer, kind);
+        self.dialer.penalise(peer, now);
         self.disconnect(peer, DisconnectReason::Misbehaviour);
-        self.dialer.back_off(peer, now);
     }
 
     fn blame(&mut self, peer: MemberId, kind: Misbehaviour) {

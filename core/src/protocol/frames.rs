@@ -129,7 +129,7 @@ impl Protocol {
         let is_redundant = pong == Datagram { kind: Kind::Pong, ..*ping };
         if ping.kind == Kind::Ping || !is_redundant {
             let bytes = self.encode(&pong);
-            self.out.push(Action::Datagram { to: from, token: 0, bytes });
+            self.out.push(Action::Datagram { to: from, bytes });
         }
 
         self.handshakes.notify_skippable(from, &self.membership, &mut self.out, now);
@@ -157,6 +157,7 @@ impl Protocol {
     pub(super) fn on_acked(&mut self, from: MemberId, round_trip: Duration, now: Now) -> bool {
         let is_response = self.detector.on_acked(&from, round_trip, now, self.membership.params());
         if is_response {
+            self.probes.cancel(&from);
             self.on_round_trip(from, round_trip);
             let digest = self.reconciler.digest().into();
             self.reconciler.sync_mut().on_agreement(&from, digest);

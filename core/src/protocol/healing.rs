@@ -1,14 +1,7 @@
 //! Contacts lost members, and reconnects to those that answer (R16).
 
 use super::Protocol;
-use crate::{
-    MemberId, Mono,
-    bootstrap::lost_successors,
-    liveness::{
-        Path,
-        packet::{self, ANY_RUN, Answer},
-    },
-};
+use crate::{MemberId, Mono, bootstrap::lost_successors};
 
 impl Protocol {
     /// Contacts the skippable members. Returns the time of the next round, if any are left.
@@ -49,36 +42,13 @@ impl Protocol {
         }
     }
 
+    /// Probes a member, which is dialled if it answers.
     fn probe_lost_member(&mut self, member: MemberId, now: Mono) {
         mark!(Heal);
-        if !self.has_packets {
-            self.dialer.forgive_failures(&member);
-            self.dialer.dial(member, &self.membership, &mut self.out, now);
-            return;
+        if self.has_packets {
+            self.probe_directly(member);
+        } else {
+            self.demand_link(member, now);
         }
-
-        let Some(peer) = self.membership.by_id(&member) else { return };
-        for addr in peer.note.addrs() {
-            let challenge = self.heal.challenge(member, addr, &mut self.rng);
-            let probe = packet::probe(&member, &challenge, None, self.trust.network());
-            Path::Addr(addr, None).send(probe, &mut self.out);
-        }
-    }
-
-    /// Dials the signer of `answer`, if it answers a probe of the current round. Returns `true`
-    /// if so.
-    pub(super) fn on_heal_answer(&mut self, answer: &Answer<'_>, now: Mono) -> bool {
-        let Some((member, addr)) = self.heal.take_probe(&answer.nonce) else { return false };
-        let Some(peer) = self.membership.by_id(&member) else { return false };
-        let Some(signed) = answer.signed(&member, ANY_RUN, self.trust.network()) else {
-            return false;
-        };
-        if !self.trust.verify(&peer.certificate.key(), &signed) {
-            return false;
-        }
-
-        self.on_reachable(member, addr, now);
-        self.dialer.dial(member, &self.membership, &mut self.out, now);
-        true
     }
 }

@@ -3,7 +3,10 @@
 use super::Protocol;
 use crate::{
     MemberId, Mono,
-    api::action::{Action, DisconnectReason, Notification},
+    api::{
+        action::{DisconnectReason, Notification},
+        link_error::LinkError,
+    },
     records::note::Note,
     wire::Kind,
 };
@@ -18,7 +21,7 @@ impl Protocol {
         }
 
         self.link_checks.end(&peer);
-        self.messages.on_link_working(peer, &mut self.out);
+        self.serve_waiters(peer);
         true
     }
 
@@ -36,18 +39,6 @@ impl Protocol {
 
     pub(super) fn is_link_stale(&self, peer: &MemberId) -> bool {
         self.links.is_stale(peer, self.membership.slow_delta(), self.now.mono)
-    }
-
-    /// Handles application traffic that does not pass through the core. Returns `true` if the link
-    /// is being checked.
-    pub(super) fn on_link_used(&mut self, peer: MemberId, now: Mono) -> bool {
-        self.links.on_used(&peer, now);
-
-        let needs_check = self.links.is_half_stale(&peer, self.membership.slow_delta(), now);
-        if needs_check {
-            self.check_link(peer, now);
-        }
-        needs_check
     }
 
     /// Checks the links that have been silent for long, or owe the response to a message.
@@ -77,8 +68,13 @@ impl Protocol {
 
     /// Applies a change of a member's state to its link.
     pub(super) fn update_link(&mut self, notification: &Notification) {
+        if let Some((member, false)) = notification.liveness() {
+            self.fail_waiters(member, LinkError::NotLive);
+        }
+
         if let Notification::Up { member, .. } = notification {
             self.links.on_reported_up(member, self.now.mono);
+            self.dialer.on_returned(*member, self.membership.params());
         } else if let Notification::Down { member, .. } = notification {
             // The test has probed the link too.
             self.disconnect(*member, DisconnectReason::Unresponsive);
@@ -89,14 +85,12 @@ impl Protocol {
         }
     }
 
-    /// Ends the link or dial that a member's new note has made useless.
+    /// Ends the link that a member's new note has made useless.
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
-        planted!(OldRunLinkKept => return);
         let member = note.id();
+        planted!(OldRunLinkKept => return);
         if self.links.run(&member).is_some_and(|run| run < note.run()) {
             self.disconnect(member, DisconnectReason::Outdated);
-        } else if self.dialer.cancel_if_moved(note) {
-            self.out.push(Action::Disconnect { member, reason: DisconnectReason::Outdated });
         }
     }
 }

@@ -7,10 +7,9 @@ use crate::{
     api::action::{Notification, Unreported},
     intake::trust::Trust,
     liveness::{
-        Context, Liveness, Path, Route,
+        Context, DirectProbes, Liveness, Path, Route,
         packet::{self, ANY_RUN, Answer, Challenge, Packet},
     },
-    params::NetworkParams,
 };
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -21,11 +20,28 @@ impl Protocol {
         &mut self,
         call: impl FnOnce(&mut Liveness, &mut Trust, &mut Context<'_>) -> T,
     ) -> T {
-        let network: NetworkParams = *self.trust.network();
-        let mut ctx = Context {
+        let (liveness, _, trust, mut ctx) = self.probing();
+        let result = call(liveness, trust, &mut ctx);
+
+        let notifications = self.liveness.take_notifications();
+        self.publish(notifications);
+        result
+    }
+
+    pub(super) fn with_probes<T>(
+        &mut self,
+        call: impl FnOnce(&mut DirectProbes, &mut Trust, &mut Context<'_>) -> T,
+    ) -> T {
+        let (_, probes, trust, mut ctx) = self.probing();
+        call(probes, trust, &mut ctx)
+    }
+
+    /// Borrows the two components that send probes, and what they need.
+    fn probing(&mut self) -> (&mut Liveness, &mut DirectProbes, &mut Trust, Context<'_>) {
+        let ctx = Context {
             me: self.me,
             members: &self.membership,
-            network: &network,
+            network: *self.trust.network(),
             has_packets: self.has_packets,
             is_auditing: self.is_auditing(),
             dialer: &mut self.dialer,
@@ -33,11 +49,7 @@ impl Protocol {
             rng: &mut self.rng,
             now: self.now,
         };
-        let result = call(&mut self.liveness, &mut self.trust, &mut ctx);
-
-        let notifications = self.liveness.take_notifications();
-        self.publish(notifications);
-        result
+        (&mut self.liveness, &mut self.probes, &mut self.trust, ctx)
     }
 
     /// Handles a probe or an answer (R27), parsed from `bytes`. Returns `true` if a turn must
@@ -82,16 +94,19 @@ impl Protocol {
 
     /// Handles an answer to a local probe. Returns `true` if it is genuine.
     fn on_answer(&mut self, answer: &Answer<'_>, now: Now) -> bool {
-        if self.on_heal_answer(answer, now.mono) {
-            return true;
-        }
-
-        let answered =
-            self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx));
+        let direct = self.with_probes(|probes, trust, ctx| probes.on_answer(answer, trust, ctx));
+        let answered = direct.or_else(|| {
+            self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx))
+        });
         let Some((member, route)) = answered else { return false };
+
         if let Route::Addr(addr) = route {
             self.outcomes.on_packet_answered();
             self.on_reachable(member, addr, now.mono);
+        }
+        if direct.is_some() {
+            self.on_direct_answer(member, route, now);
+            return true;
         }
 
         let has_addrs =
@@ -108,10 +123,13 @@ impl Protocol {
     }
 
     /// Ends the dial backoff of a member that has signed an answer at `addr` (R12).
-    pub(super) fn on_reachable(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
+    fn on_reachable(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
+        let Some(peer) = self.membership.by_id(&member) else { return };
         if !self.links.contains(&member) {
-            self.dialer.on_answer(member, addr, now);
-            self.detector.on_dial_allowed(&member, self.dialer.next(&member).unwrap_or(now));
+            self.dialer.on_answer(&peer.note, addr, now);
+            if self.detector.is_neighbour(&member) {
+                self.detector.on_dial_possible(now);
+            }
         }
     }
 

@@ -6,10 +6,10 @@ use crate::{
     api::{
         action::{DisconnectReason, Notification, SendError},
         input::{Inbox, Refused},
+        link_error::LinkError,
     },
     limits::MESSAGE_MAX,
 };
-use alloc::vec::Vec;
 
 impl Protocol {
     pub(super) fn admit_send(&self, to: &MemberId, len: usize) -> Result<(), Refused> {
@@ -47,7 +47,8 @@ impl Protocol {
     /// Sends a message. Returns `true` if it must wait for a link, or for the check of one.
     pub(super) fn on_send(&mut self, to: MemberId, token: u64, bytes: &[u8], now: Mono) -> bool {
         if self.is_gone(&to) {
-            self.out.notify(Notification::Sent { to, token, result: Err(SendError::Unreachable) });
+            let result = Err(SendError::Unreachable(LinkError::NotLive));
+            self.out.notify(Notification::Sent { to, token, result });
         } else if to == self.me {
             match self.messages.send_to_self(token, bytes) {
                 Ok(()) => self.deliver(to),
@@ -56,10 +57,8 @@ impl Protocol {
         } else if self.messages.can_transmit(&to, self.is_link_stale(&to), &self.out) {
             self.messages.outgoing().transmit(to, token, bytes, &mut self.out);
         } else {
-            self.messages.outgoing().enqueue(to, token, bytes, now);
-            if self.is_link_stale(&to) {
-                self.check_link(to, now);
-            }
+            self.messages.outgoing().enqueue(to, token, bytes);
+            self.demand_link(to, now);
             return true;
         }
         false
@@ -95,28 +94,5 @@ impl Protocol {
         if !self.messages.deliver(from, is_member, &mut self.out) {
             self.disconnect(from, DisconnectReason::Crowded);
         }
-    }
-
-    /// Dials the recipients of queued messages, and fails the messages that cannot be sent.
-    pub(super) fn poll_messages(&mut self, now: Mono) {
-        self.messages.outgoing().postpone_dials(now);
-
-        let recipients: Vec<_> = self.messages.outgoing().to_dial().collect();
-        for (to, deadline) in recipients {
-            if deadline <= now || self.own.is_leaving() || self.is_gone(&to) {
-                self.messages.outgoing().fail_queued(to, &mut self.out);
-            } else {
-                self.dialer.dial(to, &self.membership, &mut self.out, now);
-            }
-        }
-    }
-
-    /// Returns the time of the next redial or dial timeout.
-    pub(super) fn next_message_timer(&mut self) -> Option<Mono> {
-        let timer = |(to, deadline): (MemberId, Mono)| {
-            let redial = self.dialer.next(&to).filter(|at| *at > self.now.mono);
-            redial.map_or(deadline, |at| at.min(deadline))
-        };
-        self.messages.outgoing().to_dial().map(timer).min()
     }
 }

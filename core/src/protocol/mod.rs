@@ -8,6 +8,7 @@ mod audits;
 mod clocks;
 mod command;
 mod connections;
+mod dialing;
 mod frames;
 mod healing;
 mod joining;
@@ -43,7 +44,7 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
     limits::{CHECK_WORK, SIGNS_PER_INPUT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
-    liveness::{Forwarder, LinkChecks, Liveness, Path, Responder, packet::Packet},
+    liveness::{DirectProbes, Forwarder, LinkChecks, Liveness, Path, Responder, packet::Packet},
     membership::{
         Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
@@ -54,7 +55,7 @@ use crate::{
     values::Values,
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, sync::Arc, vec::Vec};
 use core::time::Duration;
 use readiness::Validity;
 use revocations::root_notification;
@@ -80,7 +81,7 @@ use view::View;
 ///   the timers that judge peers, within a bound (R34).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
-///   `Wake`, `Dialing` and `LinkDown` are never rejected.
+///   `Wake`, `DialFailed` and `LinkDown` are never rejected.
 /// - No input causes a panic, and peers cannot cause any other error.
 ///
 /// The same configuration, identity, persisted state, seed and inputs produce the same actions, bit
@@ -96,6 +97,7 @@ pub struct Protocol {
     membership: Membership,
     detector: Detector,
     liveness: Liveness,
+    probes: DirectProbes,
     responder: Responder,
     forwarder: Forwarder,
     has_packets: bool,
@@ -110,6 +112,8 @@ pub struct Protocol {
     link_checks: LinkChecks,
     out: Outbox,
     dialer: Dialer,
+    /// The members whose [`Input::NeedLink`] has no outcome yet.
+    needed_links: BTreeSet<MemberId>,
     work: WorkBudget,
     message_work: MessageBudget,
     handshakes: Handshakes,
@@ -246,6 +250,7 @@ impl Protocol {
             membership,
             detector: Detector::new(id, is_reachable, mono),
             liveness,
+            probes: DirectProbes::default(),
             responder: Responder::default(),
             forwarder: Forwarder::default(),
             has_packets,
@@ -256,7 +261,8 @@ impl Protocol {
             links: LinkTable::default(),
             link_checks: LinkChecks::default(),
             out: Outbox::default(),
-            dialer: Dialer::default(),
+            dialer: Dialer::new(has_packets),
+            needed_links: BTreeSet::new(),
             work: WorkBudget::default(),
             message_work: MessageBudget::default(),
             handshakes: Handshakes::new(),
@@ -367,15 +373,12 @@ impl Protocol {
             }
             Input::Frame { from, lane, bytes } => self.on_frame(from, lane, bytes, now),
             Input::LinkUp { member, certificate } => self.on_link_up(member, certificate, now),
-            Input::Dialing { member } => {
-                self.detector.on_dialing(&member, &mut self.dialer, &self.membership, now.mono);
+            Input::DialFailed { member, addr, error } => {
+                self.dialer.on_failed(member, addr, error, now.mono)
             }
             Input::LinkDown { member } => self.on_link_down(member),
             Input::SeedUp { seed, member } => self.on_seed_up(seed, member, now.mono),
             Input::SeedDown { seed } => self.on_seed_down(seed, now.mono),
-            Input::SendFailed { token } => {
-                self.detector.on_unsent(token, now.mono, self.membership.params())
-            }
             Input::PeerAlive { member, round_trip } => {
                 self.on_heard(member, now.mono);
                 needs_turn = self.on_acked(member, round_trip, now);
@@ -401,11 +404,7 @@ impl Protocol {
             Input::Send { to, token, bytes } => {
                 needs_turn = self.on_send(to, token, bytes, now.mono)
             }
-            Input::LinkUsed { member } => needs_turn = self.on_link_used(member, now.mono),
-            Input::CloseLink { member } => {
-                self.links.on_used(&member, now.mono); // starts the idle timeout
-                self.drain_link(member);
-            }
+            Input::NeedLink { member } => self.on_need_link(member, now.mono),
             Input::SetInbox(inbox) => self.set_inbox(inbox),
             Input::Wake | Input::RunQueueDelay(_) => {}
             Input::Command(command) => self.on_command(command, now)?,
@@ -528,12 +527,10 @@ impl Protocol {
             self.poll_link_checks(now.mono);
         }
 
-        // These depend on the verdicts above: the join and the values wait for members to be
-        // tested (R16, R33), and messages to a member that is down fail (R26). The join comes
-        // first, because values are exchanged only after it.
+        // These depend on the verdicts above, because they wait for members to be tested (R16, R33).
+        // The join comes first, because values are exchanged only after it.
         self.poll_bootstrap(now.mono);
         self.poll_values(now);
-        self.poll_messages(now.mono);
 
         // This follows the steps that ask for a prompt snapshot, such as joining and leaving, so
         // that the write is requested in the same turn.
@@ -545,6 +542,9 @@ impl Protocol {
             self.propagate_changes(now);
             self.poll_detector(now);
         }
+
+        // Any step above may have asked for a link.
+        self.poll_dialer(now.mono);
 
         // These come last, so that the notifications, the batched frames and the new digest cover
         // everything that this turn has changed.
@@ -691,6 +691,7 @@ impl Protocol {
 
         self.membership.settle_timing(now.mono);
         self.dialer.sweep(now.mono);
+        self.probes.sweep(self.membership.params(), now.mono);
         self.out.sweep(now.mono);
         self.messages.outgoing().sweep(&mut self.out);
         self.work.sweep(self.links.len(), now.mono);
@@ -735,12 +736,12 @@ impl Protocol {
 
         let next_close = self.lists.next_close();
         if self.leave_deadline.is_some() && self.links.is_empty() {
-            return Wait { until: next_close, reason: WaitReason::Idle };
+            let until = next_close.into_iter().chain(self.dialer.next()).min();
+            return Wait { until, reason: WaitReason::Idle };
         }
 
         let is_monitoring = self.is_monitoring();
         let next_values = self.next_values();
-        let next_message = self.next_message_timer();
         let next_ping = self.detector.next();
         let next_dial = self.detector.next_dial(&self.out);
         let params = self.membership.params();
@@ -762,7 +763,7 @@ impl Protocol {
             (self.reconciler.sync().next(self.membership.slow_delta()), WaitReason::Gossip),
             (next_values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
-            (next_message, WaitReason::Message),
+            (self.dialer.next(), WaitReason::Dial),
             (self.outcomes.next(), WaitReason::Idle),
             (next_close, WaitReason::Idle),
             (self.membership.next_expiry(), WaitReason::Lease),
@@ -797,15 +798,8 @@ impl Protocol {
 
         while let Some(step) = self.detector.poll(self.membership.params(), now) {
             match step {
-                Step::Ping(member) if self.out.is_connected(&member) => self.ping(member, now.mono),
-                Step::Ping(member) => {
-                    let Self { detector, dialer, membership, out, .. } = self;
-                    let is_unresponsive =
-                        detector.dial_in_place_of_ping(member, dialer, membership, out, now.mono);
-                    if is_unresponsive {
-                        self.on_unresponsive(member, now);
-                    }
-                }
+                Step::Ping(member) => self.ping(member, now.mono),
+                Step::Probe(member) => self.probe_directly(member),
                 Step::Accuse(member) => self.on_unresponsive(member, now),
             }
         }
@@ -826,17 +820,31 @@ impl Protocol {
         }
     }
 
+    /// Pings a monitored member. Without a link, it sends a probe instead, and asks for one (R5).
     fn ping(&mut self, member: MemberId, now: Mono) {
-        let token = self.detector.on_ping(&member, now, self.membership.params());
-        self.counters.pings += 1;
+        let is_linked = self.links.contains(&member);
+        let has_addrs =
+            || self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
+        let can_probe = self.has_packets && (is_linked || has_addrs());
+        let token = self.detector.on_ping(&member, can_probe, now);
 
-        let kind = if self.detector.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
-        self.send_datagram(member, kind, token);
+        if is_linked {
+            let kind = if self.detector.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
+            self.counters.pings += 1;
+            self.send_datagram(member, kind, token);
+        } else if self.has_packets {
+            mark!(R5Unlinked);
+            planted!(NoLinkNoMiss => self.detector.on_response(&member, self.now, self.membership.params()));
+            self.probe_directly(member);
+            self.detector.request_link(member, now);
+        } else {
+            self.demand_link(member, now);
+        }
     }
 
     fn send_datagram(&mut self, to: MemberId, kind: Kind, token: u64) {
         let bytes = self.encode(&self.datagram(kind, token));
-        self.out.push(Action::Datagram { to, token, bytes });
+        self.out.push(Action::Datagram { to, bytes });
     }
 
     /// Builds a ping or pong with the local digests.

@@ -246,13 +246,15 @@ impl Protocol {
 
         let member = note.id();
         let is_new_member = self.membership.ix(&member).is_none();
-        self.end_outdated_link(&note);
-        self.dialer.renewed(&member);
+        if let Some(stored) = self.membership.by_id(&member) {
+            self.dialer.on_note(&note, &stored.note, self.membership.params());
+        }
 
         // This compares with the stored note, so it cannot wait until that is replaced.
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.intern_note(note);
         let (ix, has_rebutted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
+        self.end_outdated_link(&note);
 
         if is_new_member {
             self.burst.on_new_member(now.mono, self.membership.slow_delta());

@@ -155,6 +155,8 @@ pub struct Reachability {
     pub relay: Option<MemberId>,
     /// Number of dials that have failed since the last link, although the member answered probes.
     pub blocked_dials: u32,
+    /// The reason that the last dial failed, unless there has been a link since.
+    pub dial_error: Option<crate::LinkError>,
 }
 
 /// An accusation stored in a view.
@@ -455,7 +457,7 @@ impl View<'_> {
 
     /// Returns the monitored members and their ping statistics, ordered by id.
     pub fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
-        self.0.detector.monitored(self.0.membership.params().loss_ppm)
+        self.0.detector.monitored()
     }
 
     /// Returns how well the local member reaches another. O(log N).
@@ -471,6 +473,7 @@ impl View<'_> {
             pings: if is_pinged { detector.recent_pings(id) } else { RecentPings::default() },
             relay,
             blocked_dials: dialer.blocked(id),
+            dial_error: dialer.error(id),
         }
     }
 
@@ -562,7 +565,7 @@ impl View<'_> {
     /// Returns `true` if the link to a member may be dead (R38): it has been silent for long, or
     /// ever since the member was reported up.
     ///
-    /// After [`Input::LinkUsed`](crate::Input::LinkUsed), it either stops being stale or is closed.
+    /// After [`Input::NeedLink`](crate::Input::NeedLink), it either stops being stale or is closed.
     pub fn is_link_stale(&self, id: &MemberId) -> bool {
         self.0.is_link_stale(id)
     }

@@ -66,15 +66,15 @@ impl<'a> Decoder<'a> {
             }
             Input::Packet { from, bytes, .. } => with_peer(self.packet(bytes), "from", from),
             Input::LinkUp { member, .. } => ("link-up", self.member(member)),
-            Input::Dialing { member } => ("dialing", self.member(member)),
+            Input::DialFailed { member, addr, error } => {
+                ("dial-failed", format!("{} at {addr}: {error}", self.member(member)))
+            }
             Input::LinkDown { member } => ("link-down", self.member(member)),
-            Input::LinkUsed { member } => ("link-used", self.member(member)),
-            Input::CloseLink { member } => ("close-link", self.member(member)),
+            Input::NeedLink { member } => ("need-link", self.member(member)),
             Input::SeedUp { seed, member } => {
                 ("seed-up", format!("seed {seed} is {}", self.member(member)))
             }
             Input::SeedDown { seed } => ("seed-down", format!("seed {seed}")),
-            Input::SendFailed { token } => ("send-failed", format!("token {token}")),
             Input::PeerAlive { member, round_trip } => {
                 ("ack", format!("from {} after {round_trip:?}", self.member(member)))
             }

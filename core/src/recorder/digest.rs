@@ -44,9 +44,9 @@ mod tests {
     fn digest_encoding_is_stable() {
         let to = MemberId([7; 32]);
         let actions = [
-            Action::Datagram { to, token: 1, bytes: b"ping".into() },
+            Action::Datagram { to, bytes: b"ping".into() },
             Action::Frame { to, lane: Lane::Sync, bytes: b"walk".into() },
-            Action::Dial { member: to, addr: ([127, 0, 0, 1], 80).into(), is_down: true },
+            Action::Dial { member: to, addr: ([127, 0, 0, 1], 80).into() },
             Action::DialSeed { seed: 3 },
             Action::Disconnect { member: to, reason: DisconnectReason::Crowded },
             Action::Persist { seq: 1, what: Persist::EpochCeiling(2) },

@@ -51,7 +51,7 @@ pub use crate::{
 };
 pub use bytes::Bytes;
 pub use ifrit_core::{
-    MemberId, SendError,
+    LinkError, MemberId, SendError,
     certificate::{Grant, GrantError},
     crypto::Signature,
     records::Cause,

@@ -39,7 +39,7 @@ impl PendingRequests {
         self.ids.remove(&ticket);
 
         // `from` is always set for a successful response.
-        let from = from.ok_or(RequestError::Unreachable);
+        let from = from.ok_or(RequestError::Lost);
         let response = result.and_then(|body| Ok((from?, body)));
         drop(reply.send(response));
     }

@@ -1,6 +1,7 @@
 //! Identifiers, errors and results for application requests, streams and broadcasts.
 
 use crate::{limits::REQUEST_MAX, types::tags::escaped};
+use ifrit_core::LinkError;
 use std::{error::Error, fmt, io, time::Duration};
 
 /// Identifies an outgoing request.
@@ -21,8 +22,8 @@ pub struct StreamId(pub(crate) u64);
 #[non_exhaustive]
 pub enum StreamError {
     /// The peer is not live in the local view, or no link to it could be established.
-    #[error("the member is unreachable")]
-    Unreachable,
+    #[error("the member is unreachable: {0}")]
+    Unreachable(LinkError),
     /// The stream could not be opened in time.
     #[error("timed out opening the stream")]
     Timeout,
@@ -68,7 +69,9 @@ pub enum StreamError {
 impl From<StreamError> for io::Error {
     fn from(error: StreamError) -> Self {
         let kind = match error {
-            StreamError::Unreachable | StreamError::UnknownMember => io::ErrorKind::HostUnreachable,
+            StreamError::Unreachable(_) | StreamError::UnknownMember => {
+                io::ErrorKind::HostUnreachable
+            }
             StreamError::Timeout => io::ErrorKind::TimedOut,
             StreamError::Refused => io::ErrorKind::ConnectionRefused,
             StreamError::Reset { .. } => io::ErrorKind::ConnectionReset,
@@ -176,8 +179,8 @@ impl<E: Error> From<E> for Failure {
 #[non_exhaustive]
 pub enum RequestError {
     /// The peer is down or has left, or no link to it could be established.
-    #[error("the member is unreachable; the request was not sent")]
-    Unreachable,
+    #[error("the member is unreachable: {0}; the request was not sent")]
+    Unreachable(LinkError),
     /// The request was sent, but the link was lost, the peer went down, or the response was
     /// malformed or dropped at a memory limit.
     #[error("the response was lost; the handler may have run")]
@@ -219,7 +222,7 @@ impl RequestError {
     /// not idempotent can be repeated. This relies on the peer being correct.
     pub fn may_have_run(&self) -> bool {
         match self {
-            Self::Unreachable
+            Self::Unreachable(_)
             | Self::Refused
             | Self::TooLarge { .. }
             | Self::UnknownMember

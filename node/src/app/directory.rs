@@ -1,7 +1,6 @@
 //! The application layer's interface to the core's membership view.
 
 use ifrit_core::{MemberId, Protocol, crypto::PublicKey, view::State};
-use std::net::SocketAddr;
 
 /// The membership queries needed by the application layer.
 pub(crate) trait Directory {
@@ -13,8 +12,8 @@ pub(crate) trait Directory {
     fn is_revoked(&self, member: &MemberId) -> bool;
     /// Returns `true` if the link to the member must pass a check before it is used (R38).
     fn is_link_stale(&self, member: &MemberId) -> bool;
-    /// Returns the member's addresses, or `None` if the member is unknown.
-    fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>>;
+    /// Returns `true` if the member is in the view.
+    fn is_known(&self, member: &MemberId) -> bool;
     /// Returns the member's public key, or `None` if the member is unknown.
     fn key(&self, member: &MemberId) -> Option<PublicKey>;
     /// Returns the neighbours on all rings.
@@ -46,9 +45,8 @@ impl Directory for Protocol {
         self.view().is_link_stale(member)
     }
 
-    fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
-        let known = self.view().member(member).filter(|view| view.state != State::Revoked);
-        known.map(|view| view.addrs)
+    fn is_known(&self, member: &MemberId) -> bool {
+        self.view().state_of(member).is_some()
     }
 
     fn key(&self, member: &MemberId) -> Option<PublicKey> {

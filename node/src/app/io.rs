@@ -28,6 +28,12 @@ pub(crate) struct Io<'a> {
 }
 
 impl Io<'_> {
+    /// Returns `true` if the member is revoked, or has neither a record nor a link.
+    pub(super) fn is_unknown(&self, member: &MemberId) -> bool {
+        self.view.is_revoked(member)
+            || !(self.view.is_known(member) || self.transport.is_up(member))
+    }
+
     /// Opens a QUIC stream for `owner`. Returns `None` if there is no link or no stream credit.
     pub(super) fn open_stream(
         &mut self,

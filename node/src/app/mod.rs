@@ -56,7 +56,7 @@ use crate::{
     types::name::Name,
 };
 use bytes::Bytes;
-use ifrit_core::{MemberId, Mono, Now};
+use ifrit_core::{LinkError, MemberId, Mono, Now};
 use std::{collections::VecDeque, fmt, time::Duration};
 
 #[derive(Debug)]
@@ -88,12 +88,12 @@ struct Parts {
 }
 
 impl Parts {
-    fn fail_waiters(&mut self, waiters: Waiters, io: &mut Io<'_>) {
+    fn fail_waiters(&mut self, waiters: Waiters, error: LinkError, io: &mut Io<'_>) {
         for id in waiters.requests {
-            self.outgoing.end(id, Err(RequestError::Unreachable), io);
+            self.outgoing.end(id, Err(RequestError::Unreachable(error)), io);
         }
         for id in waiters.streams {
-            self.messages.fail(id, StreamError::Unreachable, io);
+            self.messages.fail(id, StreamError::Unreachable(error), io);
         }
     }
 }
@@ -175,9 +175,10 @@ impl App {
         self.streams.has_readable() || self.parts.messages.has_deferred()
     }
 
-    /// Returns `true` if requests or streams are waiting for the check of a link.
-    pub(crate) fn has_link_checks(&self) -> bool {
-        self.dials.has_checks()
+    /// Returns the next member to whom requests or streams need a working link. Pass the outcome to
+    /// [`Session::on_link_result`].
+    pub(crate) fn next_needed_link(&mut self) -> Option<MemberId> {
+        self.dials.next_needed()
     }
 
     /// Returns `true` if any request or message stream uses this link.
@@ -331,23 +332,24 @@ impl<'a> Session<'a> {
         self.parts.relay.drain(&mut self.io);
     }
 
-    /// Opens the streams whose link has passed its check. Returns the members whose stale link the
-    /// core must check, because requests or streams are waiting for it (R38).
-    pub(crate) fn poll_link_checks(&mut self) -> Vec<MemberId> {
-        let unchecked = self.io.dials.poll_checks(self.io.view);
+    /// Opens or fails the requests and streams that were waiting for a working link.
+    pub(crate) fn on_link_result(&mut self, member: MemberId, result: Result<(), LinkError>) {
+        let Self { parts, io } = self;
+        match result {
+            Ok(()) if io.transport.is_up(&member) => io.dials.set_ready(member),
+            // The link has been lost since. Its `Down` event asks for another.
+            Ok(()) => {}
+            Err(error) => {
+                let waiters = io.dials.take_waiters(&member);
+                parts.fail_waiters(waiters, error, io);
+            }
+        }
         self.open_ready();
-        unchecked
     }
 
-    /// Forgets the failed dials to a member that is up, has restarted or has moved.
-    pub(crate) fn on_member_changed(&mut self, member: MemberId) {
-        self.io.dials.set_reachable(&member);
-    }
-
-    /// Dials a member again for the requests and streams that have not started, because the core
-    /// has closed the link or cancelled the dial that they were waiting for.
+    /// Asks for another link for the requests and streams that have not started, because the core has closed
+    /// theirs.
     pub(crate) fn on_disconnected(&mut self, member: MemberId) {
-        self.io.dials.start_over(&member);
         self.on_link_event(&LinkEvent::Down { member });
     }
 
@@ -356,7 +358,7 @@ impl<'a> Session<'a> {
     pub(crate) fn on_member_down(&mut self, member: MemberId) {
         let Self { parts, io } = self;
         let waiters = io.dials.take_waiters(&member);
-        parts.fail_waiters(waiters, io);
+        parts.fail_waiters(waiters, LinkError::NotLive, io);
         if io.view.is_revoked(&member) {
             parts.relay.remove_neighbour(member, io);
         }
@@ -402,8 +404,8 @@ impl<'a> Session<'a> {
         parts.incoming.advance_queues(io);
 
         while let Some(to) = io.dials.next_ready() {
-            if io.view.is_link_stale(&to) {
-                io.dials.wait_for_check(to);
+            if !io.transport.is_up(&to) || io.view.is_link_stale(&to) {
+                io.dials.need_link(to);
                 continue;
             }
 
@@ -419,10 +421,6 @@ impl<'a> Session<'a> {
                 if !is_opened {
                     break;
                 }
-
-                // Only a served waiter counts as progress. If a new link did, a peer that closes
-                // each link at once could keep the waiters dialling until they time out.
-                io.dials.set_reachable(&to);
             }
         }
     }
@@ -447,24 +445,19 @@ impl<'a> Session<'a> {
                 self.open_ready();
                 self.parts.relay.flush_to(member, &mut self.io);
             }
-            LinkEvent::Stalled { member } => io.dials.on_stalled(&member, io.view),
-            LinkEvent::Down { member } | LinkEvent::Retired { member, .. } => {
-                if let LinkEvent::Retired { link, .. } = *event {
-                    parts.relay.on_link_lost(link, io);
-                }
-
-                let waiters =
-                    io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
-                parts.fail_waiters(waiters, io);
+            LinkEvent::Down { member } => io.dials.set_ready(member),
+            LinkEvent::Retired { member, link } => {
+                parts.relay.on_link_lost(link, io);
+                io.dials.set_ready(member);
             }
             LinkEvent::AddrUp { token, member } => {
                 for id in io.dials.end_dial(token) {
                     parts.outgoing.set_owner(id, member, io);
                 }
             }
-            LinkEvent::AddrDown { token } => {
+            LinkEvent::AddrDown { token, error } => {
                 for id in io.dials.end_dial(token) {
-                    parts.outgoing.end(id, Err(RequestError::Unreachable), io);
+                    parts.outgoing.end(id, Err(RequestError::Unreachable(error)), io);
                 }
             }
             LinkEvent::Opened { stream, from } => {
@@ -482,10 +475,9 @@ impl<'a> Session<'a> {
             },
             LinkEvent::Gone { link } => self.on_link_lost(link),
             LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
-            LinkEvent::Dialing { .. }
+            LinkEvent::DialFailed { .. }
             | LinkEvent::RefusedAsDuplicate
             | LinkEvent::ClosedByPeer
-            | LinkEvent::Replaceable { .. }
             | LinkEvent::Datagram { .. }
             | LinkEvent::Acked { .. }
             | LinkEvent::Written { .. } => {}

@@ -55,10 +55,6 @@ pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = RESPONSE_BYTES_PER_PEER + REQ
 pub(crate) const RESPONSE_BYTES_TOTAL: usize = 128 * REQUEST_MAX;
 /// Maximum size of a failure's text. Longer text is truncated.
 pub(crate) const FAILURE_TEXT_MAX: usize = 1024;
-/// Period after a failed dial during which requests to that member fail immediately.
-pub(crate) const REDIAL_BACKOFF: Duration = Duration::from_secs(1);
-/// Maximum number of members tracked as unreachable.
-pub(crate) const UNREACHABLE_MEMBERS_MAX: usize = 1024;
 /// Maximum request timeout. Longer timeouts are clamped to this value.
 pub(crate) const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of transitions in the history: enough for an hour of severe disruption in a
@@ -168,7 +164,7 @@ pub(crate) const ACCEPT_REFILL_PER_HOST: Duration = Duration::from_millis(40);
 pub(crate) const ADDRS_PER_SUBNET: u32 = 2;
 /// Burst size for handshakes from an address in a member's note, refilled at one per
 /// [`ACCEPT_REFILL_PER_MEMBER`]. Further handshakes compete with those of non-members. A correct
-/// member dials once every 5 s.
+/// member rarely dials more than once in 5 s.
 pub(crate) const ACCEPTS_PER_MEMBER: u32 = 4;
 /// Refill interval for [`ACCEPTS_PER_MEMBER`].
 pub(crate) const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
@@ -182,32 +178,20 @@ pub(crate) const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Timeout for an incoming or outgoing handshake, and for the peer's first byte after it.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of concurrent dials. More would overflow the receive buffers when a whole cluster
-/// starts.
+/// Maximum number of handshakes that start within [`DIAL_SLOT_TIMEOUT`] and have not completed. More would
+/// overflow the receive buffers when a whole cluster starts.
 pub(crate) const DIALS_MAX: usize = 4;
 /// Time after which a pending dial no longer counts towards [`DIALS_MAX`], so that dead addresses
-/// and peers that stall their handshake do not delay other dials.
-pub(crate) const DIAL_SLOT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Like [`DIAL_SLOT_TIMEOUT`], but for seeds. A joining member waits only 4Δ for all its contacts
-/// (R16), so dead seeds must not hold up the queue. If handshakes take longer than this, more than
-/// [`DIALS_MAX`] seeds are dialled concurrently.
-pub(crate) const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
-/// Delay before moving a link from a seed address to the peer's advertised address. The move then
-/// does not delay the messages that both members tend to send as soon as they see each other.
-pub(crate) const SEED_LINK_MOVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a link that is due to move is closed although its messages have not drained,
-/// because a relay could keep it busy by delaying responses.
-pub(crate) const SEED_LINK_MOVE_DELAY_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`].
-pub(crate) const DIALS_PENDING_MAX: usize = 64;
-/// Number of probes sent when dialling an address whose last dial failed. At 10 % packet loss, one
+/// and peers that stall their handshake do not delay other dials. It grows with the slowdown (R34).
+pub(crate) const DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
+/// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`]: all addresses
+/// of 64 members, or 7 MB.
+pub(crate) const DIALS_PENDING_MAX: usize = 64 * ifrit_core::ADDRS_MAX;
+/// Number of probes sent when dialling a seed whose last dial failed. At 10 % packet loss, one
 /// in 150 such dials fails to reach a running member.
 pub const DIAL_PROBES: u32 = 3;
 /// Timeout of the first dial probe, longer than any round trip. It doubles with each further probe.
 pub const DIAL_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Interval at which an unreachable address is dialled without probing first, in case a middlebox
-/// only lets QUIC through.
-pub(crate) const DIAL_PROBE_BYPASS_INTERVAL: Duration = Duration::from_secs(1800);
 /// Maximum number of tracked addresses whose last dial failed. At the limit, a new entry replaces
 /// an existing one.
 pub(crate) const UNREACHABLE_ADDRS_MAX: usize = 4096;
@@ -221,7 +205,7 @@ pub(crate) const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const RETIRED_LINK_DELTAS: u32 = 4;
 /// Time after which an idle link is closed. It spans at least three ping intervals.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Keep-alive interval for links with open requests: a third of [`IDLE_TIMEOUT`].
+/// Keep-alive interval of retired links, which the core no longer checks: a third of [`IDLE_TIMEOUT`].
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Minimum interval between stateless resets, to prevent loops.
 pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);

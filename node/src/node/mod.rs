@@ -6,7 +6,6 @@ mod awaited;
 mod config;
 mod diagnosis;
 mod renewal;
-mod seed_links;
 mod seeds;
 pub(crate) mod tap;
 #[cfg(test)]
@@ -20,7 +19,7 @@ pub use self::{
     wills::Wills,
 };
 
-use self::{awaited::Awaited, seed_links::SeedLink, seeds::Seeds};
+use self::{awaited::Awaited, seeds::Seeds};
 use crate::{
     app::{
         App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, Stream, StreamId,
@@ -119,9 +118,6 @@ pub struct Node {
     retired: BTreeMap<MemberId, Mono>,
     /// Time at which the links and the problems are next reviewed.
     review_at: Mono,
-    /// Members reached through a seed address whose link may still have to move to an advertised
-    /// address.
-    seed_links: BTreeMap<MemberId, SeedLink>,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
     is_identity_in_use: bool,
@@ -279,7 +275,6 @@ impl Node {
             budget: TURN_WORK,
             retired: BTreeMap::new(),
             review_at: Mono(0),
-            seed_links: BTreeMap::new(),
             has_new_seeds: false,
             is_identity_in_use: false,
             unheard_since: None,

@@ -12,9 +12,9 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    Action, Command, DisconnectReason, Input as CoreInput, Lane, MemberId, Mono, Notification, Now,
-    Persist, Refused, Unreported, WaitReason, internals::FRAME_WORK, records::Note,
-    view::Readiness,
+    Action, Command, DisconnectReason, Input as CoreInput, Lane, LinkError, MemberId, Mono,
+    Notification, Now, Persist, Refused, Unreported, WaitReason, internals::FRAME_WORK,
+    records::Note, view::Readiness,
 };
 use std::net::SocketAddr;
 
@@ -32,7 +32,7 @@ impl Node {
         let now = self.advance(now);
         self.budget = TURN_WORK;
         let slowdown = self.view().params().slowdown;
-        self.transport.acceptor().set_slowdown(slowdown);
+        self.transport.set_slowdown(slowdown);
 
         self.is_blocked = false;
         if self.retry_at <= now.mono {
@@ -160,7 +160,6 @@ impl Node {
         if std::mem::take(&mut self.may_wake_links) {
             self.transport.wake(now);
         }
-        self.migrate_seed_links(now);
 
         if self.transport.work(now) {
             return true;
@@ -172,26 +171,19 @@ impl Node {
         self.dispatch_link_event(now)
             || self.execute_actions(now)
             || self.wake_core(now)
-            || self.check_stale_links(now)
+            || self.request_link(now)
             || self.review_links(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
     }
 
-    /// Has the core check the stale links that requests or streams are waiting for (R38). Returns
-    /// `false` if there is no new one.
-    fn check_stale_links(&mut self, now: Now) -> bool {
-        if !self.app.has_link_checks() {
-            return false;
-        }
-
-        let unchecked = self.session(now).poll_link_checks();
-        for member in &unchecked {
-            // This input is never rejected.
-            let _ = self.core(now, CoreInput::LinkUsed { member: *member });
-        }
-        !unchecked.is_empty()
+    /// Asks the core for a link that requests or streams are waiting for. Returns `false` if there is none.
+    fn request_link(&mut self, now: Now) -> bool {
+        let Some(member) = self.app.next_needed_link() else { return false };
+        // This input is never rejected.
+        let _ = self.core(now, CoreInput::NeedLink { member });
+        true
     }
 
     /// Returns the next wake-up time and the reason for it.
@@ -252,14 +244,11 @@ impl Node {
         let input = match event {
             LinkEvent::Up { member, certificate } => {
                 self.report_learned_root(now)?;
-                self.core(now, CoreInput::LinkUp { member: *member, certificate })?;
-                if !self.transport.has_moved(member) {
-                    return Ok(());
-                }
-                // Neither core has dialled this link, so neither would drain it when it is idle.
-                CoreInput::LinkUsed { member: *member }
+                CoreInput::LinkUp { member: *member, certificate }
             }
-            LinkEvent::Dialing { member } => CoreInput::Dialing { member: *member },
+            LinkEvent::DialFailed { member, addr, error } => {
+                CoreInput::DialFailed { member: *member, addr: *addr, error: *error }
+            }
             LinkEvent::Down { member } => CoreInput::LinkDown { member: *member },
             LinkEvent::ClosedByPeer => {
                 // The peer either has the departure note, or is shutting down too.
@@ -267,17 +256,13 @@ impl Node {
                 return Ok(());
             }
             LinkEvent::AddrUp { token, member } => return self.seed_up(now, *token, *member),
-            LinkEvent::AddrDown { token } => return self.seed_down(now, *token),
+            LinkEvent::AddrDown { token, .. } => return self.seed_down(now, *token),
             LinkEvent::Datagram { from, bytes } => CoreInput::Datagram { from: *from, bytes },
             LinkEvent::Acked { member, round_trip } => {
                 CoreInput::PeerAlive { member: *member, round_trip: *round_trip }
             }
             LinkEvent::Written { member, lane, bytes } => {
                 CoreInput::Written { member: *member, lane: *lane, bytes: *bytes }
-            }
-            LinkEvent::Replaceable { member } => {
-                self.on_seed_link_replaceable(member);
-                CoreInput::CloseLink { member: *member }
             }
             LinkEvent::Retired { member, .. } => {
                 let grace = self.view().params().delta * RETIRED_LINK_DELTAS;
@@ -292,8 +277,7 @@ impl Node {
                 self.on_notification(now, Notification::IdentityInUse { epoch });
                 return Ok(());
             }
-            LinkEvent::Stalled { .. }
-            | LinkEvent::Opened { .. }
+            LinkEvent::Opened { .. }
             | LinkEvent::Readable { .. }
             | LinkEvent::Writable { .. }
             | LinkEvent::Finished { .. }
@@ -325,10 +309,6 @@ impl Node {
         let Some(seed) = self.seeds.index(token) else { return Ok(()) };
         self.core(now, CoreInput::SeedUp { seed, member })?;
         self.seeds.finish(seed);
-
-        if member != self.view().me() {
-            self.add_seed_link(now, member);
-        }
         Ok(())
     }
 
@@ -359,7 +339,9 @@ impl Node {
         if result == Err(Refused::Backpressure) {
             // Retry in the next turn by queueing a synthetic dial failure.
             let token = self.seeds.token(seed);
-            self.transport.events().push_front(LinkEvent::AddrDown { token });
+            self.transport
+                .events()
+                .push_front(LinkEvent::AddrDown { token, error: LinkError::Busy });
         }
     }
 
@@ -401,7 +383,7 @@ impl Node {
             }
 
             match action {
-                Action::Datagram { to, token, bytes } => self.ping(now, to, token, &bytes),
+                Action::Datagram { to, bytes } => self.ping(now, to, &bytes),
                 Action::Packet { to, bytes, .. } if self.view().root().params.is_probe(&bytes) => {
                     self.transport.send_core_probe(to, bytes)
                 }
@@ -414,12 +396,7 @@ impl Node {
                 Action::Frame { to, lane, bytes } => {
                     _ = self.transport.send_frame(now, to, lane, &bytes)
                 }
-                Action::Dial { member, addr, is_down } => {
-                    if is_down {
-                        self.transport.probes().mark_unreachable(addr);
-                    }
-                    self.transport.dial(now, member, addr);
-                }
+                Action::Dial { member, addr } => self.transport.dial(now, member, addr),
                 Action::DialSeed { seed } => self.dial_seed(now, seed),
                 Action::Disconnect { member, reason } => self.disconnect(now, member, reason),
                 Action::Persist { seq, what } => self.persist(seq, what),
@@ -491,12 +468,15 @@ impl Node {
                 self.messages.remove(&token);
                 NodeEvent::Sent { to, token, result }
             }
+            Notification::Link { member, result } => {
+                self.session(now).on_link_result(member, result);
+                return;
+            }
             Notification::Unreported(Unreported::Persist) => {
                 self.warn(Awaitable::Persist);
                 return;
             }
-            // The node reports these outcomes itself. Dials can be queued, and it warns about
-            // names.
+            // The node reports these outcomes itself, and warns about names.
             Notification::Unreported(_) => return,
             Notification::LaneStalled { peer, lane } => {
                 tracing::debug!(%peer, ?lane, "a peer is not reading");
@@ -556,12 +536,6 @@ impl Node {
             {
                 self.ca.check_renewal(now.mono)
             }
-            (
-                Notification::Up { .. }
-                | Notification::Restarted { .. }
-                | Notification::Updated { .. },
-                Some(member),
-            ) => self.session(now).on_member_changed(member),
             // The link to a revoked member stays open for a moment, but only to carry the proof.
             (
                 Notification::Down { .. }
@@ -632,14 +606,9 @@ impl Node {
         records
     }
 
-    fn ping(&mut self, now: Now, to: MemberId, token: u64, bytes: &[u8]) {
+    fn ping(&mut self, now: Now, to: MemberId, bytes: &[u8]) {
         self.session(now).on_ping(to);
-
-        let is_sent = self.transport.send_ping(now, to, bytes);
-        if !is_sent {
-            // A send failure must not count as a missed ping. This input is never rejected.
-            let _ = self.core(now, CoreInput::SendFailed { token });
-        }
+        self.transport.send_ping(now, to, bytes);
     }
 
     /// Reads from streams while the turn's budget lasts. Urgent frames take priority, but may use
@@ -711,8 +680,10 @@ impl Node {
         self.review_problems(now);
         self.close_retired_links(now);
         for member in self.app.take_used(&self.transport) {
-            // This input is never rejected.
-            let _ = self.core(now, CoreInput::LinkUsed { member });
+            // A peer with only a retired link must not be dialled. This input is never rejected.
+            if self.transport.is_up(&member) {
+                let _ = self.core(now, CoreInput::NeedLink { member });
+            }
         }
         true
     }

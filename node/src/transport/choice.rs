@@ -1,7 +1,7 @@
 //! Chooses one of several links to the same member.
 //!
-//! If two members dial each other simultaneously, the dial of the lower id wins; the other member
-//! closes its own dial once it has accepted the winner. A link that arrives while another one is up
+//! Of several dials to a member, the first to authenticate it wins. If both members have got that far,
+//! the dial of the lower id wins; the other member closes its own dial once it has accepted the winner. A link that arrives while another one is up
 //! does not replace it immediately. It becomes a *spare* while the old link is pinged. The spare
 //! takes over if the old link is lost (a restarted peer responds with a stateless reset within one
 //! round trip) or stays silent for [`SPARE_TIMEOUT`]. Otherwise the spare is closed.
@@ -52,52 +52,34 @@ impl Transport {
 
     /// Activates an authenticated incoming link, or makes it a spare if another link has priority.
     fn on_accepted(&mut self, slot: usize, member: MemberId, at: Instant) {
-        let own_dial = self.peers.dial(&member);
-        let own_dial_wins = own_dial.is_some() && self.me < member;
+        let own_dial_wins = self.authenticated_dial(&member).is_some() && self.me < member;
         if self.peers.active(&member).is_some() || own_dial_wins {
             self.add_spare(slot, member, at);
-            return;
+        } else {
+            self.activate(slot, member, at);
         }
-
-        self.dialer.cancel(member);
-        if let Some(loser) = own_dial {
-            self.supersede(loser, slot, at);
-        }
-        self.activate(slot, member);
     }
 
     /// Handles a dial that has authenticated its peer. The peer may still refuse the link.
     fn on_dial_authenticated(&mut self, slot: usize, member: MemberId, at: Instant) {
-        let other_dial = self.peers.dial(&member).filter(|&other| other != slot);
-
         if self.is_up(&member) {
-            if !self.connections.get(slot).is_some_and(Link::is_replacement) {
-                // Either this was a dial by address, or the peer's dial completed first. Keep the
-                // existing link.
-                self.resolve_tokens(slot, member);
-                self.peers.set_dial(member, other_dial);
-                self.close_silently(slot, at, CloseReason::Duplicate);
-                return;
-            }
-            // The peer accepts the new link once it knows that the old one has ended.
-            self.events.push(LinkEvent::Replaceable { member });
+            // Either this was a dial by address, or the peer's dial completed first.
+            self.resolve_tokens(slot, member);
+            self.close_silently(slot, at, CloseReason::Duplicate);
+            return;
         }
 
-        match other_dial {
-            // The other dial authenticated the peer first.
-            Some(other) if self.connections.member(other).is_some() => {
-                self.supersede(slot, other, at)
-            }
-            // The other dial may be waiting at a stale address, whereas this dial got a response.
-            Some(other) => {
-                self.supersede(other, slot, at);
-                self.peers.set_dial(member, Some(slot));
-                if let Some(link) = self.connections.get_mut(slot) {
-                    link.set_target(member);
-                }
-            }
-            None => self.peers.set_dial(member, Some(slot)),
+        let is_earlier =
+            |other: &usize| *other != slot && self.connections.member(*other).is_some();
+        match self.peers.dials(&member).into_iter().find(is_earlier) {
+            Some(earlier) => self.supersede(slot, earlier, at),
+            None => self.peers.add_dial(member, slot),
         }
+    }
+
+    /// Returns the dial that has authenticated `member`, and awaits its confirmation.
+    fn authenticated_dial(&self, member: &MemberId) -> Option<usize> {
+        self.peers.dials(member).into_iter().find(|slot| self.connections.member(*slot).is_some())
     }
 
     /// Handles the first byte of a lane on an outgoing link, which confirms that the peer has
@@ -109,7 +91,7 @@ impl Transport {
             self.retire_slot(old, member, at);
             self.events.push(LinkEvent::Down { member });
         }
-        self.activate(slot, member);
+        self.activate(slot, member, at);
     }
 
     /// Takes the active link to a member out of service. It carries no more frames or new streams,
@@ -134,7 +116,7 @@ impl Transport {
         }
 
         self.lanes.release(key, &mut self.connections);
-        self.connections.with(slot, |link| link.set_stage(Stage::Retired));
+        self.connections.with(slot, |link| link.retire(at));
         self.connections.mark_busy(slot);
         self.counters.links -= 1;
         self.events.push(LinkEvent::Retired { member, link: key });
@@ -147,15 +129,20 @@ impl Transport {
         }
     }
 
-    /// Makes the link in `slot` the active link to `member`.
-    fn activate(&mut self, slot: usize, member: MemberId) {
+    /// Makes the link in `slot` the active link to `member`, which ends all dials to it.
+    fn activate(&mut self, slot: usize, member: MemberId, at: Instant) {
         self.peers.set_active(member, slot);
+        self.dialer.cancel(member);
+        for loser in self.peers.dials(&member) {
+            self.supersede(loser, slot, at);
+        }
+
         let Some(link) = self.connections.get_mut(slot) else { return };
         let addr = link.remote_addr();
         let certificate = link.activate();
         tracing::debug!(%member, %addr, "link established");
 
-        self.dialer.probes().on_link(member, &addr);
+        self.dialer.probes().mark_reachable(&addr);
         self.counters.links += 1;
         self.events.push(LinkEvent::Up { member, certificate });
         self.resolve_tokens(slot, member);
@@ -189,15 +176,15 @@ impl Transport {
             }
             // Ending the active link promotes the spare.
             Some(active) => self.abort(active, at, CloseReason::Duplicate),
-            None => self.activate(slot, member),
+            None => self.activate(slot, member, at),
         }
     }
 
-    /// Activates the newest spare of a member. Returns `false` if there is none.
-    pub(super) fn promote_spare(&mut self, member: MemberId) -> bool {
-        let Some(spare) = self.peers.pop_spare(&member) else { return false };
-        self.activate(spare, member);
-        true
+    /// Activates the newest spare of a member, if there is one.
+    pub(super) fn promote_spare(&mut self, member: MemberId) {
+        if let Some(spare) = self.peers.pop_spare(&member) {
+            self.activate(spare, member, self.endpoint.now());
+        }
     }
 
     /// Closes the duplicate link `loser` and transfers its pending address dials to `winner`.

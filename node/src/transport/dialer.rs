@@ -1,9 +1,16 @@
 //! Limits the number of concurrent dials, and queues the rest.
 
-use super::{event::DialTarget, probe::Probes};
-use crate::limits::{DIALS_MAX, DIALS_PENDING_MAX, DIALS_WAITING_MAX};
+use super::{
+    event::{DialTarget, DialToken},
+    probe::Probes,
+};
+use crate::limits::{DIAL_SLOT_TIMEOUT, DIALS_MAX, DIALS_PENDING_MAX, DIALS_WAITING_MAX};
 use ifrit_core::MemberId;
-use std::{collections::VecDeque, net::SocketAddr, time::Instant};
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 #[derive(Debug)]
 pub(super) struct Dialer {
@@ -11,6 +18,8 @@ pub(super) struct Dialer {
     queue: VecDeque<(DialTarget, SocketAddr)>,
     /// Number of handshakes that hold one of the [`DIALS_MAX`] permits.
     in_flight: usize,
+    /// [`DIAL_SLOT_TIMEOUT`], for the current slowdown.
+    permit_timeout: Duration,
     /// Number of handshakes in progress, including stalled ones that have released their permit.
     open: usize,
     /// Whether a dial has ended since the queue was last checked.
@@ -19,7 +28,18 @@ pub(super) struct Dialer {
 
 impl Dialer {
     pub(super) fn new(probes: Probes) -> Self {
-        Self { probes, queue: VecDeque::new(), in_flight: 0, open: 0, needs_wakeup: false }
+        Self {
+            probes,
+            queue: VecDeque::new(),
+            in_flight: 0,
+            permit_timeout: DIAL_SLOT_TIMEOUT,
+            open: 0,
+            needs_wakeup: false,
+        }
+    }
+
+    pub(super) fn set_slowdown(&mut self, slowdown: u32) {
+        self.permit_timeout = DIAL_SLOT_TIMEOUT * slowdown;
     }
 
     pub(super) fn probes(&mut self) -> &mut Probes {
@@ -42,22 +62,17 @@ impl Dialer {
         if may_start { self.queue.pop_front() } else { None }
     }
 
-    /// Returns `true` if a dial whose probe got a response can start its handshake now. Otherwise
-    /// moves the dial to the front of the queue. The limit matters after a network outage, when all
-    /// responses arrive together.
-    pub(super) fn admit_probed(&mut self, target: DialTarget, addr: SocketAddr) -> bool {
-        let has_permit = self.in_flight < DIALS_MAX;
-        if !has_permit {
-            // Otherwise the dial would probe again when it leaves the queue.
-            self.probes.mark_reachable(&addr);
-            self.queue.push_front((target, addr));
-        }
-        has_permit
+    /// Puts a dial whose probe got a response at the front of the queue.
+    pub(super) fn push_probed(&mut self, token: DialToken, addr: SocketAddr) {
+        self.probes.mark_reachable(&addr);
+        self.queue.push_front((DialTarget::Any(token), addr));
     }
 
-    pub(super) fn on_started(&mut self) {
+    /// Counts a new handshake, and returns the time at which its permit ends.
+    pub(super) fn take_permit(&mut self, at: Instant) -> Instant {
         self.in_flight += 1;
         self.open += 1;
+        at + self.permit_timeout
     }
 
     pub(super) fn release_permit(&mut self) {
@@ -74,16 +89,13 @@ impl Dialer {
         std::mem::take(&mut self.needs_wakeup)
     }
 
-    /// Returns `true` if a dial to the member is queued or probing.
-    pub(super) fn is_queued(&self, member: MemberId) -> bool {
-        let member = DialTarget::Member(member);
-        self.probes.contains(member) || self.queue.iter().any(|(target, _)| *target == member)
+    pub(super) fn is_queued(&self, target: DialTarget, addr: SocketAddr) -> bool {
+        self.queue.contains(&(target, addr))
     }
 
     /// Cancels the dials to a member that have not started a handshake.
     pub(super) fn cancel(&mut self, member: MemberId) {
         let member = DialTarget::Member(member);
-        self.probes.cancel(member);
         self.queue.retain(|(target, _)| *target != member);
     }
 

@@ -20,6 +20,8 @@ pub(crate) struct Endpoint {
     setup: EndpointSetup,
     /// The instant that corresponds to `Mono(0)`.
     origin: Instant,
+    /// The time of the last [`Endpoint::tick`].
+    now: Instant,
 }
 
 impl Endpoint {
@@ -36,7 +38,7 @@ impl Endpoint {
 
         let quic =
             quinn_proto::Endpoint::new(Arc::new(setup.endpoint()), Some(server), false, None);
-        Ok(Self { quic, client, setup, origin })
+        Ok(Self { quic, client, setup, origin, now: origin })
     }
 
     /// Uses this certificate for new links (R14). Existing links keep the old one.
@@ -65,9 +67,14 @@ impl Endpoint {
     }
 
     /// Sets the wall clock for TLS, and converts the monotonic time for quinn.
-    pub(super) fn tick(&self, now: Now) -> Instant {
+    pub(super) fn tick(&mut self, now: Now) -> Instant {
         self.setup.clock.set(now.wall);
-        self.instant(now.mono)
+        self.now = self.instant(now.mono);
+        self.now
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.now
     }
 
     pub(super) fn instant(&self, at: Mono) -> Instant {

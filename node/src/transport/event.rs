@@ -1,7 +1,7 @@
 //! Link events and close reasons.
 
 use crate::types::tags::escaped;
-use ifrit_core::{DisconnectReason, Lane, MemberId};
+use ifrit_core::{DisconnectReason, Lane, LinkError, MemberId};
 use quinn_proto::{ConnectionError, StreamId, TransportErrorCode, VarInt};
 use rustls::AlertDescription;
 use std::{
@@ -15,17 +15,14 @@ use std::{
 pub(crate) enum LinkEvent {
     /// The link to a member is up.
     Up { member: MemberId, certificate: Vec<u8> },
-    /// A dial to a member has started or is already in progress.
-    Dialing { member: MemberId },
-    /// A dial to a member is timing out although it has had a response. [`LinkEvent::Down`] follows,
-    /// unless there is another link.
-    Stalled { member: MemberId },
-    /// The link is gone, or the dial has failed.
+    /// The dial to one address of a member has failed.
+    DialFailed { member: MemberId, addr: SocketAddr, error: LinkError },
+    /// The link is gone.
     Down { member: MemberId },
     /// The address dialled with this token belongs to `member`, and a link to that member is up.
     AddrUp { token: DialToken, member: MemberId },
     /// A dial by address has failed.
-    AddrDown { token: DialToken },
+    AddrDown { token: DialToken, error: LinkError },
     /// A member violated the framing of a lane, and its link was closed.
     Malformed { member: MemberId },
     /// A ping or pong was received.
@@ -45,9 +42,6 @@ pub(crate) enum LinkEvent {
     Finished { stream: StreamKey },
     /// More streams to a member can be opened.
     Available { member: MemberId },
-    /// A member has responded at the address to which its link should move. The new link takes over
-    /// once the active one has been retired at both ends.
-    Replaceable { member: MemberId },
     /// A link is no longer active. Its streams continue.
     Retired { member: MemberId, link: LinkKey },
     /// A peer has refused a dial as a duplicate, although this process has no other link to it.
@@ -162,6 +156,20 @@ pub(super) enum CloseReason {
 impl CloseReason {
     pub(super) fn code(self) -> VarInt {
         VarInt::from_u32(self as u32)
+    }
+}
+
+/// Returns the reason for a dial whose connection has ended with `error`.
+pub(super) fn dial_error(error: &ConnectionError) -> LinkError {
+    // QUIC maps TLS alerts to this range (RFC 9001, section 4.8).
+    let is_alert = |code: TransportErrorCode| (0x100..0x200).contains(&u64::from(code));
+    match error {
+        ConnectionError::TimedOut => LinkError::TimedOut,
+        ConnectionError::TransportError(error) if is_alert(error.code) => LinkError::Authentication,
+        ConnectionError::ConnectionClosed(close) if is_alert(close.error_code) => {
+            LinkError::Authentication
+        }
+        _ => LinkError::Refused,
     }
 }
 

@@ -8,8 +8,8 @@ use super::{
     link::{Direction, Link},
     probe::ProbePacket,
 };
-use crate::limits::{DIAL_SLOT_TIMEOUT, LINKS_MAX};
-use ifrit_core::{MemberId, Now};
+use crate::limits::LINKS_MAX;
+use ifrit_core::{LinkError, MemberId, Now};
 use quinn_proto::Incoming;
 use std::{
     net::{IpAddr, SocketAddr},
@@ -18,45 +18,22 @@ use std::{
 };
 
 impl Transport {
-    /// Dials a member unless a link to it already exists. Emits `Dialing` when the dial starts,
-    /// then `Up` or `Down`.
+    /// Dials one address of a member, unless it has a link or that dial is in progress. Emits `Up` or
+    /// `DialFailed`, unless the dial is cancelled.
     pub(crate) fn dial(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
+        let target = DialTarget::Member(member);
         if member == self.me {
-            self.events.push(LinkEvent::Down { member });
-            return;
-        }
-        if self.is_up(&member) || self.dialer.is_queued(member) {
+            self.fail_dial(target, addr, LinkError::Authentication);
             return;
         }
 
-        if !self.join_dial(member) {
-            self.enqueue(now, DialTarget::Member(member), addr);
-        }
-    }
-
-    /// Like [`Transport::dial`], but replaces a dial that has been without a response for a while.
-    /// That dial may be for an old address, or about to time out after a fault that is over.
-    pub(crate) fn dial_afresh(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
-        let at = self.endpoint.tick(now);
-        let handshake = self.peers.dial(&member).and_then(|slot| self.connections.get(slot));
-        let is_recent = handshake.is_some_and(|link| {
-            link.remote_addr() == addr && at < link.started() + DIAL_SLOT_TIMEOUT
-        });
-
-        if !is_recent {
-            self.cancel_unanswered_dial(member, at);
-        }
-        self.dial(now, member, addr);
-    }
-
-    /// Cancels the dial to a member, unless the member has responded to it. Emits no `Down`.
-    pub(super) fn cancel_unanswered_dial(&mut self, member: MemberId, at: Instant) {
-        self.dialer.cancel(member);
-
-        let is_unanswered =
-            |slot: &usize| self.connections.get(*slot).is_some_and(|link| !link.has_received());
-        if let Some(slot) = self.peers.dial(&member).filter(is_unanswered) {
-            self.close_silently(slot, at, CloseReason::Timeout);
+        let has_addr = |slot: &usize| {
+            self.connections.get(*slot).is_some_and(|link| link.remote_addr() == addr)
+        };
+        let is_pending =
+            self.peers.dials(&member).iter().any(has_addr) || self.dialer.is_queued(target, addr);
+        if !self.is_up(&member) && !is_pending {
+            self.enqueue(now, target, addr);
         }
     }
 
@@ -65,57 +42,27 @@ impl Transport {
         self.enqueue(now, DialTarget::Any(token), addr);
     }
 
-    /// Moves the link to `member` to a new address. Emits `Replaceable` if the member responds
-    /// there, and `Up` once the existing link has ended or been retired.
-    pub(crate) fn move_link(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
-        let at = self.endpoint.tick(now);
-        if !self.is_up(&member) || self.is_dialing(&member) {
-            return;
-        }
-
-        if let Some(link) = self.connect(at, Some(member), addr) {
-            link.set_replacement();
-        }
-    }
-
-    /// Reuses an in-progress handshake with this member, such as a dial to a seed. Returns `false`
-    /// if there is none.
-    fn join_dial(&mut self, member: MemberId) -> bool {
-        let Some(slot) = self.peers.dial(&member) else { return false };
-        if let Some(link) = self.connections.get_mut(slot) {
-            link.set_target(member);
-        }
-        self.events.push(LinkEvent::Dialing { member });
-        true
-    }
-
     fn enqueue(&mut self, now: Now, target: DialTarget, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
         let is_queued = self.dialer.push(target, addr);
         if is_queued {
             self.start_dials(at);
         } else {
-            self.fail_dial(target);
+            self.fail_dial(target, addr, LinkError::Busy);
         }
     }
 
     /// Starts as many queued dials as the limits allow.
     pub(super) fn start_dials(&mut self, at: Instant) {
         while let Some((target, addr)) = self.dialer.pop() {
-            if let DialTarget::Member(member) = target {
-                if self.is_up(&member) || self.join_dial(member) {
-                    continue;
+            match target {
+                DialTarget::Any(token) if self.dialer.probes().is_unreachable(&addr) => {
+                    self.dialer.probes().start(at, token, addr);
+                    self.send_probes(at);
                 }
-                // Reported even if the dial fails immediately: an invalid address is the member's
-                // fault.
-                self.events.push(LinkEvent::Dialing { member });
-            }
-
-            let is_probing = self.dialer.probes().start(at, target, addr);
-            if is_probing {
-                self.send_probes(at);
-            } else {
-                self.start_handshake(at, target, addr);
+                DialTarget::Any(_) | DialTarget::Member(_) => {
+                    self.start_handshake(at, target, addr)
+                }
             }
         }
     }
@@ -124,8 +71,8 @@ impl Transport {
     pub(super) fn send_probes(&mut self, at: Instant) {
         let timed_out =
             self.dialer.probes().poll(at, |to, probe| self.packets.push_probe(to, probe));
-        for target in timed_out {
-            self.fail_dial(target);
+        for (token, addr) in timed_out {
+            self.fail_dial(DialTarget::Any(token), addr, LinkError::TimedOut);
         }
     }
 
@@ -140,59 +87,38 @@ impl Transport {
             ProbePacket::Probe(response) if !self.packets.is_full() => {
                 self.packets.push_answer(from, local, response)
             }
-            ProbePacket::Response(target, addr) => {
-                let may_start = self.dialer.admit_probed(target, addr);
-                if may_start {
-                    self.start_handshake(at, target, addr);
-                }
+            ProbePacket::Response(token, addr) => {
+                self.dialer.push_probed(token, addr);
+                self.start_dials(at);
             }
             ProbePacket::Probe(_) | ProbePacket::Ignored => {}
         }
     }
 
-    /// Starts the handshake of a dial, unless another handshake has reached the member in the
-    /// meantime.
+    /// Creates an outgoing link, which takes a dial permit.
     fn start_handshake(&mut self, at: Instant, target: DialTarget, addr: SocketAddr) {
-        if let Some(member) = target.member()
-            && self.join_dial(member)
-        {
-            return;
-        }
-
-        let Some(link) = self.connect(at, target.member(), addr) else {
-            self.fail_dial(target);
+        let member = target.member();
+        let Some((handle, conn)) = self.endpoint.connect(at, addr, member) else {
+            self.fail_dial(target, addr, LinkError::Unroutable);
             return;
         };
-        if let DialTarget::Any(token) = target {
-            link.add_tokens([token]);
-        }
-    }
-
-    /// Creates an outgoing link, which takes a dial permit. Returns `None` if quinn refuses.
-    fn connect(
-        &mut self,
-        at: Instant,
-        member: Option<MemberId>,
-        addr: SocketAddr,
-    ) -> Option<&mut Link> {
-        let (handle, conn) = self.endpoint.connect(at, addr, member)?;
         tracing::debug!(%addr, ?member, "dialing");
-
         self.counters.dials += 1;
-        self.dialer.on_started();
-        if let Some(member) = member {
-            self.peers.set_dial(member, Some(handle.0));
-        }
 
-        self.connections.insert(handle, Link::new(conn, Direction::Outgoing(member), at));
-        self.connections.get_mut(handle.0)
+        let mut link = Link::new(conn, Direction::Outgoing(member), at);
+        link.hold_permit(self.dialer.take_permit(at));
+        match target {
+            DialTarget::Member(member) => self.peers.add_dial(member, handle.0),
+            DialTarget::Any(token) => link.add_tokens([token]),
+        }
+        self.connections.insert(handle, link);
     }
 
-    fn fail_dial(&mut self, target: DialTarget) {
+    fn fail_dial(&mut self, target: DialTarget, addr: SocketAddr, error: LinkError) {
         self.counters.dials_failed += 1;
         self.events.push(match target {
-            DialTarget::Member(member) => LinkEvent::Down { member },
-            DialTarget::Any(token) => LinkEvent::AddrDown { token },
+            DialTarget::Member(member) => LinkEvent::DialFailed { member, addr, error },
+            DialTarget::Any(token) => LinkEvent::AddrDown { token, error },
         });
     }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Transport,
-    event::{CloseReason, LinkEvent, LinkKey, StreamKey},
+    event::{CloseReason, LinkEvent, LinkKey, StreamKey, dial_error},
     lane::FramingError,
     link::{Link, Stage},
 };
@@ -184,14 +184,11 @@ impl Transport {
         let Some(link) = self.connections.get(slot) else { return };
         match link.stage() {
             Stage::Handshake | Stage::Unconfirmed if at >= link.started() + HANDSHAKE_TIMEOUT => {
-                if let Some(member) = link.target()
-                    && link.has_received()
-                {
-                    self.events.push(LinkEvent::Stalled { member });
-                }
                 self.abort(slot, at, CloseReason::Timeout)
             }
-            Stage::Handshake | Stage::Unconfirmed if at >= link.permit_deadline() => {
+            Stage::Handshake | Stage::Unconfirmed
+                if link.permit_ends().is_some_and(|end| end <= at) =>
+            {
                 self.release_permit(slot)
             }
             Stage::Spare { until } if until <= at => self.on_spare_timeout(slot, at),
@@ -229,6 +226,7 @@ impl Transport {
             self.events.push(LinkEvent::RefusedAsDuplicate);
         }
         if link.stage() != Stage::Up {
+            self.connections.with(slot, |link| link.set_dial_error(dial_error(error)));
             self.on_ended(slot);
             return;
         }
@@ -273,21 +271,21 @@ impl Transport {
         let Some(link) = self.connections.get(slot) else { return };
         let target = link.target();
         let member = link.member();
+        let addr = link.remote_addr();
+        let error = link.dial_error();
 
         match stage {
             Stage::Handshake if link.is_incoming() => self.counters.accepts_failed += 1,
             Stage::Handshake | Stage::Unconfirmed => {
                 self.counters.dials_failed += 1;
-                self.dialer.probes().mark_unreachable(link.remote_addr());
+                match target {
+                    Some(member) => self.events.push(LinkEvent::DialFailed { member, addr, error }),
+                    None => self.dialer.probes().mark_unreachable(addr),
+                }
 
-                if let Some(member) = target.or(member)
-                    && self.peers.active(&member).is_none()
-                {
-                    let is_promoted = self.promote_spare(member);
-                    // The failure of a dial by address has already been reported, as `AddrDown`.
-                    if !is_promoted && target.is_some() {
-                        self.events.push(LinkEvent::Down { member });
-                    }
+                // An incoming link may have been waiting for this dial's outcome.
+                if let Some(member) = member.filter(|member| self.peers.active(member).is_none()) {
+                    self.promote_spare(member);
                 }
             }
             Stage::Up | Stage::Lost => {
@@ -317,7 +315,7 @@ impl Transport {
             self.peers.remove_link(&member, slot);
         }
         for token in link.take_tokens() {
-            self.events.push(LinkEvent::AddrDown { token });
+            self.events.push(LinkEvent::AddrDown { token, error: link.dial_error() });
         }
 
         match stage {

@@ -8,7 +8,7 @@ use super::{
 use crate::limits::*;
 use bytes::Bytes;
 use ifrit_core::{
-    Lane, MemberId, Mono,
+    Lane, LinkError, MemberId, Mono,
     internals::{RateLimit, TokenBucket},
 };
 use quinn_proto::{Connection, ConnectionEvent, Dir, StreamId, Transmit, VarInt};
@@ -70,10 +70,10 @@ pub(super) struct Link {
     certificate: Vec<u8>,
     /// Address dials waiting on this link.
     tokens: Vec<DialToken>,
-    /// Whether the link was dialled to replace an active link.
-    is_replacement: bool,
-    /// Whether the link counts towards the limit on concurrent dials.
-    has_permit: bool,
+    /// The reason to report if the dial ends without a link.
+    dial_error: LinkError,
+    /// Time until which the link counts towards the limit on concurrent dials.
+    permit_ends: Option<Instant>,
     /// Time of the last liveness check, which is triggered by the arrival of a spare link.
     checked: Instant,
     /// Time at which the last ping was sent. Cleared once it is acknowledged.
@@ -84,7 +84,7 @@ pub(super) struct Link {
     needs_prompt_ack: bool,
     /// Rate limit for the peer's pings and pongs, on a clock that starts at `started`.
     pings: TokenBucket,
-    /// Time of the next QUIC ping, while requests or streams are open.
+    /// Time of the next QUIC ping, once the link is retired.
     keep_alive: Option<Instant>,
     lanes_out: [LaneOut; Lane::ALL.len()],
     lanes_in: [Option<LaneIn>; Lane::ALL.len()],
@@ -111,8 +111,8 @@ impl Link {
             member: None,
             certificate: Vec::new(),
             tokens: Vec::new(),
-            is_replacement: false,
-            has_permit: direction != Direction::Incoming,
+            dial_error: LinkError::TimedOut,
+            permit_ends: None,
             checked: started,
             pinged: None,
             last_received: started,
@@ -147,11 +147,6 @@ impl Link {
         self.started
     }
 
-    /// Returns `true` if any packet has arrived since the link was created.
-    pub(super) fn has_received(&self) -> bool {
-        self.last_received > self.started
-    }
-
     pub(super) fn remote_addr(&self) -> SocketAddr {
         self.conn.remote_address()
     }
@@ -179,11 +174,6 @@ impl Link {
         }
     }
 
-    /// Marks this outgoing link as the pending dial to `member`.
-    pub(super) fn set_target(&mut self, member: MemberId) {
-        self.direction = Direction::Outgoing(Some(member));
-    }
-
     pub(super) fn is_incoming(&self) -> bool {
         self.direction == Direction::Incoming
     }
@@ -193,12 +183,12 @@ impl Link {
         self.is_incoming() && self.member.is_none()
     }
 
-    pub(super) fn is_replacement(&self) -> bool {
-        self.is_replacement
+    pub(super) fn dial_error(&self) -> LinkError {
+        self.dial_error
     }
 
-    pub(super) fn set_replacement(&mut self) {
-        self.is_replacement = true;
+    pub(super) fn set_dial_error(&mut self, error: LinkError) {
+        self.dial_error = error;
     }
 
     pub(super) fn add_tokens(&mut self, tokens: impl IntoIterator<Item = DialToken>) {
@@ -209,9 +199,13 @@ impl Link {
         std::mem::take(&mut self.tokens)
     }
 
+    pub(super) fn hold_permit(&mut self, until: Instant) {
+        self.permit_ends = Some(until);
+    }
+
     /// Returns `true` if the link held a dial permit, which the caller must release.
     pub(super) fn take_permit(&mut self) -> bool {
-        std::mem::take(&mut self.has_permit)
+        self.permit_ends.take().is_some()
     }
 
     /// Returns the leaf certificate that the peer has presented.
@@ -252,13 +246,10 @@ impl Link {
         }
     }
 
-    /// Starts or stops periodic QUIC pings. Returns `true` if that changed the link's deadline.
-    pub(super) fn set_keep_alive(&mut self, now: Instant, enabled: bool) -> bool {
-        let is_changed = self.keep_alive.is_some() != enabled;
-        if is_changed {
-            self.keep_alive = enabled.then(|| now + KEEP_ALIVE);
-        }
-        is_changed
+    /// Takes the link out of service, and keeps it alive in place of the core.
+    pub(super) fn retire(&mut self, now: Instant) {
+        self.stage = Stage::Retired;
+        self.keep_alive = Some(now + KEEP_ALIVE);
     }
 
     /// Sends a QUIC ping. [`Link::is_alive`] returns `true` once the ping is acknowledged.
@@ -286,22 +277,19 @@ impl Link {
 
     /// Returns the time at which a pending dial stops counting towards the limit on concurrent
     /// dials.
-    pub(super) fn permit_deadline(&self) -> Instant {
-        let timeout =
-            if self.tokens.is_empty() { DIAL_SLOT_TIMEOUT } else { SEED_DIAL_SLOT_TIMEOUT };
-        self.started + timeout
+    pub(super) fn permit_ends(&self) -> Option<Instant> {
+        self.permit_ends
     }
 
     /// Returns the deadline of the current stage.
     fn stage_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Handshake | Stage::Unconfirmed if self.has_permit => {
-                Some(self.permit_deadline())
+            Stage::Handshake | Stage::Unconfirmed => {
+                Some(self.permit_ends.unwrap_or(self.started + HANDSHAKE_TIMEOUT))
             }
-            Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
             Stage::Spare { until } => Some(until),
-            Stage::Up | Stage::Retired => self.keep_alive,
-            Stage::Lost | Stage::Closed => None,
+            Stage::Retired => self.keep_alive,
+            Stage::Up | Stage::Lost | Stage::Closed => None,
         }
     }
 

@@ -8,7 +8,7 @@
 //! | [`Endpoint`] | the QUIC endpoint, its TLS configuration and its clock |
 //! | [`Connections`] | all [`Link`]s, their deadlines and work queues; isolates panics |
 //! | [`Acceptor`], [`Dialer`] | admission of incoming and outgoing handshakes |
-//! | [`Peers`] | the active, spare and retired links and the dial of each member |
+//! | [`Peers`] | the active, spare and retired links and the dials of each member |
 //! | [`Lanes`] | fair scheduling of the core's frames |
 //! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
 //! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
@@ -108,8 +108,7 @@ impl Transport {
         origin: Instant,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
-        let probes =
-            Probes::new(&identity.root.params.id, &identity.id(), seed.child("knocks").rng());
+        let probes = Probes::new(&identity.root.params.id, seed.child("knocks").rng());
         Ok(Self {
             me: identity.id(),
             endpoint: Endpoint::new(identity, seed, origin, provider)?,
@@ -134,8 +133,10 @@ impl Transport {
         &mut self.acceptor
     }
 
-    pub(crate) fn probes(&mut self) -> &mut Probes {
-        self.dialer.probes()
+    /// Gives handshakes longer to complete while the local member is slow (R34).
+    pub(crate) fn set_slowdown(&mut self, slowdown: u32) {
+        self.acceptor.set_slowdown(slowdown);
+        self.dialer.set_slowdown(slowdown);
     }
 
     pub(crate) fn events(&mut self) -> &mut EventQueue {
@@ -151,9 +152,9 @@ impl Transport {
         Stream::new(&mut self.connections, key)
     }
 
-    /// Returns a handle to a link's flow control and keep-alive settings.
+    /// Returns a handle to a link's flow control.
     pub(crate) fn flow_control(&mut self, key: LinkKey) -> FlowControl<'_> {
-        FlowControl::new(&mut self.connections, &self.endpoint, key)
+        FlowControl::new(&mut self.connections, key)
     }
 
     /// Opens a stream to a member and sends `header` as its first bytes. Returns `None` if there is
@@ -364,20 +365,20 @@ impl Transport {
         }
     }
 
-    /// Closes the active and retired links to a member or, if none is active, cancels an unanswered
-    /// dial to it. A spare link takes over, because it is newer. Only the takeover and the
+    /// Closes the active and retired links to a member or, if none is active, cancels the
+    /// dials to it. A spare link takes over, because it is newer. Only the takeover and the
     /// termination of streams are reported.
     pub(crate) fn abandon(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
         let at = self.endpoint.tick(now);
         tracing::debug!(%member, ?reason, "abandoning link");
 
-        match self.peers.active(&member) {
-            Some(active) => {
-                for slot in [active].into_iter().chain(self.peers.retired(&member)) {
-                    self.close_silently(slot, at, reason.into());
-                }
-            }
-            None => self.cancel_unanswered_dial(member, at),
+        let slots = match self.peers.active(&member) {
+            Some(active) => [active].into_iter().chain(self.peers.retired(&member)).collect(),
+            None => self.peers.dials(&member),
+        };
+        self.dialer.cancel(member);
+        for slot in slots {
+            self.close_silently(slot, at, reason.into());
         }
         self.promote_spare(member);
     }
@@ -423,14 +424,6 @@ impl Transport {
         self.link_to(member).into_iter().chain(self.retired_link(member))
     }
 
-    /// Closes the active link to a member, and reports it as lost.
-    pub(crate) fn abort_link(&mut self, now: Now, member: &MemberId) {
-        let at = self.endpoint.tick(now);
-        if let Some(slot) = self.active(member) {
-            self.abort(slot, at, CloseReason::Duplicate);
-        }
-    }
-
     pub(crate) fn is_up(&self, member: &MemberId) -> bool {
         self.active(member).is_some()
     }
@@ -441,25 +434,10 @@ impl Transport {
             .is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
     }
 
-    /// Returns `true` if the active link to a member comes from [`Transport::move_link`].
-    pub(crate) fn has_moved(&self, member: &MemberId) -> bool {
-        self.active_link(member).is_some_and(Link::is_replacement)
-    }
-
-    /// Returns `true` if a dial to the member is queued or in progress.
-    pub(crate) fn is_dialing(&self, member: &MemberId) -> bool {
-        self.peers.dial(member).is_some() || self.dialer.is_queued(*member)
-    }
-
     /// Returns the member whose active link has this remote address.
     pub(crate) fn member_at(&self, addr: SocketAddr) -> Option<MemberId> {
         let mut links = self.connections.iter().map(|(_, link)| link);
         links.find(|link| link.stage() == Stage::Up && link.remote_addr() == addr)?.member()
-    }
-
-    /// Returns the remote address of the active link to a member.
-    pub(crate) fn addr_of(&self, member: &MemberId) -> Option<SocketAddr> {
-        self.active_link(member).map(Link::remote_addr)
     }
 
     pub(crate) fn counters(&self) -> TransportCounters {

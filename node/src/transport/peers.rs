@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Peers(BTreeMap<MemberId, PeerLinks>);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 struct PeerLinks {
     /// The link that the core uses.
     active: Option<usize>,
     /// Incoming links on standby, oldest first. There can be two: a restarted peer dials this
     /// member both by id and as a seed, and then abandons one of the dials.
     spares: [Option<usize>; 2],
-    /// The outgoing handshake in progress.
-    dial: Option<usize>,
+    /// The outgoing handshakes in progress, at most one per address.
+    dials: Vec<usize>,
     /// The previous active link, while its streams finish.
     retired: Option<usize>,
 }
@@ -24,8 +24,8 @@ impl Peers {
         self.0.get(member)?.active
     }
 
-    pub(super) fn dial(&self, member: &MemberId) -> Option<usize> {
-        self.0.get(member)?.dial
+    pub(super) fn dials(&self, member: &MemberId) -> Vec<usize> {
+        self.0.get(member).map(|peer| peer.dials.clone()).unwrap_or_default()
     }
 
     pub(super) fn retired(&self, member: &MemberId) -> Option<usize> {
@@ -44,8 +44,11 @@ impl Peers {
         self.0.get(member).is_some_and(|peer| peer.active.is_some() || peer.spares != [None; 2])
     }
 
-    pub(super) fn set_dial(&mut self, member: MemberId, slot: Option<usize>) {
-        self.0.entry(member).or_default().dial = slot;
+    pub(super) fn add_dial(&mut self, member: MemberId, slot: usize) {
+        let dials = &mut self.0.entry(member).or_default().dials;
+        if !dials.contains(&slot) {
+            dials.push(slot);
+        }
     }
 
     pub(super) fn set_active(&mut self, member: MemberId, slot: usize) {
@@ -70,8 +73,9 @@ impl Peers {
 
     pub(super) fn remove_link(&mut self, member: &MemberId, slot: usize) {
         let Some(peer) = self.0.get_mut(member) else { return };
-        let PeerLinks { active, spares: [older, newer], dial, retired } = peer;
-        for role in [active, older, newer, dial, retired] {
+        let PeerLinks { active, spares: [older, newer], dials, retired } = peer;
+        dials.retain(|other| *other != slot);
+        for role in [active, older, newer, retired] {
             role.take_if(|other| *other == slot);
         }
 
@@ -83,14 +87,15 @@ impl Peers {
     /// Removes a member, and returns the slots of all its links.
     pub(super) fn remove(&mut self, member: &MemberId) -> impl Iterator<Item = usize> + use<> {
         let peer = self.0.remove(member).unwrap_or_default();
-        [peer.active, peer.dial, peer.retired].into_iter().chain(peer.spares).flatten()
+        [peer.active, peer.retired].into_iter().chain(peer.spares).flatten().chain(peer.dials)
     }
 
     /// Returns the number of active links, and the number of spares and dials.
     #[cfg(test)]
     pub(super) fn count(&self) -> (usize, usize) {
         let active = self.0.values().filter_map(|peer| peer.active);
-        let others = self.0.values().flat_map(|peer| [peer.dial, peer.spares[0], peer.spares[1]]);
-        (active.count(), others.flatten().count())
+        let spares = self.0.values().flat_map(|peer| peer.spares).flatten();
+        let dials = self.0.values().flat_map(|peer| &peer.dials);
+        (active.count(), spares.count() + dials.count())
     }
 }

@@ -2,13 +2,11 @@
 
 use super::{
     connections::Connections,
-    endpoint::Endpoint,
     event::{CloseReason, LinkKey, StreamKey},
     link::Link,
 };
 use crate::limits::{SEND_WINDOW, SEND_WINDOW_EXTRA, STREAM_WINDOW_MAX};
 use bytes::Bytes;
-use ifrit_core::Now;
 use quinn_proto::{Chunks, ReadError, SendStream, StreamId, VarInt, WriteError};
 use std::ops::Range;
 
@@ -223,17 +221,12 @@ impl<'a> Stream<'a> {
 /// The stream credit, windows and keep-alive of a link. Operations do nothing if the link is gone.
 pub(crate) struct FlowControl<'a> {
     connections: &'a mut Connections,
-    endpoint: &'a Endpoint,
     link: LinkKey,
 }
 
 impl<'a> FlowControl<'a> {
-    pub(super) fn new(
-        connections: &'a mut Connections,
-        endpoint: &'a Endpoint,
-        link: LinkKey,
-    ) -> Self {
-        Self { connections, endpoint, link }
+    pub(super) fn new(connections: &'a mut Connections, link: LinkKey) -> Self {
+        Self { connections, link }
     }
 
     /// Records that a stream from the peer was accepted, which may raise the peer's stream credit.
@@ -252,17 +245,6 @@ impl<'a> FlowControl<'a> {
         if self.connections.by_key(self.link).is_some() {
             let window = SEND_WINDOW + (streams * STREAM_WINDOW_MAX).min(SEND_WINDOW_EXTRA);
             self.connections.with(self.link.slot, |link| link.set_send_window(window));
-        }
-    }
-
-    pub(crate) fn set_keep_alive(&mut self, now: Now, enabled: bool) {
-        let at = self.endpoint.tick(now);
-        let Some(link) = self.connections.by_key(self.link) else { return };
-
-        let is_changed = link.set_keep_alive(at, enabled);
-        if is_changed {
-            // The link's deadline is recomputed when it next transmits.
-            self.connections.mark_sender(self.link.slot);
         }
     }
 }

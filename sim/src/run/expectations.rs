@@ -6,7 +6,7 @@ use super::{
 use crate::{invariant::Finding, numbers::plural, scenario::Expect, world::Snapshot};
 use core::{fmt::Display, time::Duration};
 use ifrit_core::{
-    internals::MESSAGE_DIAL_TIMEOUT,
+    internals::DIAL_TIMEOUT,
     view::{State, View},
 };
 use serde::{Deserialize, Serialize};
@@ -236,7 +236,7 @@ impl Checks {
             not_exercised(&format!("only {requested} sent"))
         } else if undeliverable > 0 && is_inconclusive() {
             not_exercised("a recipient was not running")
-        } else if is_inconclusive() && extra.since_send <= MESSAGE_DIAL_TIMEOUT {
+        } else if is_inconclusive() && extra.since_send <= DIAL_TIMEOUT * 2 {
             not_exercised("the run is too short")
         } else {
             format!("{delivered} of {requested}")

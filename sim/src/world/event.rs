@@ -39,10 +39,6 @@ pub(super) enum EventKind {
         ecn: Option<u8>,
         bytes: Rc<[u8]>,
     },
-    /// A datagram could not be sent because there was no link.
-    Unsent {
-        token: u64,
-    },
     /// A disk write has completed.
     Persisted {
         seq: u64,
@@ -137,8 +133,8 @@ pub(super) enum Payload {
 pub(super) struct Dial {
     /// The member listening at the dialled address, if any.
     pub(super) target: Option<usize>,
-    /// The expected peer, or `None` when dialling a seed.
-    pub(super) expect: Option<MemberId>,
+    /// The expected peer and the dialled address, or `None` when dialling a seed.
+    pub(super) expect: Option<(MemberId, SocketAddr)>,
     /// Whether `target` is the expected peer.
     pub(super) is_expected: bool,
     /// Index of the seed being dialled, if any.

@@ -14,7 +14,7 @@ use super::{
 use crate::rng::{CounterRng, Decision};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
-    Action, Command, Input as CoreInput, Lane, MemberId, Mono, Notification, Refused,
+    Action, Command, Input as CoreInput, Lane, LinkError, MemberId, Mono, Notification, Refused,
 };
 use ifrit_node::{Input, Node};
 use std::rc::Rc;
@@ -102,9 +102,6 @@ impl World {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
                 // Only commands can be rejected.
                 self.deliver_quic_input(node, input).ok();
-            }
-            EventKind::Unsent { token } => {
-                self.deliver_event(node, CoreInput::SendFailed { token })
             }
             EventKind::Persisted { seq, write } => {
                 if let Some(write) = write {
@@ -275,11 +272,6 @@ impl World {
             return;
         }
 
-        let is_first_attempt = dial.attempt == 0 && dial.probes == 0;
-        if is_first_attempt && let Some(member) = dial.expect {
-            self.deliver_event(node, CoreInput::Dialing { member });
-        }
-
         if let Some(peer) = self.net.continue_dial(&mut self.schedule, node, dial) {
             self.finish_dial(node, peer, &dial);
         }
@@ -293,14 +285,16 @@ impl World {
     }
 
     fn fail_dial(&mut self, node: usize, dial: &Dial) {
-        self.net.mark_unreachable(node, dial);
         if let Some(seed) = dial.seed {
+            self.net.mark_unreachable(node, dial);
             self.deliver_event(node, CoreInput::SeedDown { seed });
         }
-        if let Some(member) = dial.expect
-            && self.net.cancel_dial(node, &member)
-        {
-            self.deliver_event(node, CoreInput::LinkDown { member });
+
+        if let Some((member, addr)) = dial.expect.filter(|_| self.net.is_wanted(node, dial)) {
+            let is_wrong_member = dial.target.is_some() && !dial.is_expected;
+            let error =
+                if is_wrong_member { LinkError::Authentication } else { LinkError::TimedOut };
+            self.deliver_event(node, CoreInput::DialFailed { member, addr, error });
         }
     }
 
@@ -536,12 +530,12 @@ impl World {
 
     fn execute_action(&mut self, node: usize, action: Action) {
         match action {
-            Action::Datagram { to, token, ref bytes } => {
+            Action::Datagram { to, ref bytes } => {
                 self.digest_action(1, node, Some(&to), bytes);
                 if self.allows_outbound(node, to, Message::Datagram(bytes)) {
                     let peer = self.find_peer(node, &to).unwrap_or(node);
                     self.record_message(node, peer, false, bytes);
-                    self.send_datagram(node, peer, Some(token), bytes);
+                    self.inject_datagram(node, peer, bytes);
                 }
             }
             Action::Packet { to, ref bytes, .. } => {
@@ -561,12 +555,12 @@ impl World {
                     self.net.send_frame(&mut self.schedule, node, peer, lane, bytes);
                 }
             }
-            Action::Dial { member, addr, is_down } => {
+            Action::Dial { member, addr } => {
                 self.digest_action(8, node, Some(&member), &[]);
                 if let Some(peer) = self.find(&member) {
                     self.journal.on_dial(node, peer);
                 }
-                self.dial(node, member, addr, is_down);
+                self.dial(node, member, addr);
             }
             Action::DialSeed { seed } => {
                 self.digest_action(9 + u64::from(seed), node, None, &[]);
@@ -600,16 +594,9 @@ impl World {
         }
     }
 
-    fn send_datagram(&mut self, node: usize, peer: usize, token: Option<u64>, bytes: &[u8]) {
-        let is_sent = self.net.send_datagram(&mut self.schedule, node, peer, bytes);
-        if !is_sent && let Some(token) = token {
-            self.schedule.enqueue(node, self.now(), EventKind::Unsent { token });
-        }
-    }
-
     /// Sends a datagram on behalf of `from`. Does nothing if there is no link.
     pub fn inject_datagram(&mut self, from: usize, to: usize, bytes: &[u8]) {
-        self.send_datagram(from, to, None, bytes);
+        self.net.send_datagram(&mut self.schedule, from, to, bytes);
     }
 
     /// Sends a frame on behalf of `from`. Does nothing if there is no link.
@@ -639,16 +626,10 @@ impl World {
     }
 
     /// Dials a member at its advertised address.
-    fn dial(&mut self, node: usize, member: MemberId, addr: SocketAddr, is_down: bool) {
-        self.net.expect_link(node, member);
-
+    fn dial(&mut self, node: usize, member: MemberId, addr: SocketAddr) {
         let target = self.by_addr.get(&addr).copied().filter(|target| *target != node);
         let is_expected = target.is_some_and(|target| self.identity(target) == member);
-        let dial = Dial::new(target, Some(member), is_expected);
-
-        if is_down {
-            self.net.mark_unreachable(node, &dial);
-        }
+        let dial = Dial::new(target, Some((member, addr)), is_expected);
         self.net.dial(&mut self.schedule, node, dial);
     }
 
@@ -758,7 +739,7 @@ impl World {
         match action {
             AdversaryAction::Datagram(to, bytes) => {
                 let peer = self.find_peer(node, &to).unwrap_or(node);
-                self.send_datagram(node, peer, None, &bytes);
+                self.inject_datagram(node, peer, &bytes);
             }
             AdversaryAction::Packet(to, bytes) => self.send_packet(node, to, &bytes),
             AdversaryAction::Frame(to, lane, bytes) => {
@@ -779,7 +760,7 @@ impl World {
             Effect::Dial(_) | Effect::CloseLink(_) if self.setup.stack != Stack::Core => {}
             Effect::Dial(to) => {
                 if let Some(peer) = self.find(&to) {
-                    self.dial(node, to, self.processes[peer].addr, false);
+                    self.dial(node, to, self.processes[peer].addr);
                 }
             }
             Effect::CloseLink(to) => {

@@ -32,7 +32,6 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::DatesDecide, "future_note", future_note),
     (Bug::LateFires, "paused_observer", paused_observer),
     (Bug::AgesBeforeJoin, "trickling_contact", trickling_contact),
-    (Bug::OwnLoss, "trained_patience", trained_patience),
     (Bug::NoLinkNoMiss, "crash_without_links", crash_without_links),
     (Bug::DownUntold, "down_and_pinging", down_and_pinging),
     (Bug::AccusationsFirst, "push_order", push_order),
@@ -366,29 +365,6 @@ fn trickling_contact() -> Result<(), String> {
         "no valid accusation against the victim",
     )?;
     check(!view.is_skippable(&victim_id), "victim is skippable in the newcomer's view")
-}
-
-/// R5: a member that had heavy packet loss before crashing is detected as quickly as any other.
-fn trained_patience() -> Result<(), String> {
-    let mut world = converged(30, 2);
-    world.net.conditions.member_loss_ppm[3] = 500_000;
-    world.run_for(s(60));
-    // The member's rebuttals have raised the accusation backoff, as any attacker's could. The
-    // backoff decays sooner than a monitor's measurements.
-    world.net.conditions.member_loss_ppm[3] = 0;
-    world.run_for(ifrit_core::internals::BACKOFF_DECAY);
-    let params = world.params();
-    check((0..30).all(|node| world.sees_live(node, 3)), "member was removed before it crashed")?;
-    let crashed = world.now();
-    world.crash(3);
-    let bound = params.ping_period + params.ping_timeout_min * (params.misses(params.loss_ppm) + 1);
-    world.run_for(bound);
-    let id = world.id(3);
-    let accused = |seen: &ifrit_sim::world::Observation| matches!(&seen.notice, Notification::Accused { accusation } if accusation.accused == id);
-    check(
-        world.observations_since(crashed).iter().any(accused),
-        format!("member was not accused within {bound:?}"),
-    )
 }
 
 /// Closes all links, then crashes.

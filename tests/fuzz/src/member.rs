@@ -81,7 +81,7 @@ struct Run {
     /// Epoch of each member's latest note.
     epochs: Vec<u64>,
     sent: Vec<(MemberId, Lane, Vec<u8>)>,
-    tokens: Vec<u64>,
+    dials: Vec<(MemberId, SocketAddr)>,
     /// Probes and answers that the member has sent.
     packets: Vec<Vec<u8>>,
     saved: Vec<u64>,
@@ -131,7 +131,7 @@ impl Run {
             stored,
             epochs: vec![START.0; WORLD.members.len()],
             sent: Vec::new(),
-            tokens: Vec::new(),
+            dials: Vec::new(),
             packets: Vec::new(),
             saved: Vec::new(),
         };
@@ -172,14 +172,14 @@ impl Run {
                     self.sent.push((to, lane, bytes));
                 }
                 Action::Packet { bytes, .. } => self.packets.push(bytes),
-                Action::Datagram { token, .. } => self.tokens.push(token),
+                Action::Dial { member, addr } => self.dials.push((member, addr)),
                 Action::Persist { seq, what } => {
                     if let Persist::EpochCeiling(ceiling) = what {
                         self.stored.epoch_ceiling = ceiling;
                     }
                     self.saved.push(seq);
                 }
-                Action::Dial { .. }
+                Action::Datagram { .. }
                 | Action::DialSeed { .. }
                 | Action::Disconnect { .. }
                 | Action::Notify(_) => {}
@@ -222,7 +222,7 @@ impl Run {
         self.member.view().snapshot(&mut self.stored.records);
         let recorded = self.recorder.is_some();
         (self.member, self.recorder) = start(seeds, &self.stored, &self.notes, self.at(), recorded);
-        self.tokens.clear();
+        self.dials.clear();
         self.saved.clear();
         self.drain();
     }
@@ -315,7 +315,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             run.handle(Input::LinkUp { member: peer.id, certificate });
         }
         5 => run.handle(Input::LinkDown { member: pick_member(choices).id }),
-        6 => run.handle(Input::Dialing { member: pick_member(choices).id }),
+        6 => run.handle(Input::NeedLink { member: pick_member(choices).id }),
         7 => {
             let (from, len) = (choices.below(WORLD.members.len()), usize::from(choices.byte()));
             run.frame(from, lane, choices.bytes(len));
@@ -387,8 +387,12 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             run.handle(Input::PeerAlive { member: pick_member(choices).id, round_trip });
         }
         24 => {
-            if let Some(token) = run.tokens.pop() {
-                run.handle(Input::SendFailed { token });
+            if let Some((member, addr)) = run.dials.pop() {
+                run.handle(Input::DialFailed {
+                    member,
+                    addr,
+                    error: ifrit_core::LinkError::Refused,
+                });
             }
         }
         25 => {

@@ -1,7 +1,7 @@
-//! R5: how dial outcomes affect failure detection.
+//! R5: dials are no evidence for a monitor.
 
 use super::victim::{DialOutcome, Victim};
-use ifrit_core::{Notification, internals::DIAL_PINGS, params::Params};
+use ifrit_core::{Notification, params::Params};
 use std::time::Duration;
 
 /// Returns the time from the first dial to the accusation, or `None` if no accusation occurs within
@@ -21,14 +21,10 @@ fn time_to_accusation(dials: DialOutcome) -> Option<Duration> {
 }
 
 #[test]
-fn r5_failed_and_slow_dials_are_misses_but_queued_dials_are_not() {
+fn r5_outcome_of_a_dial_does_not_affect_the_accusation() {
     let params = Params::derive(&Victim::with_members(0).ca.root().params);
-    let misses = params.misses(params.loss_ppm);
-    let (step, ping) = (Duration::from_millis(20), params.ping_timeout);
-    let failed = time_to_accusation(DialOutcome::Fail).expect("failed dials lead to an accusation");
-    assert!(failed <= ping * misses + step, "{failed:?}");
-    let slow = time_to_accusation(DialOutcome::NoResponse)
-        .expect("unanswered dials lead to an accusation");
-    assert!(slow >= ping * DIAL_PINGS && slow <= ping * (DIAL_PINGS + misses) + step, "{slow:?}");
-    assert_eq!(time_to_accusation(DialOutcome::Queued), None);
+    let failed = time_to_accusation(DialOutcome::Fail).expect("the probes are unanswered");
+
+    assert_eq!(time_to_accusation(DialOutcome::NoResponse), Some(failed));
+    assert!(failed >= params.patience && failed <= params.accusation_time(), "{failed:?}");
 }

@@ -38,8 +38,6 @@ pub(crate) enum DialOutcome {
     Fail,
     /// Dials get no response.
     NoResponse,
-    /// Dials stay queued forever.
-    Queued,
 }
 
 /// The member under attack.
@@ -133,7 +131,7 @@ impl Victim {
         loop {
             let mut dial_target = None;
             match self.member.poll_action() {
-                Action::Dial { member, .. } => dial_target = Some(member),
+                Action::Dial { member, addr } => dial_target = Some((member, addr)),
                 Action::Frame { to, lane, bytes } => {
                     self.sent.entry(to).or_default().push((lane, bytes));
                 }
@@ -145,16 +143,14 @@ impl Victim {
                 | Action::Persist { .. } => {}
                 Action::Wait { .. } => return,
             }
-            let Some(member) = dial_target else { continue };
+            let Some((member, addr)) = dial_target else { continue };
             self.dialed.push(self.now);
-            if self.dials != DialOutcome::Queued {
-                self.member
-                    .handle(self.at(), Input::Dialing { member })
-                    .expect("input is never rejected");
-            }
             if self.dials == DialOutcome::Fail {
                 self.member
-                    .handle(self.at(), Input::LinkDown { member })
+                    .handle(
+                        self.at(),
+                        Input::DialFailed { member, addr, error: ifrit_core::LinkError::Refused },
+                    )
                     .expect("input is never rejected");
             }
         }

@@ -97,7 +97,7 @@ async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
     let request = async {
         loop {
             match client.request(of, "who are you?").await {
-                Err(RequestError::Unreachable | RequestError::Lost) => {}
+                Err(RequestError::Unreachable(_) | RequestError::Lost) => {}
                 result => return result.expect("request succeeds"),
             }
         }

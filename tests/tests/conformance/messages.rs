@@ -86,17 +86,23 @@ pub(crate) async fn undeliverable_message_is_an_error<D: Driver>() {
     let send = |to, len| D::within("send", sender.send(to, vec![0; len]));
     assert_eq!(send(recipient, 1).await, Err(SendError::Refused.into()), "no handler");
     assert_eq!(send(sender.id(), 1).await, Err(SendError::Refused.into()), "no handler");
-    assert_eq!(send(MemberId([7; 32]), 1).await, Err(SendError::Unreachable.into()));
+    assert_eq!(
+        send(MemberId([7; 32]), 1).await,
+        Err(SendError::Unreachable(ifrit_core::LinkError::NotLive).into())
+    );
     let too_large = MessageError::TooLarge { limit: MESSAGE_MAX };
     assert_eq!(send(recipient, MESSAGE_MAX + 1).await, Err(too_large));
 
     cluster.members.remove(2).abort().await.expect("member was running");
     let result = send(recipient, 1).await;
     assert!(
-        matches!(result, Err(MessageError::Send(SendError::Lost | SendError::Unreachable))),
+        matches!(result, Err(MessageError::Send(SendError::Lost | SendError::Unreachable(_)))),
         "{result:?}"
     );
     cluster.converge::<D>().await;
-    assert_eq!(send(recipient, 1).await, Err(SendError::Unreachable.into()));
+    assert_eq!(
+        send(recipient, 1).await,
+        Err(SendError::Unreachable(ifrit_core::LinkError::NotLive).into())
+    );
     cluster.stop::<D>().await;
 }

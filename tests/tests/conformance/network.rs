@@ -168,7 +168,7 @@ pub(crate) async fn request_by_address_returns_responder_id<D: Driver>() {
     let response =
         D::within("request failure", sender.request_addr_with(unused_addr, "hello", timeout)).await;
     assert!(
-        matches!(response, Err(RequestError::Unreachable | RequestError::Timeout)),
+        matches!(response, Err(RequestError::Unreachable(_) | RequestError::Timeout)),
         "{response:?}"
     );
     cluster.converge::<D>().await;

@@ -475,7 +475,7 @@ pub(crate) async fn open_stream_to_unknown_or_down_member_fails_fast<D: Driver>(
     crashed.abort().await.expect("member was running");
     cluster.wait_for_all::<D>("down", move |view| state_of(&view, &id) == Some(State::Down)).await;
     let down = D::within("error", cluster.members[0].open_stream(id)).await;
-    assert_eq!(down.err(), Some(StreamError::Unreachable));
+    assert_eq!(down.err(), Some(StreamError::Unreachable(ifrit_core::LinkError::NotLive)));
     cluster.stop::<D>().await;
 }
 

@@ -295,7 +295,10 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
         let (down, received, response) =
             tokio::join!(biased; down, stream.recv(), client.request_with(id, "", 100 * SECOND));
         assert!(received.is_err() && response == Err(RequestError::Lost), "{response:?}");
-        assert_eq!(client.request(id, "").await, Err(RequestError::Unreachable));
+        assert_eq!(
+            client.request(id, "").await,
+            Err(RequestError::Unreachable(ifrit_core::LinkError::NotLive))
+        );
         assert!(down.elapsed() < SECOND / 10, "{:?}", down.elapsed());
     });
 }

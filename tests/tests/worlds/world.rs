@@ -32,7 +32,6 @@ enum Logged {
     Down(MemberId),
     SeedUp(MemberId),
     SeedDown,
-    Unsent(u64),
     Acked(MemberId),
     Written(u32),
     Persisted(u64),
@@ -95,8 +94,7 @@ impl StateMachine for Toy {
             | Input::Packet { .. }
             | Input::Send { .. }
             | Input::SetInbox(_)
-            | Input::LinkUsed { .. }
-            | Input::CloseLink { .. }
+            | Input::NeedLink { .. }
             | Input::RunQueueDelay(_) => {
                 return Ok(());
             }
@@ -112,11 +110,9 @@ impl StateMachine for Toy {
             }
             Input::Frame { from, lane, bytes } => Logged::Frame(from, lane, bytes.to_vec()),
             Input::LinkUp { member, .. } => Logged::Up(member),
-            Input::Dialing { .. } => return Ok(()),
-            Input::LinkDown { member } => Logged::Down(member),
+            Input::LinkDown { member } | Input::DialFailed { member, .. } => Logged::Down(member),
             Input::SeedUp { member, .. } => Logged::SeedUp(member),
             Input::SeedDown { .. } => Logged::SeedDown,
-            Input::SendFailed { token } => Logged::Unsent(token),
             Input::PeerAlive { member, .. } => Logged::Acked(member),
             Input::Written { bytes, .. } => Logged::Written(bytes),
             Input::Persisted { seq } => Logged::Persisted(seq),
@@ -128,9 +124,9 @@ impl StateMachine for Toy {
 
     fn poll_action(&mut self) -> Action {
         match self.pending.pop_front().unwrap_or(ToyAction::Wait(None)) {
-            ToyAction::Datagram(to, bytes) => Action::Datagram { to, token: 7, bytes },
+            ToyAction::Datagram(to, bytes) => Action::Datagram { to, bytes },
             ToyAction::Frame(to, lane, bytes) => Action::Frame { to, lane, bytes },
-            ToyAction::Dial(member, addr) => Action::Dial { member, addr, is_down: false },
+            ToyAction::Dial(member, addr) => Action::Dial { member, addr },
             ToyAction::Seed => Action::DialSeed { seed: 0 },
             ToyAction::Disconnect(member) => {
                 Action::Disconnect { member, reason: DisconnectReason::Idle }
@@ -266,11 +262,11 @@ fn lost_ping_triggers_probe() {
 }
 
 #[test]
-fn send_without_link_fails() {
+fn datagram_without_link_is_dropped() {
     let mut world = world(2);
     send_command(&mut world, 0, b'p', 1, &[]);
     world.run_for(MS);
-    assert_eq!(logged(&world, 0), [Logged::Unsent(7)]);
+    assert_eq!(logged(&world, 1), []);
 }
 
 #[test]

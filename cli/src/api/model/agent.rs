@@ -40,7 +40,7 @@ impl From<&Monitored> for MonitoredRow {
             min_ms: known(trip.min),
             max_ms: known(trip.max),
             misses: monitored.misses,
-            loss_percent: f64::from(monitored.loss_ppm) / 1e4,
+            loss_percent: monitored.recent.loss_percent().unwrap_or(0).into(),
         }
     }
 }

@@ -246,7 +246,7 @@ fn describe(root: &Root, params: &Params, open: bool) -> String {
            lease        a silent member is removed after {}",
         if open { "" } else { &guarantees },
         format_duration(params.patience),
-        format_duration(params.expected_detection(params.loss_ppm)),
+        format_duration(params.expected_detection()),
         format_duration(params.lease),
     )
 }

@@ -5,7 +5,7 @@ use crate::{
     app::{
         Session,
         api::{Failure, RequestError, RequestId, RequestToken},
-        dials::{AddressError, LinkUse, Waiter},
+        dials::{LinkUse, Waiter},
         event::NodeEvent,
         io::{Io, Owner},
         stream_type::{self, REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
@@ -15,7 +15,7 @@ use crate::{
     types::name::Name,
 };
 use bytes::{Buf, Bytes};
-use ifrit_core::{MemberId, Mono};
+use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -213,12 +213,13 @@ impl OutgoingRequests {
         match to {
             // A ping is still sent, because it serves to check the membership verdict.
             Target::Member(member) if io.view.is_gone(&member) => {
-                return Err(RequestError::Unreachable);
+                return Err(RequestError::Unreachable(LinkError::NotLive));
+            }
+            Target::Member(member) | Target::Echo(member) if io.is_unknown(&member) => {
+                return Err(RequestError::UnknownMember);
             }
             Target::Member(member) | Target::Echo(member) => {
-                let addrs =
-                    io.dials.admit(io.now, member, io.transport, io.view).map_err(request_error)?;
-                io.dials.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
+                io.dials.wait_for_stream(member, Waiter::Request(id))
             }
             Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
         }
@@ -272,7 +273,7 @@ impl OutgoingRequests {
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
         }
-        io.dials.wait_for_stream(io.now, to, Waiter::Request(id), None, io.transport);
+        io.dials.wait_for_stream(to, Waiter::Request(id));
     }
 
     fn next_id(&mut self) -> RequestId {
@@ -289,7 +290,7 @@ impl OutgoingRequests {
         let Some(stream) = io.open_stream(to, header, Owner::Out(id)) else { return false };
 
         io.dials.remove_waiter(&to, Waiter::Request(id));
-        io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
+        io.uses.begin(stream.link, LinkUse::Request, io.transport);
         if let Some(request) = self.requests.get_mut(&id) {
             request.stream = Some(stream);
         }
@@ -426,7 +427,7 @@ impl OutgoingRequests {
                 if result.is_err() || !request.finished {
                     io.transport.stream(stream).abandon(Reset::Dropped);
                 }
-                io.uses.end(io.now, stream.link, LinkUse::Request, io.transport);
+                io.uses.end(stream.link, LinkUse::Request, io.transport);
             }
             (None, Target::Member(to) | Target::Echo(to)) => {
                 io.dials.remove_waiter(&to, Waiter::Request(id))
@@ -448,14 +449,6 @@ impl OutgoingRequests {
         if let Some(to) = from {
             io.dials.set_ready(to);
         }
-    }
-}
-
-/// Returns the error for a request whose recipient cannot be dialled.
-fn request_error(error: AddressError) -> RequestError {
-    match error {
-        AddressError::Unknown => RequestError::UnknownMember,
-        AddressError::Unreachable => RequestError::Unreachable,
     }
 }
 

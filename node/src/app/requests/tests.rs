@@ -6,6 +6,7 @@ use crate::{
     transport::tests::world::{World, addr, authority, id, identity},
 };
 use bytes::Bytes;
+use ifrit_core::LinkError;
 use ifrit_core::MemberId;
 use std::{net::SocketAddr, time::Duration};
 
@@ -210,98 +211,11 @@ fn requests_to_unreachable_member_fail() {
         [send_request(&mut world, 1, 9, b"1", LONG), send_request(&mut world, 1, 9, b"2", LONG)];
     for request in requests {
         world.until(|world| !results(world, 1, request).is_empty());
-        assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
+        assert_eq!(
+            results(&mut world, 1, request),
+            [Err(RequestError::Unreachable(LinkError::TimedOut))]
+        );
     }
-    // A third request immediately afterwards does not trigger another dial.
-    let dials = world.end(1).transport.counters().dials;
-    let request = send_request(&mut world, 1, 9, b"3", LONG);
-    world.settle();
-    assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
-    assert_eq!(world.end(1).transport.counters().dials, dials);
-}
-
-/// Has member 1 dial member 2, unless it already does, and loses all packets after the first
-/// response. Returns just before the dial times out.
-fn stall_dial(world: &mut World) {
-    let received = world.end(1).transport.counters().datagrams_in;
-    let timeout = world.now + HANDSHAKE_TIMEOUT;
-    world.dial(1, 2);
-    world.until(|world| world.wire.values().any(|(from, _, _)| *from == addr(2)));
-
-    world.blackholed.insert(2);
-    world.run(timeout.since(world.now) - Duration::from_millis(1));
-    world.blackholed.clear();
-    assert!(world.end(1).transport.counters().datagrams_in > received);
-    assert!(world.end(1).transport.is_dialing(&id(2)));
-}
-
-#[test]
-fn request_survives_a_handshake_that_stalled_before_it_was_sent() {
-    let mut world = World::new(2);
-    stall_dial(&mut world);
-
-    let request = send_request(&mut world, 1, 2, b"?", LONG);
-    let token = wait_for_request(&mut world, 2);
-    respond(&mut world, 2, token, Ok(vec![]));
-    assert_eq!(wait_for_result(&mut world, 1, request), Ok(vec![]));
-}
-
-#[test]
-fn second_stalled_handshake_fails_the_request_but_not_the_next_one() {
-    let mut world = World::new(2);
-    stall_dial(&mut world);
-    let request = send_request(&mut world, 1, 2, b"?", LONG);
-
-    world.until(|world| world.end(1).transport.counters().dials == 2);
-    stall_dial(&mut world);
-    world.until(|world| !results(world, 1, request).is_empty());
-    assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
-    assert_eq!(world.end(1).transport.counters().dials, 2);
-
-    send_request(&mut world, 1, 2, b"?", LONG);
-    wait_for_request(&mut world, 2);
-}
-
-#[test]
-fn other_addresses_are_tried_before_a_stalled_one_is_dialled_again() {
-    let mut world = World::new(3);
-    world.end(1).view.stale = vec![addr(3)];
-    let start = world.now;
-    // The host at the first address responds with a Retry packet, and then ignores the handshake.
-    world.require_validation(3);
-
-    send_request(&mut world, 1, 2, b"?", LONG);
-    world.until(|world| world.end(3).transport.counters().retries == 1);
-    world.deaf.insert(3);
-
-    wait_for_request(&mut world, 2);
-    let elapsed = world.now.since(start);
-    let after_first_timeout = HANDSHAKE_TIMEOUT..HANDSHAKE_TIMEOUT + Duration::from_millis(200);
-    assert!(after_first_timeout.contains(&elapsed), "{elapsed:?}");
-}
-
-#[test]
-fn request_survives_a_handshake_that_stalled_at_a_previous_address() {
-    let mut world = World::new(3);
-    world.require_validation(3);
-    let now = world.at();
-    world.end(1).transport.dial(now, id(2), addr(3));
-    world.until(|world| world.end(3).transport.counters().retries == 1);
-    world.deaf.insert(3);
-    world.until(|world| world.end(1).transport.counters().datagrams_in > 0);
-
-    let request = send_request(&mut world, 1, 2, b"last", LONG);
-    assert_arrives(&mut world, request);
-}
-
-#[test]
-fn dial_falls_back_to_next_address() {
-    let mut world = World::new(2);
-    world.end(1).view.stale = vec![addr(77)];
-    let request = send_request(&mut world, 1, 2, b"?", LONG);
-    let token = wait_for_request(&mut world, 2);
-    respond(&mut world, 2, token, Ok(vec![]));
-    assert_eq!(wait_for_result(&mut world, 1, request), Ok(vec![]));
 }
 
 #[test]
@@ -459,19 +373,6 @@ fn unsent_requests_survive_the_loss_of_the_link_dialled_for_them() {
     let last = queue_requests(&mut world);
 
     lose_link(&mut world, last);
-    assert_arrives(&mut world, last);
-}
-
-#[test]
-fn unsent_requests_survive_another_stalled_handshake_after_a_working_link() {
-    let mut world = World::new(2);
-    stall_dial(&mut world);
-    let last = queue_requests(&mut world);
-
-    lose_link(&mut world, last);
-    assert_eq!(results(&mut world, 1, last), []);
-
-    stall_dial(&mut world);
     assert_arrives(&mut world, last);
 }
 
@@ -653,10 +554,16 @@ fn request_by_address_identifies_responder() {
 fn failed_request_by_address_reports_one_result() {
     let mut world = World::new(1);
     let unreachable = send_to_addr(&mut world, 1, addr(9));
-    assert_eq!(wait_for_result(&mut world, 1, unreachable), Err(RequestError::Unreachable));
+    assert_eq!(
+        wait_for_result(&mut world, 1, unreachable),
+        Err(RequestError::Unreachable(LinkError::TimedOut))
+    );
     assert_eq!(responder(&mut world, 1, unreachable), None);
     let to_self = send_to_addr(&mut world, 1, addr(1));
-    assert_eq!(wait_for_result(&mut world, 1, to_self), Err(RequestError::Unreachable));
+    assert_eq!(
+        wait_for_result(&mut world, 1, to_self),
+        Err(RequestError::Unreachable(LinkError::Authentication))
+    );
     let cancelled = send_to_addr(&mut world, 1, addr(9));
     let now = world.at();
     let end = world.end(1);
@@ -670,7 +577,10 @@ fn failed_request_by_address_reports_one_result() {
     let outsider = identity(&authority(1), 7);
     world.start_as(7, &outsider);
     let foreign = send_to_addr(&mut world, 1, addr(7));
-    assert_eq!(wait_for_result(&mut world, 1, foreign), Err(RequestError::Unreachable));
+    assert_eq!(
+        wait_for_result(&mut world, 1, foreign),
+        Err(RequestError::Unreachable(LinkError::Authentication))
+    );
 }
 
 #[test]

@@ -146,7 +146,7 @@ impl Credit {
         self.extra += growth;
         share.pending.insert(key, window.granted);
 
-        io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
+        io.uses.set_extra_window(key.link, share.extra, io.transport);
         self.send(to, key.link, io);
     }
 
@@ -160,7 +160,7 @@ impl Credit {
         share.extended_streams -= u64::from(is_extended);
 
         io.transport.flow_control(key.link).scale_send_window(share.extended_streams);
-        io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
+        io.uses.set_extra_window(key.link, share.extra, io.transport);
     }
 
     /// Sends as many of a link's pending grants as flow control allows. Discards them if the peer

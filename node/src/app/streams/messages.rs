@@ -11,7 +11,7 @@ use super::credit::{Credit, Window};
 use crate::{
     app::{
         api::{StreamError, StreamId},
-        dials::{AddressError, LinkUse, Waiter},
+        dials::{LinkUse, Waiter},
         event::{NodeEvent, StreamEvent},
         io::{Io, Owner},
         stream_type,
@@ -21,7 +21,7 @@ use crate::{
     types::name::Name,
 };
 use bytes::Bytes;
-use ifrit_core::{MemberId, Mono};
+use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -176,25 +176,23 @@ impl Messages {
         is_closed: bool,
         io: &mut Io<'_>,
     ) -> StreamId {
-        let admitted = match io.dials.admit(io.now, to, io.transport, io.view) {
-            _ if is_closed => Err(StreamError::Stopped),
-            _ if self.is_full(&to, LinkUse::LocalStream) => Err(StreamError::Busy),
-            // A link to a crashed member can take a minute to time out, and the stream's own
-            // timeout no longer applies once the stream is open.
-            Ok(_) if io.view.is_gone(&to) || !io.view.admits(&to) => Err(StreamError::Unreachable),
-            Ok(addrs) => Ok(addrs),
-            Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
-            Err(AddressError::Unreachable) => Err(StreamError::Unreachable),
+        let error = if is_closed {
+            Some(StreamError::Stopped)
+        } else if self.is_full(&to, LinkUse::LocalStream) {
+            Some(StreamError::Busy)
+        } else if io.is_unknown(&to) {
+            Some(StreamError::UnknownMember)
+        } else if io.view.is_gone(&to) || !io.view.admits(&to) {
+            Some(StreamError::Unreachable(LinkError::NotLive))
+        } else {
+            None
         };
-        let addrs = match admitted {
-            Ok(addrs) => addrs,
-            Err(error) => {
-                let id = self.next_id();
-                let failed = StreamEvent::Connected { id, result: Err(error) };
-                io.events.push_back(NodeEvent::Stream(failed));
-                return id;
-            }
-        };
+        if let Some(error) = error {
+            let id = self.next_id();
+            let failed = StreamEvent::Connected { id, result: Err(error) };
+            io.events.push_back(NodeEvent::Stream(failed));
+            return id;
+        }
 
         let id = self.add(to, LinkUse::LocalStream, None);
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
@@ -204,7 +202,7 @@ impl Messages {
             stream.name = name;
         }
 
-        io.dials.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
+        io.dials.wait_for_stream(to, Waiter::Stream(id));
         id
     }
 
@@ -216,7 +214,7 @@ impl Messages {
         let Some(key) = io.open_stream(to, header, Owner::Messages(id)) else { return false };
 
         io.dials.remove_waiter(&to, Waiter::Stream(id));
-        io.uses.begin(io.now, key.link, LinkUse::LocalStream, io.transport);
+        io.uses.begin(key.link, LinkUse::LocalStream, io.transport);
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.key = Some(key);
             if let Some(at) = stream.deadline.take() {
@@ -252,7 +250,7 @@ impl Messages {
         }
 
         let id = self.add(from, LinkUse::RemoteStream, Some(key));
-        io.uses.begin(io.now, key.link, LinkUse::RemoteStream, io.transport);
+        io.uses.begin(key.link, LinkUse::RemoteStream, io.transport);
 
         tracing::trace!(?id, %from, "accepted stream");
         io.counters.streams_in += 1;
@@ -494,7 +492,7 @@ impl Messages {
         if let Some(key) = stream.key {
             io.streams.remove(key);
             self.credit.release(key, &stream.window, io);
-            io.uses.end(io.now, key.link, stream.initiator, io.transport);
+            io.uses.end(key.link, stream.initiator, io.transport);
         }
     }
 

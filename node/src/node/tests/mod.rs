@@ -1,7 +1,7 @@
 //! Tests of full nodes with the real core and real TLS, on a simulated network in virtual time.
 
+mod links;
 pub(crate) mod network;
-mod seed_links;
 mod succession;
 
 use self::network::*;
@@ -381,7 +381,10 @@ fn departure_is_unheard_if_the_link_is_lost() {
     world.crash(1);
     world.handle(2, Input::Command(Command::Leave));
 
-    world.call(2, |node, now| node.transport.abort_link(now, &id(1)));
+    world.call(2, |node, now| {
+        node.transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
+        node.core(now, CoreInput::LinkDown { member: id(1) }).unwrap();
+    });
     world.until(|world| world.ends[&2].has_left());
     assert!(world.ends[&2].is_departure_unheard());
 }

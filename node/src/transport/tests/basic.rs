@@ -2,10 +2,10 @@
 
 use super::world::*;
 use crate::{
-    limits::{CONTACTS_MAX, DIAL_PROBE_BYPASS_INTERVAL, DIAL_PROBES, DIALS_MAX},
+    limits::{CONTACTS_MAX, DIAL_PROBES, DIALS_MAX},
     transport::{DialToken, LinkEvent},
 };
-use ifrit_core::{DisconnectReason, Lane};
+use ifrit_core::{DisconnectReason, Lane, LinkError};
 use std::time::Duration;
 
 #[test]
@@ -215,7 +215,7 @@ fn peer_restarted_at_new_address_can_dial_by_id_and_address() {
         });
         world.run(Duration::from_secs(5));
         assert_eq!(world.end(3).link_states(id(2)), [true], "seed first: {seed_first}");
-        assert!(!world.end(3).saw(&LinkEvent::AddrDown { token: DialToken::Request(7) }));
+        assert_eq!(world.end(3).time_of(|event| matches!(event, LinkEvent::AddrDown { .. })), None);
         assert_eq!(world.end(2).link_states(id(1)), [true, false, true]);
     }
 }
@@ -245,7 +245,9 @@ fn dial_to_self_fails() {
     world.until(|world| world.end(1).link_states(id(1)) == [false]);
     let now = world.at();
     world.end(1).transport.dial_addr(now, DialToken::Request(0), addr(1));
-    world.until(|world| world.end(1).saw(&LinkEvent::AddrDown { token: DialToken::Request(0) }));
+    let failed =
+        LinkEvent::AddrDown { token: DialToken::Request(0), error: LinkError::Authentication };
+    world.until(|world| world.end(1).saw(&failed));
     assert_eq!(world.end(1).link_states(id(1)), [false]);
 }
 
@@ -259,57 +261,52 @@ fn unanswered_dial_times_out() {
 }
 
 #[test]
-fn unreachable_peer_is_probed_before_redial() {
+fn unreachable_seed_is_probed_before_redial() {
     let mut world = World::new(2);
     world.blackholed.insert(2);
-    let failed_dial_bytes = |world: &mut World| {
-        let (sent, ups) =
-            (world.end(1).transport.counters().bytes_out, world.end(1).link_states(id(2)).len());
-        world.dial(1, 2);
-        world.until(|world| world.end(1).link_states(id(2)).len() > ups);
+    let dial_bytes = |world: &mut World| {
+        let now = world.at();
+        let sent = world.end(1).transport.counters().bytes_out;
+        world.end(1).events.clear();
+        world.end(1).transport.dial_addr(now, DialToken::Request(0), addr(2));
+
+        world.until(|world| !world.end(1).events.is_empty());
         world.end(1).transport.counters().bytes_out - sent
     };
-    assert!(failed_dial_bytes(&mut world) > 6_000, "first dial should attempt a full handshake");
+
+    assert!(dial_bytes(&mut world) > 6_000, "first dial should attempt a full handshake");
     for _ in 0..3 {
-        assert_eq!(failed_dial_bytes(&mut world), u64::from(DIAL_PROBES) * 24);
+        assert_eq!(dial_bytes(&mut world), u64::from(DIAL_PROBES) * 16);
     }
+
     world.blackholed.clear();
     let before = world.now;
-    world.dial(1, 2);
-    world.until(|world| world.linked(1, 2));
+    dial_bytes(&mut world);
+    assert!(world.linked(1, 2));
     assert!(world.now.since(before) <= RTT * 4, "{:?}", world.now.since(before));
-    // A different member now has member 3's address, and ignores dial probes meant for member 3.
-    world.blackholed.insert(3);
-    let now = world.at();
-    world.end(1).transport.dial(now, id(3), addr(3));
-    world.until(|world| world.end(1).link_states(id(3)) == [false]);
-    world.blackholed.clear();
-    let identity = identity(&world.authority, 4);
-    world.start_as(3, &identity);
-    let dials = world.end(1).transport.counters().dials;
-    world.dial(1, 3);
-    world.until(|world| world.end(1).link_states(id(3)) == [false; 2]);
-    assert_eq!(world.end(1).transport.counters().dials, dials);
-    // Eventually a dial skips the probe, in case probes are being dropped.
-    world.run(DIAL_PROBE_BYPASS_INTERVAL);
-    world.dial(1, 3);
-    world.until(|world| world.end(1).link_states(id(3)) == [false; 3]);
-    assert_eq!(world.end(1).transport.counters().dials, dials + 1);
 }
 
 #[test]
-fn queued_dial_is_reported_when_it_starts() {
-    let mut world = World::new(1);
-    let last = DIALS_MAX as u8 + 10;
-    for n in 10..=last {
-        world.dial(1, n);
-    }
-    world.run(Duration::from_millis(10));
-    let dialing = |member| LinkEvent::Dialing { member };
-    assert!((10..last).all(|n| world.end(1).saw(&dialing(id(n)))));
-    assert!(!world.end(1).saw(&dialing(id(last))));
-    world.until(|world| world.end(1).saw(&dialing(id(last))));
-    assert!(world.end(1).link_states(id(last)).is_empty());
+fn first_link_ends_the_dials_to_other_addresses() {
+    let mut world = World::new(2);
+    let now = world.at();
+    world.end(1).transport.dial(now, id(2), addr(77));
+    world.dial(1, 2);
+
+    world.run(Duration::from_secs(15));
+    assert_eq!(world.end(1).link_states(id(2)), [true]);
+    assert_eq!(world.end(1).transport.endpoint.open_connections(), 1);
+}
+
+#[test]
+fn silent_dial_does_not_delay_an_incoming_link() {
+    let mut world = World::new(2);
+    let now = world.at();
+    world.end(1).transport.dial(now, id(2), addr(77));
+    world.dial(2, 1);
+
+    world.run(RTT * 3);
+    assert!(world.linked(1, 2));
 }
 
 #[test]

@@ -1,10 +1,6 @@
 //! Checks that the examples in WIRE.md match the actual encoding byte for byte.
 
-use super::world::id;
-use crate::transport::{
-    lane::LaneOut,
-    probe::{id_prefix, word},
-};
+use crate::transport::{lane::LaneOut, probe::word};
 use data_encoding::HEXLOWER;
 use ifrit_core::{Lane, NetworkId, internals::FRAME_CLOCK_REQUEST};
 use std::{fs, path::Path};
@@ -25,10 +21,7 @@ pub(crate) fn assert_wire_vector(name: &str, bytes: &[u8]) {
 #[test]
 fn packets_and_lanes_match_wire_vectors() {
     let network = NetworkId([3; 32]);
-    assert_wire_vector(
-        "packet knock",
-        [word(&network, 0), id_prefix(&id(2)), [9; 8]].as_flattened(),
-    );
+    assert_wire_vector("packet knock", [word(&network, 0), [9; 8]].as_flattened());
     assert_wire_vector("packet knock-answer", [word(&network, 1), [9; 8]].as_flattened());
     let mut lane = LaneOut::default();
     lane.push(&[FRAME_CLOCK_REQUEST]).expect("lane should have capacity");

@@ -33,8 +33,6 @@ pub(crate) struct FakeView {
     limit: u8,
     pub(crate) admits: bool,
     pub(crate) is_gone: bool,
-    /// Stale addresses, which are tried first.
-    pub(crate) stale: Vec<SocketAddr>,
     pub(crate) ring_neighbours: Vec<u8>,
 }
 
@@ -55,10 +53,8 @@ impl Directory for FakeView {
         self.is_gone
     }
 
-    fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
-        let mut addrs = self.stale.clone();
-        addrs.push(addr(member.0[0]));
-        (member.0[0] < self.limit).then_some(addrs)
+    fn is_known(&self, member: &MemberId) -> bool {
+        member.0[0] < self.limit
     }
 
     fn key(&self, member: &MemberId) -> Option<PublicKey> {
@@ -97,11 +93,15 @@ impl End {
         self.events.iter().any(|(_, seen)| seen == event)
     }
 
-    /// Returns the link events for `member` in order: `true` for up, `false` for down.
+    /// Returns the link events for `member` in order: `true` for up, `false` for down or a failed dial.
     pub(crate) fn link_states(&self, member: MemberId) -> Vec<bool> {
         let state_of = |event: &LinkEvent| match event {
             LinkEvent::Up { member: of, .. } if *of == member => Some(true),
-            LinkEvent::Down { member: of } if *of == member => Some(false),
+            LinkEvent::Down { member: of } | LinkEvent::DialFailed { member: of, .. }
+                if *of == member =>
+            {
+                Some(false)
+            }
             _ => None,
         };
         self.events.iter().filter_map(|(_, event)| state_of(event)).collect()
@@ -139,7 +139,15 @@ impl Host for End {
             }
             while let Some(event) = self.transport.events().pop() {
                 self.session(now).on_link_event(&event);
+                if let LinkEvent::DialFailed { member, error, .. } = event {
+                    self.session(now).on_link_result(member, Err(error));
+                }
                 self.events.push((now.mono, event));
+                busy = true;
+            }
+            // The core's part: every member has one address.
+            while let Some(member) = self.app.next_needed_link() {
+                self.transport.dial(now, member, addr(member.0[0]));
                 busy = true;
             }
             while self.session(now).read(64 * 1024).is_some() {
@@ -193,13 +201,7 @@ impl World {
             frames: Vec::new(),
             app: App::new(AppSigner::new(identity), &Limits::default(), None),
             app_events: Vec::new(),
-            view: FakeView {
-                is_gone: false,
-                limit: 50,
-                admits: true,
-                stale: Vec::new(),
-                ring_neighbours: Vec::new(),
-            },
+            view: FakeView { is_gone: false, limit: 50, admits: true, ring_neighbours: Vec::new() },
             blocked_lanes: BTreeSet::new(),
         };
         self.ends.insert(n, end);
@@ -214,12 +216,6 @@ impl World {
     pub(crate) fn dial(&mut self, from: u8, to: u8) {
         let now = self.at();
         self.end(from).transport.dial(now, id(to), addr(to));
-    }
-
-    /// Makes member `n` respond to new handshakes with a Retry packet.
-    pub(crate) fn require_validation(&mut self, n: u8) {
-        let now = self.now;
-        self.end(n).transport.acceptor().require_validation(now);
     }
 
     pub(crate) fn frame(&mut self, from: u8, to: u8, lane: Lane, bytes: &[u8]) {

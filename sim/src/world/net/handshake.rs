@@ -6,7 +6,7 @@ use crate::world::{
     event::{Dial, EventKind, Link, LinkEvent},
     schedule::Schedule,
 };
-use core::time::Duration;
+use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::internals::{DIAL_PROBE_TIMEOUT, DIAL_PROBES};
 
@@ -19,8 +19,8 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// attempt.
 const INITIAL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Sizes of a dial probe and its response, in bytes (see `node/src/transport/probe.rs`).
-const PROBE_BYTES: u64 = 52;
+/// Sizes of a seed probe and its response, in bytes (see `node/src/transport/probe.rs`).
+const PROBE_BYTES: u64 = 44;
 const PROBE_RESPONSE_BYTES: u64 = 44;
 
 /// Size of a client's padded Initial packet, which is the cost of each unanswered attempt.
@@ -40,7 +40,7 @@ impl Dial {
     /// Creates a dial that has not started yet.
     pub(in crate::world) fn new(
         target: Option<usize>,
-        expect: Option<MemberId>,
+        expect: Option<(MemberId, SocketAddr)>,
         is_expected: bool,
     ) -> Self {
         Self {
@@ -58,14 +58,9 @@ impl Dial {
 }
 
 impl Net {
-    /// Records that the state machine is waiting for a link to `member`.
-    pub(in crate::world) fn expect_link(&mut self, node: usize, member: MemberId) {
-        self.endpoints[node].dialing.insert(member);
-    }
-
-    /// Cancels a pending dial to `member`. Returns `true` if a dial was pending.
-    pub(in crate::world) fn cancel_dial(&mut self, node: usize, member: &MemberId) -> bool {
-        self.endpoints[node].dialing.remove(member)
+    /// Cancels the pending dials to `member`.
+    pub(in crate::world) fn cancel_dial(&mut self, node: usize, member: &MemberId) {
+        self.endpoints[node].dialing.remove(member);
     }
 
     pub(in crate::world) fn is_wanted(&self, node: usize, dial: &Dial) -> bool {
@@ -79,6 +74,9 @@ impl Net {
         dial.count = (1 << 62) | (*dials << 4);
 
         dial.started = schedule.now() + self.conditions.dial_delay;
+        if let Some((member, _)) = dial.expect {
+            self.endpoints[node].dialing.entry(member).or_insert(dial.started);
+        }
         schedule_link_event(schedule, node, dial.started, LinkEvent::Dial(dial.into()));
     }
 
@@ -110,7 +108,9 @@ impl Net {
         }
 
         if dial.flights == 0 {
-            if self.endpoints[node].unreachable.contains(&dial.address_key(node)) {
+            if dial.seed.is_some()
+                && self.endpoints[node].unreachable.contains(&dial.address_key(node))
+            {
                 self.send_dial_probe(schedule, node, dial);
                 return None;
             }
@@ -152,13 +152,13 @@ impl Net {
         }
     }
 
-    /// Marks the dialled address as probably unreachable, so that future dials start with a dial
+    /// Marks the dialled address as probably unreachable, so that future dials to this seed start with a
     /// probe.
     pub(in crate::world) fn mark_unreachable(&mut self, node: usize, dial: &Dial) {
         self.endpoints[node].unreachable.insert(dial.address_key(node));
     }
 
-    /// Sends a dial probe. The handshake starts once the probe gets a response.
+    /// Sends a seed probe. The handshake starts once the probe gets a response.
     fn send_dial_probe(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
         let now = schedule.now();
         if dial.probes == DIAL_PROBES {

@@ -16,9 +16,9 @@ pub(super) struct Endpoint {
     pub(super) connecting: BTreeMap<usize, (u32, Mono)>,
     /// By peer, the generation of a closed link and the send time of the frames that it discarded.
     pub(super) discarded: BTreeMap<usize, (u32, Mono)>,
-    /// Members that the state machine is currently dialling.
-    pub(super) dialing: BTreeSet<MemberId>,
-    /// Members that are probably unreachable.
+    /// Members that the state machine is currently dialling, and since when. Earlier dials were cancelled.
+    pub(super) dialing: BTreeMap<MemberId, Mono>,
+    /// Seeds that are probably unreachable.
     pub(super) unreachable: BTreeSet<usize>,
     /// Whether an idle check is scheduled.
     pub(super) is_check_scheduled: bool,
@@ -35,7 +35,9 @@ impl Endpoint {
 
     /// Returns `true` if the state machine is still waiting for this dial.
     pub(super) fn wants(&self, dial: &Dial) -> bool {
-        dial.expect.is_none_or(|member| self.dialing.contains(&member))
+        dial.expect.is_none_or(|(member, _)| {
+            self.dialing.get(&member).is_some_and(|since| *since <= dial.started)
+        })
     }
 }
 

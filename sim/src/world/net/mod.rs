@@ -73,8 +73,8 @@ const PROBES: u32 = 6;
 ///   one end has received nothing for 60 s, or when a packet reaches a process that does not know
 ///   the link, such as a restarted process, which responds with a reset.
 /// - **Dials** take three flights, are retried after 300 ms with exponential backoff, and time out
-///   after 10 s; an identity mismatch fails immediately. After a failure, dials to the same member
-///   start with a dial probe. The link comes up at the acceptor half a round trip before the
+///   after 10 s; an identity mismatch fails immediately. After a failure, dials to the same seed
+///   start with a seed probe. The link comes up at the acceptor half a round trip before the
 ///   dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link.
 ///   A dial from a process that has lost its old link replaces that link: `LinkDown`, then
 ///   `LinkUp`.

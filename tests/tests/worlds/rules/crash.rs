@@ -113,7 +113,7 @@ fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
 fn r5_staggered_monitors_detect_crash_within_one_period() {
     let mut world = converged(60, 23, 2);
     let params = world.params();
-    let bound = params.ping_period + params.ping_timeout * (params.misses(params.loss_ppm) + 1);
+    let bound = params.ping_period + params.quick_accusation_time() + params.ping_timeout;
 
     for gone in [[3, 20], [40, 41], [50, 59]] {
         // Crash at different phases of the monitoring cycle.

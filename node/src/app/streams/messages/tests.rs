@@ -3,6 +3,7 @@
 use super::*;
 use crate::transport::tests::world::{RTT, World, id};
 use ifrit_core::Lane;
+use ifrit_core::LinkError;
 
 const LONG: Duration = Duration::from_secs(30);
 
@@ -330,7 +331,10 @@ fn no_stream_is_opened_to_a_member_that_is_down_but_may_send() {
     world.end(1).view.is_gone = true;
     let stream = open(&mut world, 1, 2);
     world.until(|world| connect_result(world, 1, stream).is_some());
-    assert_eq!(connect_result(&mut world, 1, stream), Some(Err(StreamError::Unreachable)));
+    assert_eq!(
+        connect_result(&mut world, 1, stream),
+        Some(Err(StreamError::Unreachable(LinkError::NotLive)))
+    );
 }
 
 #[test]
@@ -348,7 +352,10 @@ fn failure_to_open_is_reported_once() {
             && connect_result(world, 1, silent).is_some()
     });
     assert_eq!(connect_result(&mut world, 1, unknown), Some(Err(StreamError::UnknownMember)));
-    assert_eq!(connect_result(&mut world, 1, unreachable), Some(Err(StreamError::Unreachable)));
+    assert_eq!(
+        connect_result(&mut world, 1, unreachable),
+        Some(Err(StreamError::Unreachable(LinkError::TimedOut)))
+    );
     assert_eq!(connect_result(&mut world, 1, silent), Some(Err(StreamError::Timeout)));
     assert_no_streams(&world);
 }

@@ -1,0 +1,357 @@
+//! The pings and volleys of one monitored member (R5).
+
+use super::{
+    statistics::{Monitored, RecentPings, RoundTrip},
+    survey::Assignment,
+    turns::next_turn,
+};
+use crate::{
+    MemberId, Mono, Now,
+    limits::{DETECTION_SLOWDOWN_MAX, VOLLEY},
+    params::{PATIENCE_MAX, Params},
+    records::{mask::Mask, note::Note},
+};
+use core::time::Duration;
+
+/// Ping timeout as a multiple of the round-trip time.
+const RTT_MULTIPLIER: u32 = 4;
+/// Longest interval between the pings to a silent member, as a multiple of the preset's round trip.
+const RETRY_MULTIPLIER: u32 = 4;
+
+/// A monitored member.
+#[derive(Debug)]
+pub(super) struct Target {
+    id: MemberId,
+    /// Epoch of the member's note. A new note ends its silence.
+    epoch: u64,
+    /// Rings on which the member is monitored, and rings enabled in its mask.
+    rings: Mask,
+    enabled: Mask,
+
+    stage: Stage,
+    /// Time at which the stage ends.
+    deadline: Mono,
+    /// Time of this member's next turn, which `deadline` precedes if there is a reason to ping sooner.
+    turn: Mono,
+    /// Counts the turns, from an arbitrary start.
+    turns: u8,
+
+    /// The ping of the latest turn, whose pong measures even a long round trip, and the latest retry.
+    ping: Option<Ping>,
+    retry: Option<Ping>,
+    pinged: Mono,
+    /// Whether a volley reaches the member without a handshake or a retransmission.
+    can_probe: bool,
+    silence: Option<Silence>,
+
+    round_trip: RoundTrip,
+    recent: RecentPings,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The next ping is not due yet.
+    Waiting,
+    /// A ping awaits its response.
+    Pinged,
+    /// This many rounds of the volley have been sent.
+    Probing(usize),
+}
+
+/// The time from a missed ping to the next response.
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    since: Mono,
+    misses: u32,
+    /// Whether a whole volley has gone unanswered.
+    is_probed: bool,
+}
+
+/// A ping whose pong may still arrive.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ping {
+    token: u64,
+    pub(super) sent: Mono,
+    /// Whether an acknowledgement has already counted as the response.
+    pub(super) is_acked: bool,
+}
+
+/// What a target's deadline has led to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Due {
+    Nothing,
+    /// The ping of a turn has timed out.
+    Miss,
+    Ping,
+    /// The round of the volley with this number, counted from 1.
+    Round(usize),
+    Accusation,
+}
+
+impl Target {
+    pub(super) fn new(
+        me: &MemberId,
+        note: &Note,
+        assignment: Assignment,
+        params: &Params,
+        now: Now,
+    ) -> Self {
+        let id = note.id();
+        let turn = next_turn(params, &id, assignment.rings, note.mask(), now);
+
+        Self {
+            id,
+            epoch: note.epoch(),
+            rings: assignment.rings,
+            enabled: note.mask(),
+            stage: Stage::Waiting,
+            // If the preceding member is accused, this one may be unmonitored.
+            deadline: if assignment.follows_suspect { now.mono } else { turn },
+            turn,
+            turns: id.0[4] ^ me.0[4],
+            ping: None,
+            retry: None,
+            pinged: now.mono,
+            can_probe: false,
+            silence: None,
+            round_trip: RoundTrip::default(),
+            recent: RecentPings::default(),
+        }
+    }
+
+    pub(super) fn is_current(&self, note: &Note, rings: Mask) -> bool {
+        self.rings == rings && self.enabled == note.mask() && self.epoch == note.epoch()
+    }
+
+    /// Applies the member's current note, and the rings on which it is monitored.
+    pub(super) fn update(&mut self, note: &Note, rings: Mask, params: &Params, now: Now) {
+        if self.rings != rings || self.enabled != note.mask() {
+            self.rings = rings;
+            self.enabled = note.mask();
+
+            let turn = self.next_turn(params, now);
+            self.turn = self.turn.min(turn);
+            self.ping_by(turn);
+        }
+
+        if self.epoch != note.epoch() {
+            self.epoch = note.epoch();
+            if self.is_silent() {
+                self.on_response(params, now);
+            }
+        }
+    }
+
+    // ---- the schedule ----
+
+    pub(super) fn deadline(&self) -> Mono {
+        self.deadline
+    }
+
+    pub(super) fn next_turn(&self, params: &Params, now: Now) -> Mono {
+        next_turn(params, &self.id, self.rings, self.enabled, now)
+    }
+
+    /// Brings the next ping forward to `at`, unless a response is awaited.
+    pub(super) fn ping_by(&mut self, at: Mono) {
+        if self.stage == Stage::Waiting {
+            self.deadline = self.deadline.min(at);
+        }
+    }
+
+    /// Handles the deadline. `delay` is the time by which signs of overload delay an accusation.
+    pub(super) fn poll(&mut self, delay: Duration, params: &Params, now: Now) -> Due {
+        let Some(mut silence) = self.silence else { return self.poll_responsive(params, now) };
+
+        // A handshake can take as long as a pause, and so can the start of a member that has never responded.
+        let is_quick = self.can_probe && self.is_measured();
+        let delay = if is_quick { delay } else { params.test_duration() };
+        let accuse_at = silence.since + params.stretch(delay);
+
+        // The volley, or else the last ping, times out just when the accusation is due.
+        let spacing = params.stretch(params.monitor_spacing());
+        let last_ping_at = accuse_at - self.timeout(params);
+        let volley_at = last_ping_at - spacing * (VOLLEY as u32 - 1);
+
+        match self.stage {
+            Stage::Waiting if !silence.is_probed && volley_at <= now.mono => {
+                return self.send_round(1, params, now.mono);
+            }
+            Stage::Waiting => return self.send_ping(params, now.mono),
+            Stage::Probing(sent) if sent < VOLLEY => {
+                return self.send_round(sent + 1, params, now.mono);
+            }
+            Stage::Probing(_) => silence.is_probed = true,
+            Stage::Pinged => silence.misses = silence.misses.saturating_add(1),
+        }
+        self.silence = Some(silence);
+        self.stage = Stage::Waiting;
+
+        let retry_max = params.stretch(params.ping_timeout * RETRY_MULTIPLIER);
+        if silence.is_probed && accuse_at <= now.mono {
+            // This member may become the closest monitor at any time, unless its rings are disabled.
+            self.turn = self.next_turn(params, now);
+            self.deadline = if self.rings.count() > 0 { now.mono + retry_max } else { self.turn };
+            return Due::Accusation;
+        }
+
+        mark!(R5Delayed);
+        let retry_at = now.mono + now.mono.since(silence.since).min(retry_max);
+        self.deadline = retry_at.min(if silence.is_probed { last_ping_at } else { volley_at });
+        Due::Nothing
+    }
+
+    /// Handles the deadline of a member that has responded to its previous ping.
+    fn poll_responsive(&mut self, params: &Params, now: Now) -> Due {
+        if self.stage == Stage::Pinged {
+            self.record_ping(true, params);
+            self.silence = Some(Silence { since: now.mono, misses: 1, is_probed: false });
+            self.stage = Stage::Waiting;
+            return Due::Miss;
+        }
+
+        if self.deadline == self.turn {
+            self.turns = self.turns.wrapping_add(1);
+            if self.skips_turn(params) {
+                self.await_turn(params, now);
+                return Due::Nothing;
+            }
+        }
+        self.send_ping(params, now.mono)
+    }
+
+    fn send_ping(&mut self, params: &Params, now: Mono) -> Due {
+        self.stage = Stage::Pinged;
+        self.deadline = now + self.timeout(params);
+        Due::Ping
+    }
+
+    fn send_round(&mut self, round: usize, params: &Params, now: Mono) -> Due {
+        let spacing = params.stretch(params.monitor_spacing());
+        self.stage = Stage::Probing(round);
+        self.deadline = now + if round < VOLLEY { spacing } else { self.timeout(params) };
+        Due::Round(round)
+    }
+
+    fn await_turn(&mut self, params: &Params, now: Now) {
+        self.turn = self.next_turn(params, now);
+        self.stage = Stage::Waiting;
+        self.deadline = self.turn;
+    }
+
+    /// Returns the time allowed for a response. It follows the member's round trips up to Δ/2, so a member
+    /// that delays its responses only slows the detection of its own crash.
+    fn timeout(&self, params: &Params) -> Duration {
+        let min = params.stretch(params.ping_timeout_min);
+        let max = params.stretch(params.ping_timeout);
+        if !self.is_measured() {
+            return max;
+        }
+
+        let rtt = self.round_trip.last;
+        let distant = (rtt * 3 / 2).min(params.slow_rtt());
+        (rtt * RTT_MULTIPLIER).clamp(min, max).max(distant)
+    }
+
+    /// Returns `true` if the current turn is skipped. A slow monitor takes only one turn in 2, 4 or
+    /// 8 (R34). Once the member has responded, it skips at most every other turn, and only if the
+    /// link stays open for that long.
+    fn skips_turn(&self, params: &Params) -> bool {
+        let max_stride = if !self.is_measured() {
+            DETECTION_SLOWDOWN_MAX
+        } else if params.ping_interval() <= PATIENCE_MAX {
+            2
+        } else {
+            1
+        };
+        self.turns.trailing_zeros() < params.slowdown.min(max_stride).ilog2()
+    }
+
+    // ---- pings and responses ----
+
+    pub(super) fn on_ping(&mut self, token: u64, can_probe: bool, now: Mono) {
+        let ping = Some(Ping { token, sent: now, is_acked: false });
+        if self.is_silent() {
+            self.retry = ping;
+        } else {
+            self.ping = ping;
+            self.retry = None;
+        }
+
+        self.pinged = now;
+        self.can_probe = can_probe;
+    }
+
+    /// Removes and returns the ping with this token.
+    pub(super) fn take_ping(&mut self, token: u64) -> Option<Ping> {
+        let mut pings = [&mut self.ping, &mut self.retry].into_iter();
+        pings.find_map(|ping| ping.take_if(|ping| ping.token == token))
+    }
+
+    pub(super) fn on_acked(&mut self, rtt: Duration) {
+        self.add_round_trip(rtt);
+        for ping in [&mut self.ping, &mut self.retry].into_iter().flatten() {
+            ping.is_acked = true;
+        }
+    }
+
+    pub(super) fn on_response(&mut self, params: &Params, now: Now) {
+        if self.is_idle() {
+            return;
+        }
+
+        if self.silence.take().is_none() {
+            self.record_ping(false, params);
+        }
+        self.await_turn(params, now);
+    }
+
+    pub(super) fn on_link_up(&mut self, now: Mono) {
+        self.silence = None;
+        self.stage = Stage::Waiting;
+        self.deadline = now;
+    }
+
+    // ---- statistics ----
+
+    pub(super) fn add_round_trip(&mut self, rtt: Duration) {
+        self.round_trip.add(rtt);
+    }
+
+    fn record_ping(&mut self, is_missed: bool, params: &Params) {
+        // A slow monitor cannot tell a lost response from one that it has not read yet.
+        if params.slowdown == 1 {
+            self.recent.add(is_missed);
+        }
+    }
+
+    /// Returns `true` if no response is outstanding.
+    pub(super) fn is_idle(&self) -> bool {
+        self.stage == Stage::Waiting && !self.is_silent()
+    }
+
+    /// Returns `true` if the member has missed a ping, and has not responded since.
+    pub(super) fn is_silent(&self) -> bool {
+        self.silence.is_some()
+    }
+
+    /// Returns `true` if the member has ever responded to a ping.
+    pub(super) fn is_measured(&self) -> bool {
+        self.round_trip.count > 0
+    }
+
+    /// Returns the time of the last ping.
+    pub(super) fn pinged(&self) -> Mono {
+        self.pinged
+    }
+
+    pub(super) fn statistics(&self) -> Monitored {
+        Monitored {
+            id: self.id,
+            rings: self.rings,
+            round_trip: self.round_trip,
+            misses: self.silence.map_or(0, |silence| silence.misses),
+            recent: self.recent,
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The probes that decide no verdict: those of monitors (R5), of the dialer (R12) and of healing (R16).
+
+use super::{
+    Context,
+    packet::{ANY_RUN, Answer},
+    route::{Probe, Route, direct_routes},
+};
+use crate::{MemberId, Mono, intake::trust::Trust, params::Params};
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
+
+/// The unanswered probes of each member, and the times at which they were sent.
+#[derive(Debug, Default)]
+pub(crate) struct DirectProbes(BTreeMap<MemberId, Vec<(Probe, Mono)>>);
+
+impl DirectProbes {
+    /// Sends a probe to each of a member's addresses, and over its link.
+    pub(crate) fn send(&mut self, member: MemberId, ctx: &mut Context<'_>) {
+        let Some(peer) = ctx.members.by_id(&member) else { return };
+        for route in direct_routes(&peer.note, ctx) {
+            let probe = Probe::send(&member, route, ANY_RUN, ctx);
+            self.0.entry(member).or_default().push((probe, ctx.now.mono));
+        }
+    }
+
+    /// Verifies an answer to one of these probes. Returns its signer and the probe's route.
+    pub(crate) fn on_answer(
+        &mut self,
+        answer: &Answer<'_>,
+        trust: &mut Trust,
+        ctx: &Context<'_>,
+    ) -> Option<(MemberId, Route)> {
+        let ix = ctx.members.ix_by_prefix(&answer.member)?;
+        let member = ctx.members.id(ix);
+
+        // The nonce is spent first, so that each probe costs at most one signature check (R27).
+        let probes = self.0.get_mut(&member)?;
+        let at = probes.iter().position(|(probe, _)| probe.has_nonce(&answer.nonce))?;
+        let (probe, sent) = probes.swap_remove(at);
+        if ctx.now.mono.since(sent) > max_age(ctx.members.params()) {
+            return None;
+        }
+
+        let signed = answer.signed(&member, ANY_RUN, &ctx.network)?;
+        if !trust.verify(&ctx.members.peer(ix).certificate.key(), &signed) {
+            return None;
+        }
+
+        self.cancel(&member);
+        Some((member, probe.route))
+    }
+
+    /// Ignores the answers of a member that has responded already.
+    pub(crate) fn cancel(&mut self, member: &MemberId) {
+        self.0.remove(member);
+    }
+
+    pub(crate) fn sweep(&mut self, params: &Params, now: Mono) {
+        self.0.retain(|_, probes| {
+            probes.retain(|(_, sent)| now.since(*sent) <= max_age(params));
+            !probes.is_empty()
+        });
+    }
+}
+
+/// Returns the time after which an answer no longer counts. An on-path attacker may have withheld it in order
+/// to release it after a crash.
+fn max_age(params: &Params) -> Duration {
+    params.stretch(params.rebuttal_timeout.max(params.heal_period))
+}

@@ -1,0 +1,92 @@
+//! Opens the links that messages and the driver wait for, and reports their outcome (R12, R38).
+
+use super::Protocol;
+use crate::{
+    MemberId, Mono, Now,
+    api::{action::Notification, link_error::LinkError},
+    links::DialEvent,
+    liveness::Route,
+};
+
+impl Protocol {
+    /// Handles [`Input::NeedLink`](crate::Input::NeedLink).
+    pub(super) fn on_need_link(&mut self, member: MemberId, now: Mono) {
+        self.needed_links.insert(member);
+        self.links.on_used(&member, now);
+
+        if member == self.me {
+            self.fail_waiters(member, LinkError::NoAddress);
+            return;
+        }
+        if self.links.contains(&member) && !self.is_link_stale(&member) {
+            self.report_link(member, Ok(()));
+        }
+        self.demand_link(member, now);
+    }
+
+    /// Dials a member that has no link, or checks a link that is stale or soon will be.
+    pub(super) fn demand_link(&mut self, member: MemberId, now: Mono) {
+        self.dialer.demand(member, &self.membership, &mut self.out, now);
+        if self.links.is_half_stale(&member, self.membership.slow_delta(), now) {
+            self.check_link(member, now);
+        }
+    }
+
+    /// Dials again for whatever was waiting for a link that has closed.
+    pub(super) fn renew_demand(&mut self, member: MemberId, now: Mono) {
+        if self.needed_links.contains(&member) || self.messages.outgoing().has_queued(&member) {
+            self.demand_link(member, now);
+        }
+    }
+
+    /// Serves whatever is waiting for a link that has just come up, or has shown that it works.
+    pub(super) fn serve_waiters(&mut self, member: MemberId) {
+        self.messages.on_link_working(member, &mut self.out);
+        self.report_link(member, Ok(()));
+    }
+
+    pub(super) fn fail_waiters(&mut self, member: MemberId, error: LinkError) {
+        self.messages.outgoing().fail_queued(member, error, &mut self.out);
+        self.report_link(member, Err(error));
+    }
+
+    fn report_link(&mut self, member: MemberId, result: Result<(), LinkError>) {
+        if self.needed_links.remove(&member) {
+            self.out.notify(Notification::Link { member, result });
+        }
+    }
+
+    pub(super) fn poll_dialer(&mut self, now: Mono) {
+        self.dialer.poll(&self.membership, &mut self.out, now);
+
+        while let Some(event) = self.dialer.next_event() {
+            match event {
+                DialEvent::Probe(member) => self.probe_directly(member),
+                DialEvent::RoundFailed(member) => {
+                    self.detector.on_dial_possible(now);
+                    self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, now);
+                }
+                DialEvent::DemandFailed(member, error) => self.fail_waiters(member, error),
+            }
+        }
+    }
+
+    /// Sends a member one probe on each route, outside any test.
+    pub(super) fn probe_directly(&mut self, member: MemberId) {
+        self.with_probes(|probes, _, ctx| probes.send(member, ctx));
+    }
+
+    /// Handles the verified answer to such a probe.
+    pub(super) fn on_direct_answer(&mut self, member: MemberId, route: Route, now: Now) {
+        // If only an address answers a volley, the link may be dead.
+        if self.detector.is_silent(&member) && route != Route::Link {
+            self.check_link(member, now.mono);
+        }
+        self.detector.on_response(&member, now, self.membership.params());
+
+        // The links to neighbours are paced.
+        if !self.detector.is_neighbour(&member) {
+            self.dialer.maintain(member, &self.membership, &mut self.out, now.mono);
+        }
+    }
+}

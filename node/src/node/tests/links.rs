@@ -1,0 +1,259 @@
+//! Messages, requests and streams get their links from the core, and so behave alike (R12).
+
+use super::*;
+use crate::{StreamError, StreamEvent, Target, limits::IDLE_TIMEOUT};
+use ifrit_core::{
+    DisconnectReason, LinkError, NetworkId,
+    crypto::P256Signer,
+    internals::{DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, FRAME_RECORDS},
+    params::NetworkSpec,
+};
+
+const MEMBERS: u8 = 8;
+const CALLER: u8 = 2;
+/// A host at which nothing responds.
+const SILENT: u8 = 77;
+/// Time for a handshake, a link check and the operation itself.
+const ROUND_TRIPS: Duration = Duration::from_millis(30);
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Send,
+    Request,
+    OpenStream,
+}
+
+/// A cluster in which `CALLER` and `callee` are not ring neighbours, so only demand links them.
+struct Pair {
+    world: World,
+    callee: u8,
+}
+
+impl Pair {
+    fn new() -> Self {
+        let mut world = World::new();
+        let key = P256Signer::from_scalar(&[1; 32]).unwrap();
+        let spec = NetworkSpec { rings: Some(1), ..NetworkSpec::default() };
+        world.authority = Authority::create(
+            key,
+            NetworkId([0; 32]),
+            &spec,
+            START,
+            Wall(u64::from(u32::MAX) * 1000),
+        )
+        .unwrap();
+
+        for n in 1..=MEMBERS {
+            world.start(n, if n == 1 { &[] } else { &[1] });
+        }
+        world.until(|world| world.all_live(MEMBERS));
+        world.run(LONG);
+
+        let is_unlinked = |n: &u8| !world.ends[&CALLER].transport.is_up(&id(*n));
+        let callee = (3..=MEMBERS).find(is_unlinked).unwrap();
+        Self { world, callee }
+    }
+
+    fn is_linked(&self) -> bool {
+        self.world.ends[&CALLER].transport.is_up(&id(self.callee))
+    }
+
+    /// Has the callee advertise these hosts, and waits until the caller knows.
+    fn advertise(&mut self, hosts: &[u8]) {
+        let addrs = Vec::from_iter(hosts.iter().copied().map(addr));
+        self.world.handle(self.callee, Input::Command(Command::SetAddrs(addrs.clone())));
+
+        let callee = id(self.callee);
+        self.world
+            .until(|world| world.ends[&CALLER].view().member(&callee).unwrap().addrs == addrs);
+    }
+
+    /// Restarts the callee on `host`, and waits until the caller knows.
+    fn restart_on(&mut self, host: u8) {
+        let callee = id(self.callee);
+        let run = |world: &World| world.ends[&CALLER].view().member(&callee).unwrap().run;
+        let earlier_run = run(&self.world);
+
+        self.world.crash(self.callee);
+        self.world.start_as(identity(&self.world.authority, self.callee), host, &[1]);
+        self.world.until(|world| run(world) > earlier_run);
+    }
+
+    /// Performs an operation, and returns its outcome and its duration.
+    fn perform(&mut self, operation: Operation) -> (Result<(), LinkError>, Duration) {
+        let to = id(self.callee);
+        let started = self.world.now;
+        self.world.end(CALLER).events.clear();
+
+        self.world.call(CALLER, |node, now| match operation {
+            Operation::Send => _ = node.send(now, to, b"?").unwrap(),
+            Operation::Request => _ = node.requests(now).send(Target::Echo(to), "?".into(), LONG),
+            Operation::OpenStream => _ = node.open_stream(now, to, LONG),
+        });
+
+        let result = |world: &World| world.ends[&CALLER].events.iter().find_map(outcome);
+        self.world.until(|world| result(world).is_some());
+        (result(&self.world).unwrap(), self.world.now.since(started))
+    }
+}
+
+fn outcome(event: &NodeEvent) -> Option<Result<(), LinkError>> {
+    match event {
+        NodeEvent::Sent { result: Ok(()), .. }
+        | NodeEvent::Reply { result: Ok(_), .. }
+        | NodeEvent::Stream(StreamEvent::Connected { result: Ok(()), .. }) => Some(Ok(())),
+        NodeEvent::Sent { result: Err(SendError::Unreachable(error)), .. }
+        | NodeEvent::Reply { result: Err(RequestError::Unreachable(error)), .. }
+        | NodeEvent::Stream(StreamEvent::Connected {
+            result: Err(StreamError::Unreachable(error)),
+            ..
+        }) => Some(Err(*error)),
+        NodeEvent::Sent { .. }
+        | NodeEvent::Reply { .. }
+        | NodeEvent::Stream(StreamEvent::Connected { .. }) => panic!("{event:?}"),
+        _ => None,
+    }
+}
+
+fn dead_first_address(pair: &mut Pair) {
+    pair.advertise(&[SILENT, pair.callee]);
+}
+
+fn restart(pair: &mut Pair) {
+    pair.perform(Operation::Send).0.unwrap();
+    pair.world.run(DEMAND_DIAL_INTERVAL);
+    pair.restart_on(pair.callee);
+}
+
+fn relocation(pair: &mut Pair) {
+    pair.perform(Operation::Send).0.unwrap();
+    pair.world.run(DEMAND_DIAL_INTERVAL);
+    pair.restart_on(MEMBERS + 1);
+}
+
+/// The callee loses its end of a link, and the caller never hears of that.
+fn stale_link(pair: &mut Pair) {
+    pair.perform(Operation::Send).0.unwrap();
+    pair.world.run(RTT * 10);
+
+    let callee = pair.callee;
+    pair.world.blackholed.insert(callee);
+    pair.world.call(callee, |node, now| {
+        node.transport.close(now, id(CALLER), DisconnectReason::Idle);
+        node.core(now, CoreInput::LinkDown { member: id(CALLER) }).unwrap();
+    });
+    pair.world.blackholed.clear();
+
+    pair.world.until(|world| world.ends[&CALLER].view().is_link_stale(&id(callee)));
+}
+
+fn penalty(pair: &mut Pair) {
+    pair.perform(Operation::Send).0.unwrap();
+    pair.world.run(DEMAND_DIAL_INTERVAL);
+
+    let truncated = [FRAME_RECORDS, 0xff];
+    pair.world
+        .call(pair.callee, |node, now| node.send_raw(now, id(CALLER), Lane::Records, &truncated));
+    pair.world.run(ROUND_TRIPS);
+    assert!(!pair.is_linked());
+}
+
+fn another_member_at_the_address(pair: &mut Pair) {
+    pair.world.start_as(identity(&pair.world.authority, MEMBERS + 1), pair.callee, &[]);
+}
+
+fn no_address(pair: &mut Pair) {
+    pair.advertise(&[]);
+}
+
+#[test]
+fn messages_requests_and_streams_get_links_alike() {
+    type Case = (&'static str, fn(&mut Pair), Result<(), LinkError>, Duration);
+    let cases: [Case; 7] = [
+        ("dead first address", dead_first_address, Ok(()), DIAL_ATTEMPT_DELAY + ROUND_TRIPS),
+        ("restart", restart, Ok(()), ROUND_TRIPS),
+        ("move", relocation, Ok(()), ROUND_TRIPS),
+        ("stale link", stale_link, Ok(()), ROUND_TRIPS),
+        ("penalty", penalty, Err(LinkError::Penalised), Duration::ZERO),
+        (
+            "another member",
+            another_member_at_the_address,
+            Err(LinkError::Authentication),
+            ROUND_TRIPS,
+        ),
+        ("no address", no_address, Err(LinkError::NoAddress), Duration::ZERO),
+    ];
+
+    for (name, prepare, expected, limit) in cases {
+        for operation in [Operation::Send, Operation::Request, Operation::OpenStream] {
+            let mut pair = Pair::new();
+            prepare(&mut pair);
+
+            let (result, duration) = pair.perform(operation);
+            assert_eq!(result, expected, "{name}: {operation:?}");
+            assert!(duration <= limit, "{name}: {operation:?} took {duration:?}");
+        }
+    }
+}
+
+#[test]
+fn requests_that_time_out_do_not_restart_the_dial() {
+    let mut pair = Pair::new();
+    dead_first_address(&mut pair);
+    let to = Target::Echo(id(pair.callee));
+    let timeout = DIAL_ATTEMPT_DELAY / 5;
+
+    for _ in 0..6 {
+        pair.world.call(CALLER, |node, now| node.requests(now).send(to, "?".into(), timeout));
+        pair.world.run(timeout);
+    }
+    assert!(pair.is_linked());
+}
+
+#[test]
+fn request_survives_a_handshake_that_stalled_before_a_restart() {
+    let mut pair = Pair::new();
+    let callee = pair.callee;
+    let to = Target::Echo(id(callee));
+    let request =
+        pair.world.call(CALLER, |node, now| node.requests(now).send(to, "?".into(), LONG));
+
+    // The callee responds, but crashes before the handshake has completed.
+    let is_response =
+        |(from, to, _): &(_, _, Vec<u8>)| (*from, *to) == (addr(callee), addr(CALLER));
+    pair.world.until(|world| world.wire.values().any(is_response));
+    pair.restart_on(callee);
+
+    pair.world.run(DEMAND_DIAL_INTERVAL + ROUND_TRIPS);
+    assert_eq!(pair.world.reply(CALLER, request), Some(Ok(b"?".to_vec())));
+}
+
+#[test]
+fn slow_request_keeps_its_link_alive() {
+    let mut pair = Pair::new();
+    let to = id(pair.callee);
+    let request = pair
+        .world
+        .call(CALLER, |node, now| node.requests(now).send(to, "?".into(), IDLE_TIMEOUT * 4));
+    pair.world.run(IDLE_TIMEOUT * 3);
+
+    let (token, ..) = pair.world.first_request(pair.callee).unwrap();
+    pair.world.respond(pair.callee, token, Ok(b"!".to_vec()));
+    pair.world.run(ROUND_TRIPS);
+    assert_eq!(pair.world.reply(CALLER, request), Some(Ok(b"!".to_vec())));
+}
+
+#[test]
+fn seed_link_that_a_relay_cuts_is_replaced_without_an_accusation() {
+    let mut world = World::new();
+    world.relayed_pair = Some([1, 2]);
+    world.start(1, &[]);
+    world.start(2, &[9]);
+    world.until(|world| world.all_live(2));
+    world.run(LONG);
+    assert_eq!(world.ends[&2].transport.member_at(addr(9)), Some(id(1)));
+
+    world.relayed_pair = None;
+    world.until(|world| world.ends[&2].transport.member_at(addr(1)) == Some(id(1)));
+    assert!(world.ends.values().all(|end| end.core_counters().accusations == 0));
+}
