@@ -134,6 +134,10 @@ pub(crate) const ANSWER_BATCH_MAX: usize = 64;
 /// Minimum interval between signatures for batches that are not full (R27): 4 % of a core.
 pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 
+/// Interval at which the generator of nonces is reseeded (R27): the time for which a copy of a recording predicts
+/// them. Each reseed costs one signature.
+pub(crate) const RESEED_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Age up to which a run that began after the observer's is listed without a test (R30).
 pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 

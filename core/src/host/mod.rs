@@ -2,5 +2,6 @@
 
 pub(crate) mod clock_check;
 pub(crate) mod persistence;
+pub(crate) mod reseed;
 pub(crate) mod slowdown;
 pub(crate) mod unreported;

@@ -39,7 +39,8 @@ use crate::{
         Announcements, ListExchange, Push, Reconciler, Referrals, handshake::Handshakes,
     },
     host::{
-        clock_check::ClockCheck, persistence::Persistence, slowdown::Slowdown, unreported::Outcomes,
+        clock_check::ClockCheck, persistence::Persistence, reseed::Reseed, slowdown::Slowdown,
+        unreported::Outcomes,
     },
     intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
     limits::{CHECK_WORK, SIGNS_PER_INPUT, STALL_REPORT_MIN},
@@ -92,6 +93,7 @@ pub struct Protocol {
     my_ix: Ix,
     signer: Box<dyn Signer>,
     rng: Rng,
+    reseed: Reseed,
     trust: Trust,
 
     membership: Membership,
@@ -246,6 +248,7 @@ impl Protocol {
             my_ix,
             signer,
             rng,
+            reseed: Reseed::new(mono),
             trust: Trust::new(root, verifier, store),
             membership,
             detector: Detector::new(id, is_reachable, mono),
@@ -339,7 +342,11 @@ impl Protocol {
         self.on_time(delay, now);
         self.outcomes.on_input(&input);
 
-        self.signs_left = SIGNS_PER_INPUT - 1; // one is reserved for the local note
+        // One signature is reserved for the local note.
+        let has_reseeded =
+            self.reseed.poll(&mut self.rng, self.trust.network(), &mut *self.signer, now.mono);
+        self.counters.signed += u64::from(has_reseeded);
+        self.signs_left = SIGNS_PER_INPUT - 1 - u32::from(has_reseeded);
 
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.

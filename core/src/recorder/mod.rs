@@ -15,8 +15,9 @@
 //! A trace never contains the private key. It stores the signatures instead, which the replay
 //! verifies against the certificate's key and passes to the member. **Keep it secret nonetheless:**
 //!
-//! - It contains the seed, which determines the nonces of the member's probes. Its holder can collect
-//!   answers in advance, and so hide a crash from the member until the recorded run ends.
+//! - It contains the seed, which determines the nonces of the member's probes. A member reseeds every
+//!   10 s, so an old copy predicts nothing. Whoever can follow the file as it grows can collect answers in
+//!   advance, and so hide a crash from the member.
 //! - It contains the root certificate, with which anyone can join an open network.
 //! - It contains the payload of every application message sent or received, and all values.
 //!

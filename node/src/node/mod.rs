@@ -159,8 +159,8 @@ impl Node {
     /// The caller must drain the bytes from [`Node::recorder`] and store them. If more than
     /// 4 MiB accumulate, the recording ends with a gap.
     ///
-    /// **Keep the recording secret.** Its holder can hide a crash from this member until the run ends,
-    /// and can join an open network.
+    /// **Keep the recording secret.** It contains the application's messages, and whoever reads it as it
+    /// grows can hide a crash from this member. In an open network, its holder can join.
     ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.
