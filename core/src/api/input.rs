@@ -254,6 +254,9 @@ pub enum Refused {
     /// this lane.
     #[error("input queue is full; try again later")]
     Backpressure,
+    /// The packet is malformed, belongs to another network, or is an outdated will. Drop it.
+    #[error("not a probe, an answer or a current will of this network")]
+    InvalidPacket,
     /// The command's data exceeds a limit.
     #[error("exceeds the limit of {limit}")]
     TooLarge {

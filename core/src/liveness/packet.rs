@@ -7,7 +7,7 @@ use crate::{
     MemberId, Rng,
     codes::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, HASH_ANSWER_LEAF, HASH_ANSWER_NODE},
     crypto::{ShortHash, Signed, Signer, hash},
-    limits::ANSWER_BATCH_MAX,
+    limits::{ANSWER_BATCH_MAX, DATAGRAM_MAX},
     params::NetworkParams,
     types::id::IdPrefix,
     util::read::Reader,
@@ -69,7 +69,8 @@ impl<'a> Packet<'a> {
         let member = reader.array()?;
         let nonce = reader.array()?;
         match domain {
-            BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe {
+            // A probe must fit in a datagram. Longer ones would only serve to fill a recording.
+            BODY_PROBE if (PROBE_LEN..DATAGRAM_MAX).contains(&bytes.len()) => Some(Self::Probe {
                 target: member,
                 challenge: Challenge { nonce, run: reader.u64()? },
                 observer: Some(reader.array()?).filter(|observer| *observer != [0; 8]),
@@ -217,6 +218,10 @@ mod tests {
         }
 
         assert_eq!(Packet::parse(&probe[..probe.len() - 1], &network(RINGS)), None);
+        assert_eq!(
+            Packet::parse(&[probe, alloc::vec![0; DATAGRAM_MAX]].concat(), &network(RINGS)),
+            None
+        );
     }
 
     #[test]

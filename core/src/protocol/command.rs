@@ -43,9 +43,10 @@ impl Protocol {
             Input::Packet { bytes, .. } => {
                 self.check_capacity()?;
 
-                let is_useful = Packet::parse(bytes, self.trust.network()).is_some()
-                    || self.screen_will(bytes, now.mono).is_some();
-                if is_useful { Ok(()) } else { Err(Refused::Backpressure) }
+                if Packet::parse(bytes, self.trust.network()).is_some() {
+                    return Ok(());
+                }
+                self.screen_will(bytes, now.mono).map(|_| ())
             }
             Input::Frame { from, .. } => {
                 self.check_capacity()?;

@@ -83,7 +83,7 @@ use view::View;
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
 ///   `Wake`, `DialFailed` and `LinkDown` are never rejected.
-/// - No input causes a panic, and peers cannot cause any other error.
+/// - No input causes a panic. The only other error that peers can cause is [`Refused::InvalidPacket`].
 ///
 /// The same configuration, identity, persisted state, seed and inputs produce the same actions, bit
 /// for bit.
@@ -330,7 +330,7 @@ impl Protocol {
     ///
     /// # Errors
     /// Returns [`Refused`] if the input was rejected, in which case nothing has changed. Peers can
-    /// only cause [`Refused::Backpressure`].
+    /// only cause [`Refused::Backpressure`] and [`Refused::InvalidPacket`].
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
         if let Err(refused) = self.admit(&input, now) {

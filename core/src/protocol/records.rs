@@ -6,7 +6,7 @@ use crate::{
     MemberId, Mono, Now,
     api::{
         action::{Misbehaviour, Notification},
-        input::Lane,
+        input::{Lane, Refused},
     },
     dissemination::frames::{self, want_newer},
     intake::{Intake, NewNote, PendingBundle, Rejection, Sender, is_too_large},
@@ -329,21 +329,25 @@ impl Protocol {
 
     /// Parses a will and returns it if its signature is worth verifying (R25). Anyone can send
     /// these bytes, so input that is rejected here causes no work and is not recorded.
-    pub(super) fn screen_will(&self, bytes: &[u8], now: Mono) -> Option<Note> {
-        if bytes.len() > RECORD_MAX || !self.notes.admits_will(now) {
-            return None;
+    pub(super) fn screen_will(&self, bytes: &[u8], now: Mono) -> Result<Note, Refused> {
+        let is_current = |note: &Note| {
+            let stored = self.membership.by_id(&note.id());
+            stored.is_some_and(|stored| note.epoch() > stored.note.epoch())
+                && self.membership.is_last_will(note)
+        };
+        if bytes.len() > RECORD_MAX {
+            return Err(Refused::InvalidPacket);
         }
 
-        let note = Note::parse(bytes, self.trust.network()).ok()?;
-        let stored = self.membership.by_id(&note.id())?;
-        let is_newer = note.epoch() > stored.note.epoch();
-        (is_newer && self.membership.is_last_will(&note)).then_some(note)
+        let note = Note::parse(bytes, self.trust.network()).ok().filter(is_current);
+        let note = note.ok_or(Refused::InvalidPacket)?;
+        if self.notes.admits_will(now) { Ok(note) } else { Err(Refused::Backpressure) }
     }
 
     /// Handles a will from a process that has no key (R25). Anyone could have sent it, so no peer
     /// is blamed and no response is sent.
     pub(super) fn on_will(&mut self, bytes: &[u8], now: Now) {
-        let Some(note) = self.screen_will(bytes, now.mono) else { return };
+        let Ok(note) = self.screen_will(bytes, now.mono) else { return };
         let id = note.id();
         self.notes.on_will(now.mono);
 
