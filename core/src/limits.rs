@@ -1,5 +1,6 @@
 //! Limits on the resources that a peer can consume, each with its rationale.
 
+use crate::util::rate_limit::RateLimit;
 use core::time::Duration;
 
 /// Maximum number of addresses in a note: IPv4 and IPv6, inside and outside a NAT.
@@ -47,6 +48,9 @@ pub(crate) const PAGE: usize = 16 * 1024;
 /// Maximum gossip datagram size in bytes. A datagram must fit in the smallest QUIC packet,
 /// including headers.
 pub const DATAGRAM_MAX: usize = 256;
+/// Rate at which a transport accepts pings and pongs from one link: a link check in each direction is 56 of them.
+/// One UDP packet can carry 40 pings, each of which needs its own pong.
+pub const PING_LIMIT: RateLimit = RateLimit::per_second(128, 64);
 /// Maximum number of summaries in an `Announce` frame.
 pub const ANNOUNCE_MAX: usize = 256;
 /// Maximum number of members along a ring that a push examines to find a healthy one (R7). If half

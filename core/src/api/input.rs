@@ -116,6 +116,9 @@ pub enum Input<'a> {
     /// A UDP packet from any sender, which needs no link: a probe, an answer (R27) or a will (R25).
     /// Use [`NetworkParams::is_packet`](crate::params::NetworkParams::is_packet) if the socket also
     /// carries other traffic. A rejected packet can be dropped.
+    ///
+    /// Bind the socket to one address, or else drop the
+    /// [relay requests](crate::params::NetworkParams::is_relay_request) that were not addressed to this host.
     Packet {
         /// The source address, which is not authenticated.
         from: SocketAddr,

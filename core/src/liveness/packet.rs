@@ -5,8 +5,10 @@
 
 use crate::{
     MemberId, Rng,
-    codes::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, HASH_ANSWER_LEAF, HASH_ANSWER_NODE},
-    crypto::{ShortHash, Signed, Signer, hash},
+    codes::{
+        BODY_ANSWER, BODY_PROBE, BODY_VERSION, DATAGRAM_PACKET, HASH_ANSWER_LEAF, HASH_ANSWER_NODE,
+    },
+    crypto::{P256Verifier, PublicKey, ShortHash, Signed, Signer, hash},
     limits::{ANSWER_BATCH_MAX, DATAGRAM_MAX},
     params::NetworkParams,
     types::id::IdPrefix,
@@ -29,9 +31,10 @@ pub(crate) const ANY_RUN: u64 = 0;
 
 const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
 
-/// Size of the largest answer: header, id, nonce, values, index, signature and path. Probes
-/// are padded to this size, so that they cannot be used for amplification.
-const PROBE_LEN: usize = 10 + 8 + 16 + 8 + 1 + Signed::SIGNATURE + 16 * DEPTH_MAX;
+/// Size of an answer without a path: header, id, nonce, values, index and signature.
+const ANSWER_LEN_MIN: usize = 10 + 8 + 16 + 8 + 1 + Signed::SIGNATURE;
+/// Size of the largest answer. Probes are padded to this size, so that they cannot be used for amplification.
+const PROBE_LEN: usize = ANSWER_LEN_MIN + 16 * DEPTH_MAX;
 
 /// A parsed probe or answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +87,51 @@ impl<'a> Packet<'a> {
             }
             _ => None,
         }
+    }
+}
+
+impl NetworkParams {
+    /// Returns `true` if `bytes` ask a member of this network to relay a probe (R37).
+    ///
+    /// A socket that is bound to all interfaces also receives broadcast and multicast packets. Drop such a
+    /// request unless it was addressed to this host, or every member on the subnet would forward it.
+    pub fn is_relay_request(&self, bytes: &[u8]) -> bool {
+        matches!(Packet::parse(bytes, self), Some(Packet::Probe { observer: Some(_), .. }))
+    }
+}
+
+/// Returns `true` if a datagram is large enough to carry a probe or an answer, and claims to do so. The core
+/// bounds the cost of those. A transport must limit the rate of all others, which are cheaper to send.
+pub fn carries_packet(datagram: &[u8]) -> bool {
+    datagram.first() == Some(&DATAGRAM_PACKET) && datagram.len() > ANSWER_LEN_MIN
+}
+
+/// A probe from a host that is not a member, such as the CA.
+#[derive(Clone, Copy, Debug)]
+pub struct ExternalProbe {
+    /// The member that must answer.
+    pub member: MemberId,
+    /// Random bytes that are used only once.
+    pub nonce: Nonce,
+}
+
+impl ExternalProbe {
+    /// Returns the packet to send.
+    pub fn encode(&self, network: &NetworkParams) -> Vec<u8> {
+        probe(&self.member, &Challenge { nonce: self.nonce, run: ANY_RUN }, None, network)
+    }
+
+    /// Returns the nonce of the probe that `bytes` claim to answer.
+    pub fn answered_nonce(bytes: &[u8], network: &NetworkParams) -> Option<Nonce> {
+        let Packet::Answer(answer) = Packet::parse(bytes, network)? else { return None };
+        Some(answer.nonce)
+    }
+
+    /// Returns `true` if `bytes` answer this probe, and `key` has signed them.
+    pub fn is_answered_by(&self, bytes: &[u8], key: &PublicKey, network: &NetworkParams) -> bool {
+        let Some(Packet::Answer(answer)) = Packet::parse(bytes, network) else { return false };
+        let signed = answer.signed(&self.member, ANY_RUN, network);
+        answer.nonce == self.nonce && signed.is_some_and(|signed| signed.verify(&P256Verifier, key))
     }
 }
 
@@ -184,7 +232,7 @@ fn node(left: &[u8; 16], right: &[u8; 16]) -> [u8; 16] {
 mod tests {
     use super::*;
     use crate::{
-        crypto::{P256Signer, P256Verifier},
+        crypto::P256Signer,
         membership::fixture::{RINGS, id, network},
     };
 

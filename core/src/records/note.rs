@@ -282,9 +282,17 @@ impl Note {
         Mask::read(&self.signed.body()[MASK_AT..][..usize::from(self.mask_len)])
     }
 
-    /// Returns the owner's addresses.
+    /// Returns the owner's addresses. Multicast and broadcast addresses are ignored, because each packet to
+    /// one would reach many hosts.
     pub fn addrs(&self) -> Vec<SocketAddr> {
-        self.tail().map(|(addrs, _)| addrs).unwrap_or_default()
+        let is_group = |addr: &SocketAddr| {
+            let ip = addr.ip().to_canonical();
+            ip.is_multicast() || ip == core::net::Ipv4Addr::BROADCAST
+        };
+
+        let mut addrs = self.tail().map(|(addrs, _)| addrs).unwrap_or_default();
+        addrs.retain(|addr| !is_group(addr));
+        addrs
     }
 
     /// Returns the application data.

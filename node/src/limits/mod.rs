@@ -267,11 +267,11 @@ pub(crate) const LANE_BYTES_MAX: usize = 2 * ifrit_core::internals::LANE_QUEUE_M
 /// packets.
 pub(crate) const PINGS_WAITING_MAX: usize = 4096;
 
-/// Burst size for pings and pongs accepted from one link. A monitor sends 10 pings per second and
-/// receives as many pongs. One UDP packet can carry 40 pings, each of which needs its own pong.
-pub(crate) const PINGS_BURST: u32 = 128;
-/// Refill rate for [`PINGS_BURST`].
-pub(crate) const PINGS_PER_SECOND: u32 = 64;
+/// Number of times that a peer can change its address on one link in a burst, and then once per
+/// [`MIGRATION_REFILL`]. The address may be spoofed, and gets a challenge of 1,200 bytes each time.
+pub(crate) const MIGRATIONS_BURST: u64 = 4;
+/// Refill interval for [`MIGRATIONS_BURST`]. A NAT keeps an idle mapping for at least 30 s.
+pub(crate) const MIGRATION_REFILL: Duration = Duration::from_secs(10);
 /// Time by which quinn delays an acknowledgement: the default from RFC 9000, section 18.2.
 pub(crate) const ACK_DELAY: Duration = Duration::from_millis(25);
 /// Maximum number of UDP datagrams queued for sending. Beyond this, unknown peers get no response.

@@ -15,7 +15,8 @@ pub enum Input<'a> {
     Datagram {
         /// Source address.
         from: SocketAddr,
-        /// Local address on which the datagram was received, if known.
+        /// Local address on which the datagram was received, if known. A socket that is bound to all interfaces
+        /// should report it: replies must leave from that address, and broadcasts must not be relayed.
         local: Option<IpAddr>,
         /// The two ECN bits of the IP header, if known.
         ecn: Option<u8>,

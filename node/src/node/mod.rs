@@ -34,7 +34,7 @@ use crate::{
     pki::verifier::RingVerifier,
     renewal::{CaRequest, CaSchedule, Contacts},
     transport::{self, Packet, provider},
-    types::{name::Name, problems::Problems},
+    types::{addr::own_addrs, name::Name, problems::Problems},
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -319,8 +319,10 @@ impl Node {
             {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
-                // Datagrams are unreliable anyway, so a rejected one can be dropped.
-                _ = self.core(now, CoreInput::Packet { from, local, bytes });
+                if !self.is_misdirected(local, bytes) {
+                    // Datagrams are unreliable anyway, so a rejected one can be dropped.
+                    _ = self.core(now, CoreInput::Packet { from, local, bytes });
+                }
             }
             Input::Datagram { from, local, ecn, bytes } => {
                 self.transport.handle_datagram(now, from, local, ecn, bytes)
@@ -332,6 +334,16 @@ impl Node {
             Input::Wake => {}
         }
         Ok(())
+    }
+
+    /// Returns `true` for a relay request that was not addressed to this host (R37). Behind a NAT, its address
+    /// is not the advertised one, but the one at which it accepts links.
+    fn is_misdirected(&self, local: Option<IpAddr>, packet: &[u8]) -> bool {
+        let is_own = |ip| {
+            own_addrs(&self.view()).iter().any(|addr| addr.ip() == ip)
+                || self.transport.has_link_at(ip)
+        };
+        self.app.signer().network().is_relay_request(packet) && !local.is_none_or(is_own)
     }
 
     /// Returns whether others can reach this member at the local address `ip`, or `None` without evidence.

@@ -7,7 +7,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::limits::{BATCHES_PER_SERVICE, HANDSHAKE_TIMEOUT, PINGS_WAITING_MAX};
-use ifrit_core::{Lane, MemberId, Now};
+use ifrit_core::{Lane, MemberId, Now, internals::carries_packet};
 use quinn_proto::{ConnectionError, ConnectionHandle, Dir, EndpointEvent, Event, StreamEvent};
 use std::time::Instant;
 
@@ -171,7 +171,9 @@ impl Transport {
             let Some(from) = link.active_member() else { continue };
 
             self.counters.pings_in += 1;
-            if link.admits_ping(at) && self.events.pings() < PINGS_WAITING_MAX {
+            // A relay forwards the probes of all observers, each of which has its own share (R37).
+            let is_admitted = carries_packet(&bytes) || link.admits_ping(at);
+            if is_admitted && self.events.pings() < PINGS_WAITING_MAX {
                 self.events.push(LinkEvent::Datagram { from, bytes: bytes.to_vec() });
             } else {
                 self.counters.pings_dropped += 1;

@@ -9,13 +9,13 @@ use crate::limits::*;
 use bytes::Bytes;
 use ifrit_core::{
     Lane, LinkError, MemberId, Mono,
-    internals::{RateLimit, TokenBucket},
+    internals::{PING_LIMIT, RateLimit, TokenBucket},
 };
 use quinn_proto::{Connection, ConnectionEvent, Dir, StreamId, Transmit, VarInt};
 use rustls_pki_types::CertificateDer;
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
@@ -82,8 +82,10 @@ pub(super) struct Link {
     /// Whether something has arrived in this turn that is normally not followed by data in either
     /// direction: a ping, a pong, or a change of values.
     needs_prompt_ack: bool,
-    /// Rate limit for the peer's pings and pongs, on a clock that starts at `started`.
+    /// Rate limits for the peer's pings and pongs, and for its changes of address, on a clock that starts at
+    /// `started`.
     pings: TokenBucket,
+    migrations: TokenBucket,
     /// Time of the next QUIC ping, once the link is retired.
     keep_alive: Option<Instant>,
     lanes_out: [LaneOut; Lane::ALL.len()],
@@ -118,6 +120,7 @@ impl Link {
             last_received: started,
             needs_prompt_ack: false,
             pings: TokenBucket::default(),
+            migrations: TokenBucket::default(),
             keep_alive: None,
             lanes_out: Default::default(),
             lanes_in: Default::default(),
@@ -149,6 +152,11 @@ impl Link {
 
     pub(super) fn remote_addr(&self) -> SocketAddr {
         self.conn.remote_address()
+    }
+
+    /// Returns the address to which the peer of an incoming link sends its packets, if it is known.
+    pub(super) fn local_ip(&self) -> Option<IpAddr> {
+        self.conn.local_ip()
     }
 
     /// Returns the authenticated peer.
@@ -233,9 +241,25 @@ impl Link {
         self.conn.close(now, reason.code(), Bytes::new());
     }
 
-    pub(super) fn on_packet(&mut self, now: Instant, event: ConnectionEvent) {
+    /// Handles a packet, unless it is from a new address and the peer has migrated too often.
+    pub(super) fn on_packet(&mut self, now: Instant, from: SocketAddr, event: ConnectionEvent) {
+        let limit = RateLimit::every(MIGRATIONS_BURST, MIGRATION_REFILL);
+        let previous = self.remote_addr();
+        if from != previous && !self.migrations.has(1, limit, self.age(now)) {
+            return;
+        }
+
         self.last_received = now;
         self.conn.handle_event(event);
+
+        // Only an authentic packet moves the link, so others cannot use up the limit.
+        if self.remote_addr() != previous {
+            self.migrations.take(1, limit, self.age(now));
+        }
+    }
+
+    fn age(&self, now: Instant) -> Mono {
+        Mono(0) + now.saturating_duration_since(self.started)
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
@@ -339,8 +363,7 @@ impl Link {
 
     /// Returns `true` if a ping or pong from the peer is within the rate limit.
     pub(super) fn admits_ping(&mut self, now: Instant) -> bool {
-        let limit = RateLimit::per_second(PINGS_BURST.into(), PINGS_PER_SECOND.into());
-        self.pings.try_take(limit, Mono(0) + now.saturating_duration_since(self.started))
+        self.pings.try_take(PING_LIMIT, self.age(now))
     }
 
     /// Returns the round-trip time once the peer has acknowledged the last ping or a later packet.

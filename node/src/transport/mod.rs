@@ -199,7 +199,7 @@ impl Transport {
         response.clear();
         match self.endpoint.handle(at, from, local, ecn, bytes, &mut response) {
             Ok(Some(DatagramEvent::ConnectionEvent(handle, event))) => {
-                self.connections.with(handle.0, |link| link.on_packet(at, event));
+                self.connections.with(handle.0, |link| link.on_packet(at, from, event));
                 self.connections.mark_busy(handle.0);
             }
             Ok(Some(DatagramEvent::NewConnection(incoming))) => {
@@ -432,6 +432,13 @@ impl Transport {
     pub(crate) fn is_acked_since(&self, member: &MemberId, since: Now) -> bool {
         self.active_link(member)
             .is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
+    }
+
+    /// Returns `true` if a member has completed a handshake with this local address, which therefore is not a
+    /// broadcast or multicast address.
+    pub(crate) fn has_link_at(&self, local: IpAddr) -> bool {
+        let mut links = self.connections.iter().map(|(_, link)| link);
+        links.any(|link| link.stage() == Stage::Up && link.local_ip() == Some(local))
     }
 
     /// Returns the member whose active link has this remote address.

@@ -3,12 +3,12 @@
 use super::world::*;
 use crate::{
     limits::{
-        ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_GRACE, HALF_OPEN_MAX, PINGS_BURST,
-        PINGS_PER_SECOND, RETRY_TOKEN_LIFETIME, UNVALIDATED_BURST, UNVALIDATED_REFILL,
+        ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_GRACE, HALF_OPEN_MAX,
+        RETRY_TOKEN_LIFETIME, UNVALIDATED_BURST, UNVALIDATED_REFILL,
     },
     transport::LinkEvent,
 };
-use ifrit_core::{Lane, RngSeed, Wall};
+use ifrit_core::{Lane, RngSeed, Wall, internals::PING_LIMIT};
 use std::time::Duration;
 
 #[test]
@@ -354,10 +354,10 @@ fn ping_flood_does_not_starve_other_peers() {
     let pings_from = |world: &mut World, n: u8| {
         let is_match =
             |event: &LinkEvent| matches!(event, LinkEvent::Datagram { from, .. } if *from == id(n));
-        world.end(1).events.iter().filter(|(_, event)| is_match(event)).count() as u32
+        world.end(1).events.iter().filter(|(_, event)| is_match(event)).count() as u64
     };
     world.run(Duration::from_millis(10));
-    let limit = PINGS_BURST + PINGS_PER_SECOND * world.now.since(before).as_secs() as u32 + 1;
+    let limit = PING_LIMIT.burst + PING_LIMIT.tokens * world.now.since(before).as_secs() + 1;
     let (flood, correct) = (pings_from(&mut world, 2), pings_from(&mut world, 3));
     assert!(flood <= limit && flood > limit / 2, "{flood} of 10,000");
     assert_eq!(correct, 20);
