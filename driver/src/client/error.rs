@@ -25,11 +25,14 @@ pub enum JoinError {
         "no response from any member (still retrying): check that a member is running and reachable from this host"
     )]
     NoResponse,
-    /// Peers refuse this member, because another process uses its key.
+    /// This member has not joined, and a peer claims to be linked to another process with its key.
     #[error(
-        "another process is using this member's key: stop one of them; a copied machine or directory needs its own identity"
+        "{peer} says that another process is using this member's key: if this machine or directory is a copy, it needs its own identity"
     )]
-    IdentityInUse,
+    RefusedAsDuplicate {
+        /// The peer that makes the claim.
+        peer: ifrit_core::MemberId,
+    },
     /// The member's certificate has expired, and has not been renewed in time.
     #[error(
         "this member's certificate has expired (still trying to renew it): check that the CA is running"

@@ -235,7 +235,7 @@ impl Client {
     ///
     /// # Errors
     /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member
-    /// keeps trying to join, so the call can be retried. Returns [`JoinError::IdentityInUse`] instead if
+    /// keeps trying to join, so the call can be retried. Returns [`JoinError::RefusedAsDuplicate`] instead if
     /// the likely cause is a copy of this member.
     ///
     /// # Cancel safety
@@ -254,10 +254,10 @@ impl Client {
 
         match self.readiness().await? {
             Readiness::Ready => Ok(()),
-            Readiness::Joining if self.query(Node::is_identity_in_use).await? => {
-                Err(JoinError::IdentityInUse)
-            }
-            Readiness::Joining => Err(JoinError::NoResponse),
+            Readiness::Joining => match self.query(Node::refused_as_duplicate_by).await? {
+                Some(peer) => Err(JoinError::RefusedAsDuplicate { peer }),
+                None => Err(JoinError::NoResponse),
+            },
             Readiness::Expired => Err(JoinError::Expired),
             Readiness::Revoked => Err(JoinError::Revoked),
             Readiness::Left => Err(Stopped.into()),

@@ -476,7 +476,7 @@ impl<'a> Session<'a> {
             LinkEvent::Gone { link } => self.on_link_lost(link),
             LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
             LinkEvent::DialFailed { .. }
-            | LinkEvent::RefusedAsDuplicate
+            | LinkEvent::RefusedAsDuplicate { .. }
             | LinkEvent::ClosedByPeer
             | LinkEvent::Datagram { .. }
             | LinkEvent::Acked { .. }

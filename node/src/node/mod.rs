@@ -120,7 +120,7 @@ pub struct Node {
     review_at: Mono,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
-    is_identity_in_use: bool,
+    duplicate_claimant: Option<MemberId>,
     /// Time at which the member left, until a peer shows that it has received the note.
     unheard_since: Option<Now>,
     /// While draining, the time at which the neighbours are next asked to confirm the values.
@@ -276,7 +276,7 @@ impl Node {
             retired: BTreeMap::new(),
             review_at: Mono(0),
             has_new_seeds: false,
-            is_identity_in_use: false,
+            duplicate_claimant: None,
             unheard_since: None,
             confirm_at: None,
             stopped: false,
@@ -687,10 +687,10 @@ impl Node {
         self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
     }
 
-    /// Returns `true` if there has been a sign that another process uses this member's key, and this
-    /// member has not joined since.
-    pub fn is_identity_in_use(&self) -> bool {
-        self.is_identity_in_use
+    /// Returns the last peer that has refused a link as a duplicate, unless this member has joined. Either a copy
+    /// of this member is running, or that peer is Byzantine.
+    pub fn refused_as_duplicate_by(&self) -> Option<MemberId> {
+        self.duplicate_claimant
     }
 
     /// Closes all links and cancels all requests. The view is saved, so that the next run can find

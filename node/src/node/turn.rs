@@ -269,12 +269,8 @@ impl Node {
                 self.retired.insert(*member, now.mono + grace);
                 return Ok(());
             }
-            // This is only a peer's claim, so it is reported once, and ends with the join.
-            LinkEvent::RefusedAsDuplicate if self.is_identity_in_use => return Ok(()),
-            LinkEvent::RefusedAsDuplicate => {
-                let view = self.view();
-                let epoch = view.member(&view.me()).map_or(0, |me| me.epoch);
-                self.on_notification(now, Notification::IdentityInUse { epoch });
+            LinkEvent::RefusedAsDuplicate { member } => {
+                self.on_refused_as_duplicate(*member);
                 return Ok(());
             }
             LinkEvent::Opened { .. }
@@ -287,6 +283,17 @@ impl Node {
         };
 
         self.core(now, input)
+    }
+
+    /// Remembers a peer's claim that it already has a link to this member. It may explain why the member cannot
+    /// join, but is no evidence.
+    fn on_refused_as_duplicate(&mut self, peer: MemberId) {
+        if !self.view().joined() && self.duplicate_claimant.replace(peer).is_none() {
+            tracing::warn!(
+                %peer,
+                "a peer says that it is already linked to this member; if this directory is a copy, it needs its own identity"
+            );
+        }
     }
 
     /// Reports a root presented by a peer to the core, unless the core already has it.
@@ -513,7 +520,7 @@ impl Node {
         }
         match (notification, subject) {
             (Notification::Joined { .. }, _) => {
-                self.is_identity_in_use = false;
+                self.duplicate_claimant = None;
                 // Members that were already down produce no notification.
                 self.index_member_addrs();
             }
@@ -523,7 +530,6 @@ impl Node {
                 );
                 self.ca.check_in_soon(now.mono);
             }
-            (Notification::IdentityInUse { .. }, _) => self.is_identity_in_use = true,
             (Notification::Misbehaviour { peer, kind }, _) => {
                 self.offenders.record(*peer, Offence::Core(*kind))
             }

@@ -45,7 +45,7 @@ pub(crate) enum LinkEvent {
     /// A link is no longer active. Its streams continue.
     Retired { member: MemberId, link: LinkKey },
     /// A peer has refused a dial as a duplicate, although this process has no other link to it.
-    RefusedAsDuplicate,
+    RefusedAsDuplicate { member: MemberId },
     /// A peer has deliberately closed its active link. [`LinkEvent::Down`] follows.
     ClosedByPeer,
     /// A link is gone, along with all its streams.

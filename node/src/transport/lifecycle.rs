@@ -225,7 +225,7 @@ impl Transport {
             && let ConnectionError::ApplicationClosed(close) = error
             && close.error_code == CloseReason::Duplicate.code()
         {
-            self.events.push(LinkEvent::RefusedAsDuplicate);
+            self.events.push(LinkEvent::RefusedAsDuplicate { member });
         }
         if link.stage() != Stage::Up {
             self.connections.with(slot, |link| link.set_dial_error(dial_error(error)));
