@@ -4,10 +4,12 @@ use super::{
     Ca, Enrolled, Refusal,
     caller::{Applicant, Caller, Holder},
     presence::{Presence, Survey},
-    reach,
+    reach::{self, Target},
     tokens::{TokenError, Trust, Workload},
 };
-use ifrit_core::{MemberId, Now, certificate::Certificate, internals::LISTS_ADVERTISED_MAX};
+use ifrit_core::{
+    MemberId, Now, certificate::Certificate, crypto::PublicKey, internals::LISTS_ADVERTISED_MAX,
+};
 use ifrit_driver::enrol::protocol::{
     Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
     EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest, TOKEN_PATH,
@@ -308,7 +310,7 @@ impl HttpApi {
             let running = self.ca.running(&id)?;
             let survey = self.presence().survey(&running, now.mono);
             if let Some(survey) = survey
-                && self.is_unanswered(&survey)
+                && self.is_unanswered(&survey)?
             {
                 stopped = Some((survey, running));
             }
@@ -336,9 +338,31 @@ impl HttpApi {
         Ok(())
     }
 
-    /// Probes the survey's addresses. Returns `true` if none answers, or if probing is disabled.
-    fn is_unanswered(&self, survey: &Survey) -> bool {
-        !self.is_probing || matches!(reach::probe_any(&survey.addrs), Ok(false))
+    /// Probes the survey's members. Returns `true` if none answers, or if probing is disabled.
+    fn is_unanswered(&self, survey: &Survey) -> Result<bool, Refusal> {
+        if !self.is_probing {
+            return Ok(true);
+        }
+
+        let keys = self.ca.keys()?;
+        let mut targets = Vec::new();
+        for (member, contact) in &survey.members {
+            // Only a member that was enrolled or has checked in is listed, and both record its key.
+            let Some(key) = keys.get(member) else { continue };
+            targets.extend(targets_of(*member, *key, contact));
+        }
+
+        Ok(matches!(reach::probe_any(&targets, &self.ca.root().params), Ok(false)))
+    }
+
+    /// Returns whether a member answers at any of its addresses, or `None` if this host cannot send to them.
+    fn probe_caller(&self, caller: &Caller, contact: &Contact, source: IpAddr) -> Option<bool> {
+        // Probing a remote member's loopback address would reach the CA's own host.
+        let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
+        let is_usable = |target: &Target| is_loopback(source) || !is_loopback(target.addr.ip());
+
+        let targets = Vec::from_iter(targets_of(caller.id, caller.key, contact).filter(is_usable));
+        reach::probe_any(&targets, &self.ca.root().params).ok()
     }
 
     fn check_in(
@@ -390,7 +414,7 @@ impl HttpApi {
 
         // Do not probe on early check-ins, which could be used to flood the address.
         let probed = if self.is_probing && !is_early { addr } else { None };
-        let is_reached = probed.and_then(|addr| probe_member(&addr, source));
+        let is_reached = probed.and_then(|addr| self.probe_caller(caller, &addr, source));
         if is_reached == Some(true) {
             self.presence().on_reached(&caller.id);
         }
@@ -487,25 +511,8 @@ fn validate_addr(contact: Option<&Contact>) -> Result<(), Response> {
     Err(error_response(400, Code::Malformed, "`addr` is not reachable by other members"))
 }
 
-/// Returns whether the CA can reach the member at any address, or `None` if this cannot be determined.
-fn probe_member(contact: &Contact, source: IpAddr) -> Option<bool> {
-    let mut is_reached = None;
-    for addr in contact.addrs() {
-        match probe_addr(*addr, source) {
-            Some(true) => return Some(true),
-            Some(false) => is_reached = Some(false),
-            None => {}
-        }
-    }
-    is_reached
-}
-
-fn probe_addr(addr: SocketAddr, source: IpAddr) -> Option<bool> {
-    // Probing a remote member's loopback address would reach the CA's own host.
-    if addr.ip().to_canonical().is_loopback() && !source.to_canonical().is_loopback() {
-        return Some(false);
-    }
-    reach::probe(addr).ok()
+fn targets_of(member: MemberId, key: PublicKey, contact: &Contact) -> impl Iterator<Item = Target> {
+    contact.addrs().iter().map(move |addr| Target { member, key, addr: *addr })
 }
 
 impl From<Refusal> for Response {

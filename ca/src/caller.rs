@@ -17,7 +17,7 @@ use ifrit_node::{
     pki::{RingVerifier, requested_key},
 };
 use redb::ReadableTable;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// A member that has proved possession of its key.
 #[derive(Debug)]
@@ -156,6 +156,23 @@ impl Ca {
         let certificate = Certificate::parse(der, &root).ok()?;
         let is_valid = certificate.key() == *key && certificate.verify(&root, &RingVerifier);
         is_valid.then_some(certificate)
+    }
+
+    /// Returns the key of every member that has a certificate. Reads them all.
+    pub(super) fn keys(&self) -> Result<BTreeMap<MemberId, PublicKey>, CaError> {
+        let read = self.read()?;
+        let by_key = read.open_table(BY_KEY)?;
+        let issued = read.open_table(ISSUED)?;
+
+        let mut keys = BTreeMap::new();
+        for entry in by_key.iter()? {
+            let key =
+                PublicKey(entry?.0.value().try_into().map_err(|_| CaError::Damaged("by_key"))?);
+            if let Some(record) = latest_record(&by_key, &issued, &key)? {
+                keys.insert(record.id()?, key);
+            }
+        }
+        Ok(keys)
     }
 
     fn latest_record(&self, key: &PublicKey) -> Result<Option<CertificateRecord>, CaError> {

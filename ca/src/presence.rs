@@ -12,11 +12,7 @@
 
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::Contact;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Time within which some member of a running cluster checks in: two of its draws, and a margin.
 const SILENCE: Duration = Duration::from_secs(12);
@@ -67,8 +63,8 @@ pub(super) struct Presence {
 /// The probes that decide whether the cluster has stopped.
 #[derive(Debug)]
 pub(super) struct Survey {
-    /// The addresses at which no member may answer, starting with the most likely to.
-    pub(super) addrs: Vec<SocketAddr>,
+    /// The members that must not answer, starting with the most likely to.
+    pub(super) members: Vec<(MemberId, Contact)>,
     check_ins: u64,
 }
 
@@ -133,16 +129,10 @@ impl Presence {
         }
         self.next_survey = now + SURVEY_INTERVAL;
 
-        // A new member often takes over the address of a stopped one. Anyone can claim an address, so
-        // that counts only together with the silence.
-        let is_new = |member: &&Member| is_silent && !matches!(member.state, State::Joined { .. });
-        let taken: BTreeSet<&SocketAddr> =
-            self.members.values().filter(is_new).flat_map(|member| member.addr.addrs()).collect();
-
         let joined = running.iter().filter(|(id, _)| state(id) != Some(State::Joining));
-        let contacts = self.latest().into_iter().chain(joined.map(|(_, addr)| addr));
-        let addrs = contacts.flat_map(Contact::addrs).filter(|addr| !taken.contains(addr));
-        Some(Survey { addrs: addrs.copied().collect(), check_ins: self.check_ins })
+        let mut members = Vec::from_iter(joined.cloned());
+        members.sort_by_key(|(id, _)| Some(*id) != self.latest);
+        Some(Survey { members, check_ins: self.check_ins })
     }
 
     /// Returns `true` if no joined member has checked in since `survey` began.
@@ -156,11 +146,6 @@ impl Presence {
             self.members.retain(|_, member| now.since(member.updated) < RETENTION);
         }
         let Some(addr) = addr else { return };
-
-        // An earlier newcomer at this address must not exempt this member from probes.
-        self.members.retain(|_, member| {
-            member.addr != *addr || matches!(member.state, State::Joined { .. })
-        });
         self.members.insert(id, Member { addr: addr.clone(), state, updated: now });
     }
 }
@@ -168,6 +153,7 @@ impl Presence {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::SocketAddr;
 
     const START: Mono = Mono(0);
 
@@ -188,7 +174,7 @@ mod tests {
         assert!(presence.survey(&[member(1)], START).is_none());
 
         presence.on_reached(&member(1).0);
-        assert_eq!(presence.survey(&[member(1)], START).unwrap().addrs[0], member(1).1.addrs()[0]);
+        assert_eq!(presence.survey(&[member(1)], START).unwrap().members, [member(1)]);
     }
 
     #[test]
@@ -198,18 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn joining_member_at_a_former_address_is_not_probed() {
+    fn claiming_an_address_exempts_no_member() {
         let mut presence = with_joined_member();
         presence.on_joining(member(2).0, Some(&member(1).1), START);
-        assert_eq!(presence.survey(&[member(1)], START + SILENCE).unwrap().addrs, []);
-    }
-
-    #[test]
-    fn claiming_an_address_exempts_no_member_that_checks_in() {
-        let mut presence = with_joined_member();
-        presence.on_reached(&member(1).0);
-        presence.on_joining(member(2).0, Some(&member(1).1), START);
-        assert!(!presence.survey(&[member(1)], START).unwrap().addrs.is_empty());
+        assert_eq!(presence.survey(&[member(1)], START + SILENCE).unwrap().members, [member(1)]);
     }
 
     #[test]

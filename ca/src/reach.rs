@@ -1,174 +1,179 @@
-//! Checks whether a member responds at the address that it advertises.
+//! Checks whether a member answers at the addresses that it advertises.
 //!
-//! A QUIC server responds to a packet with an unknown version by listing the versions that it
-//! supports (RFC 9000, 6.1). This lets the CA, which is not a member, detect problems that the
-//! member cannot see itself, such as an address behind a NAT, inside a container or behind a
-//! firewall.
+//! The CA sends the same probe as a member (R27), so an answer proves who is at the address. This also reveals
+//! problems that the member cannot see itself, such as an address behind a NAT or a firewall.
 
+use ifrit_core::{MemberId, crypto::PublicKey, internals::ExternalProbe, params::NetworkParams};
 use ifrit_node::pki::random;
 use std::{
-    io::{self, ErrorKind},
+    collections::BTreeMap,
+    io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::{Duration, Instant},
 };
 
-/// A reserved version that will never be assigned (RFC 9000, 15).
-const RESERVED_VERSION: [u8; 4] = [0x1a, 0x2a, 0x3a, 0x4a];
-/// Size of a probe. Servers ignore smaller datagrams.
-const DATAGRAM_LEN: usize = 1_200;
-/// Length of a connection ID.
-const CID_LEN: usize = 8;
-/// Number of probes to send, to allow for packet loss.
+/// Number of probes to each address, to allow for packet loss.
 const ATTEMPTS: u32 = 3;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Returns `true` if a QUIC server responds at `addr`. Blocks for up to a second.
+/// One address of a member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Target {
+    pub(super) member: MemberId,
+    pub(super) key: PublicKey,
+    pub(super) addr: SocketAddr,
+}
+
+/// Returns `true` if any of the `targets` answers. Blocks for about a second per address family. The first
+/// target gets a head start, so the others are usually spared.
 ///
 /// # Errors
-/// Returns an error if this host cannot send to the address.
-pub(super) fn probe(addr: SocketAddr) -> io::Result<bool> {
-    let socket = bind_for(addr)?;
-    socket.connect(addr)?;
-    socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
+/// Returns an error if this host cannot send to any of them.
+pub(super) fn probe_any(targets: &[Target], network: &NetworkParams) -> io::Result<bool> {
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = targets.iter().partition(|target| target.addr.is_ipv4());
 
-    let probe = Probe::new();
+    let mut result = None;
+    for family in [ipv4, ipv6].iter().filter(|family| !family.is_empty()) {
+        match probe_family(family, network) {
+            Ok(true) => return Ok(true),
+            Ok(false) => result = Some(Ok(false)),
+            Err(error) => _ = result.get_or_insert(Err(error)),
+        }
+    }
+    result.unwrap_or(Ok(false))
+}
+
+fn probe_family(targets: &[Target], network: &NetworkParams) -> io::Result<bool> {
+    let mut prober = Prober::bind(targets[0].addr, *network)?;
+    if targets.len() > 1 && prober.send(&targets[0]).is_ok() && prober.await_answer()? {
+        return Ok(true);
+    }
+
     for _ in 0..ATTEMPTS {
-        let mut response = [0; DATAGRAM_LEN];
-        match socket.send(&probe.request).and_then(|_| socket.recv(&mut response)) {
-            Ok(len) if probe.is_answered_by(&response[..len]) => {
-                return Ok(true);
-            }
-            Ok(_) => {}
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-            // The remote host reported that the port is closed.
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => return Ok(false),
-            Err(error) => return Err(error),
+        // An address without a route does not answer, but says nothing unless all are like that.
+        let sent = targets.iter().map(|target| prober.send(target));
+        sent.reduce(io::Result::or).transpose()?;
+
+        if prober.await_answer()? {
+            return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Returns `true` if a QUIC server responds at any of `addrs`. Blocks for up to two seconds per address
-/// family. The first address gets a head start, so the others are usually spared.
-///
-/// # Errors
-/// Returns an error if this host cannot open a socket.
-pub(super) fn probe_any(addrs: &[SocketAddr]) -> io::Result<bool> {
-    let (ipv4, ipv6): (Vec<_>, Vec<_>) = addrs.iter().partition(|addr| addr.is_ipv4());
-    for family in [ipv4, ipv6] {
-        let Some(first) = family.first() else { continue };
-        let socket = bind_for(*first)?;
-        let probe = Probe::new();
-
-        for attempt in 0..=ATTEMPTS {
-            for addr in if attempt == 0 { &family[..1] } else { &family } {
-                // An address without a route does not respond.
-                _ = socket.send_to(&probe.request, addr);
-            }
-
-            if probe.await_response(&socket)? {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
+/// A socket, and the probes that await an answer on it.
+struct Prober {
+    socket: UdpSocket,
+    network: NetworkParams,
+    pending: BTreeMap<[u8; 16], Target>,
 }
 
-fn bind_for(addr: SocketAddr) -> io::Result<UdpSocket> {
-    let any =
-        if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    UdpSocket::bind(SocketAddr::new(any, 0))
-}
-
-struct Probe {
-    request: Vec<u8>,
-    /// The start of the response, after its first byte.
-    expected: Vec<u8>,
-}
-
-impl Probe {
-    fn new() -> Self {
-        let destination = random::<CID_LEN>();
-        let source = random::<CID_LEN>();
-        let length = [CID_LEN as u8];
-
-        // The first byte marks a long header (RFC 9000, 17.2).
-        let mut request =
-            [&[0xc0][..], &RESERVED_VERSION, &length, &destination, &length, &source].concat();
-        request.resize(DATAGRAM_LEN, 0);
-
-        // A version negotiation packet has version 0 and the connection IDs swapped.
-        let expected = [&[0; 4][..], &length, &source, &length, &destination].concat();
-        Self { request, expected }
+impl Prober {
+    fn bind(peer: SocketAddr, network: NetworkParams) -> io::Result<Self> {
+        let any = if peer.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
+        Ok(Self { socket, network, pending: BTreeMap::new() })
     }
 
-    /// Waits for [`ATTEMPT_TIMEOUT`], however many other datagrams arrive.
+    fn send(&mut self, target: &Target) -> io::Result<()> {
+        let probe = ExternalProbe { member: target.member, nonce: random() };
+        self.socket.send_to(&probe.encode(&self.network), target.addr)?;
+        self.pending.insert(probe.nonce, *target);
+        Ok(())
+    }
+
+    /// Waits for [`ATTEMPT_TIMEOUT`], however many wrong answers arrive.
     #[expect(clippy::disallowed_methods, reason = "the clock is read only for a socket deadline")]
-    fn await_response(&self, socket: &UdpSocket) -> io::Result<bool> {
+    fn await_answer(&mut self) -> io::Result<bool> {
         let deadline = Instant::now() + ATTEMPT_TIMEOUT;
-        let mut response = [0; DATAGRAM_LEN];
+        let mut buffer = [0; ifrit_core::DATAGRAM_MAX];
         loop {
             let timeout = deadline.saturating_duration_since(Instant::now());
             if timeout.is_zero() {
                 return Ok(false);
             }
 
-            socket.set_read_timeout(Some(timeout))?;
-            if socket.recv(&mut response).is_ok_and(|len| self.is_answered_by(&response[..len])) {
+            self.socket.set_read_timeout(Some(timeout))?;
+            if self.socket.recv(&mut buffer).is_ok_and(|len| self.is_answer(&buffer[..len])) {
                 return Ok(true);
             }
         }
     }
 
-    fn is_answered_by(&self, response: &[u8]) -> bool {
-        response.get(1..).is_some_and(|rest| rest.starts_with(&self.expected))
+    /// Spends the nonce first, so that each probe costs at most one signature check.
+    fn is_answer(&mut self, bytes: &[u8]) -> bool {
+        let Some(nonce) = ExternalProbe::answered_nonce(bytes, &self.network) else { return false };
+        let Some(Target { member, key, .. }) = self.pending.remove(&nonce) else { return false };
+        ExternalProbe { member, nonce }.is_answered_by(bytes, &key, &self.network)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ifrit_core::crypto::{P256Signer, Signer};
     use ifrit_driver::{Clock, enrol};
     use ifrit_node::{Input, Node, NodeConfig, Output};
     use std::thread;
 
-    #[test]
-    fn junk_does_not_hide_a_response() {
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let (addr, probe) = (socket.local_addr().unwrap(), Probe::new());
-        for _ in 0..8 {
-            socket.send_to(b"junk", addr).unwrap();
-        }
-        socket.send_to(&[&[0x80], &probe.expected[..]].concat(), addr).unwrap();
-        assert!(probe.await_response(&socket).unwrap());
-    }
-
-    #[test]
-    fn probe_distinguishes_member_from_closed_port() {
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let addr = socket.local_addr().unwrap();
+    /// Probes a member that sends junk ahead of each answer. `change` edits what the CA expects of it.
+    fn probe_member(change: impl FnOnce(&mut Target)) -> bool {
         let clock = Clock::system();
         let (_, root) = enrol::create_open_network(&Default::default(), clock.now().wall).unwrap();
-        let config = NodeConfig::new(enrol::join_open_network(root.as_bytes()).unwrap());
-        let mut node = Node::new(config, clock.origin(), clock.now()).unwrap();
+        let identity = enrol::join_open_network(root.as_bytes()).unwrap();
+        let network = identity.root.params;
+
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let addr = socket.local_addr().unwrap();
+        let mut target = Target { member: identity.id(), key: identity.certificate.key(), addr };
+        change(&mut target);
+
+        let mut node = Node::new(NodeConfig::new(identity), clock.origin(), clock.now()).unwrap();
         let member = thread::spawn(move || {
-            let mut request = [0; 2_000];
-            let (len, from) = socket.recv_from(&mut request).unwrap();
-            node.handle(
-                clock.now(),
-                Input::Datagram { from, local: None, ecn: None, bytes: &request[..len] },
-            )
-            .unwrap();
-            loop {
-                match node.poll(clock.now()) {
-                    Output::Datagram { to, bytes, .. } => break socket.send_to(bytes, to).unwrap(),
-                    Output::Wait { .. } => panic!("no response"),
-                    _ => {}
+            let mut buffer = [0; 2_000];
+            while let (len @ 1.., from) = socket.recv_from(&mut buffer).unwrap() {
+                for _ in 0..8 {
+                    socket.send_to(b"junk", from).unwrap();
+                }
+
+                let input = Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] };
+                node.handle(clock.now(), input).unwrap();
+                loop {
+                    match node.poll(clock.now()) {
+                        Output::Datagram { to, bytes, .. } => {
+                            _ = socket.send_to(bytes, to).unwrap()
+                        }
+                        Output::Wait { .. } => break,
+                        _ => {}
+                    }
                 }
             }
         });
-        assert!(probe(addr).unwrap());
+
+        let is_reached = probe_any(&[target], &network).unwrap();
+        // An empty datagram stops the member.
+        UdpSocket::bind("127.0.0.1:0").unwrap().send_to(&[], addr).unwrap();
         member.join().unwrap();
-        assert!(!probe(addr).unwrap(), "port should be closed");
+        is_reached
+    }
+
+    #[test]
+    fn junk_does_not_hide_an_answer() {
+        assert!(probe_member(|_| {}));
+    }
+
+    #[test]
+    fn another_member_at_the_address_is_no_answer() {
+        assert!(!probe_member(|target| target.member = MemberId([7; 32])));
+    }
+
+    #[test]
+    fn answer_needs_the_key_of_the_member() {
+        let other = P256Signer::from_scalar(&[7; 32]).unwrap();
+        assert!(!probe_member(|target| target.key = other.public_key()));
     }
 }
