@@ -304,8 +304,11 @@ pub(crate) const WAITING_NOTES_MAX: usize = 16_384;
 pub(crate) const WAITING_NOTES_SHARED: usize = 4096;
 /// Delay before each of the first two view snapshots. The delay doubles after that.
 pub(crate) const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
-/// Maximum interval between snapshots of a changing view.
+/// Interval between the later snapshots of a changing view, unless [`SNAPSHOT_LIMIT`] requires more.
 pub(crate) const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
+/// Bytes that periodic snapshots may write, at 1 KiB per member: 86 MB a day. The saved view only supplies
+/// contacts and saves traffic, so it may be hours old.
+pub(crate) const SNAPSHOT_LIMIT: RateLimit = RateLimit::per_second(1024 * 1024, 1_000);
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
 pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);

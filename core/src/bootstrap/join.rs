@@ -241,7 +241,7 @@ impl Bootstrap {
             return None;
         }
 
-        self.on_sync(now);
+        self.sync_started = now;
         Some(ContactStep::Compare)
     }
 

@@ -286,11 +286,6 @@ impl Bootstrap {
         !is_me
     }
 
-    /// Records the start of a sync with a contact.
-    pub(crate) fn on_sync(&mut self, now: Mono) {
-        self.sync_started = now;
-    }
-
     /// Handles a failed dial to a seed. Returns `true` if the application should be notified that
     /// no seed is reachable.
     pub(crate) fn on_seed_down(

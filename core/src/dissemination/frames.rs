@@ -124,7 +124,7 @@ pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     let peer = members.peer(ix);
     let [a, b, c, d, e, f, g, h, ..] = *peer.note.hash();
     let accusations = members
-        .valid_accusations(ix)
+        .synced_accusations(ix)
         .map(|accusation| accusation_hash(accusation.hash()))
         .collect();
 

@@ -25,8 +25,8 @@ pub(crate) struct Push<'a> {
 }
 
 impl Push<'_> {
-    /// Disseminates a member's stored note. Urgent notes are pushed in full. Other notes are
-    /// announced, except old notes received while joining.
+    /// Disseminates a member's stored note. Urgent notes are pushed in full, and the others are
+    /// announced. An old note is news only to a member that is joining, which therefore keeps it to itself.
     pub(crate) fn spread_note(
         &mut self,
         ix: Ix,
@@ -36,9 +36,13 @@ impl Push<'_> {
         now: Now,
     ) {
         let note = &self.members.peer(ix).note;
+        if !has_joined && !frames::is_recent(note, now.wall) {
+            return;
+        }
+
         if is_urgent {
             self.note(ix, from, now.mono);
-        } else if has_joined || frames::is_recent(note, now.wall) {
+        } else {
             self.announcements.add(note.id(), from);
         }
     }

@@ -510,7 +510,7 @@ impl Membership {
             alloc::vec![&peer.certificate.id.0, &peer.certificate.hash, peer.note.hash()];
         planted!(EmptyLeaf => return crypto::hash(HASH_LEAF, &parts));
 
-        parts.extend(self.valid_accusations(ix).map(|accusation| &accusation.hash()[..]));
+        parts.extend(self.synced_accusations(ix).map(|accusation| &accusation.hash()[..]));
         crypto::hash(HASH_LEAF, &parts)
     }
 

@@ -89,11 +89,11 @@ impl Protocol {
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
         }
 
-        if is_dialed && (was_skippable || self.bootstrap.is_known(&member)) {
-            self.reconcile().start_sync(member);
-        }
+        // The join syncs with its contacts in turn.
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
+        } else if is_dialed && (was_skippable || self.bootstrap.is_known(&member)) {
+            self.reconcile().start_sync(member);
         }
     }
 
@@ -198,8 +198,9 @@ impl Protocol {
         let is_contact = self.bootstrap.on_seed_up(seed, member, now);
         if is_contact && self.links.contains(&member) {
             self.links.adopt(&member, now);
-            self.bootstrap.on_sync(now);
-            self.reconcile().start_sync(member);
+            if self.bootstrap.has_joined() {
+                self.reconcile().start_sync(member);
+            }
         }
     }
 

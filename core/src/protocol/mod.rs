@@ -689,7 +689,12 @@ impl Protocol {
             self.disconnect_all(self.links.peers().copied().collect(), DisconnectReason::Leaving);
         }
         self.lists.poll_closing(&mut self.out, now.mono);
-        self.persistence.poll(self.reconciler.new_records(), &mut self.out, now.mono);
+        self.persistence.poll(
+            self.reconciler.new_records(),
+            self.membership.wire_size(),
+            &mut self.out,
+            now.mono,
+        );
 
         if now.mono < self.next_sweep {
             return;

@@ -14,6 +14,10 @@ impl Accusations {
         self.is_joining = true;
     }
 
+    pub(in crate::membership) fn is_joining(&self) -> bool {
+        self.is_joining
+    }
+
     /// Completes the join. The accused members that have stayed `silent` become skippable, if an
     /// accusation supports that (R2). The parked accusations against the others, which a contact
     /// may have fabricated, are dropped.
@@ -23,6 +27,9 @@ impl Accusations {
         ctx: &mut Context<'_>,
     ) {
         for ix in self.accused().collect::<Vec<_>>() {
+            // Parked accusations no longer count in the digest.
+            ctx.tree.invalidate(ix);
+
             let is_silent = silent.contains(&ctx.records.id(ix));
             let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
 

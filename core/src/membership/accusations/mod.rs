@@ -408,9 +408,10 @@ impl Accusations {
         }
 
         let is_valid = self.is_slot_valid(accused, slot, ctx.records);
-        if slot.valid || is_valid {
+        if slot.valid || is_valid || self.is_joining {
             ctx.tree.invalidate(accused);
-        } else {
+        }
+        if !slot.valid && !is_valid {
             mark!(R2Parked);
         }
         if slot.valid && !is_valid {
