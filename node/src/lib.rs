@@ -78,6 +78,7 @@ pub use self::{
     renewal::{
         CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts,
     },
+    transport::TlsConfigs,
     types::{
         addr::Contact,
         event::{DownReason, Event, Evidence},

@@ -7,14 +7,13 @@ use super::{
 };
 use crate::{limits::*, pki::identity::Identity};
 use ifrit_core::{Rng, RngSeed};
-use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use quinn_proto::{
     ClientConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, NoneTokenStore,
     ServerConfig, TimeSource, TransportConfig, VarInt,
+    crypto::rustls::{NoInitialCipherSuite, QuicClientConfig, QuicServerConfig},
 };
 use ring::{hkdf, hmac};
 use rustls::crypto::CryptoProvider;
-use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, SystemTime},
@@ -47,9 +46,7 @@ impl EndpointSetup {
     ) -> Result<Self, rustls::Error> {
         let clock = Arc::new(WallClock::default());
         let scalar = identity.signer.scalar();
-        let root = identity.root.clone();
-        let me = identity.certificate.id;
-        let tls = Tls::new(root, me, private_key(&scalar), clock.clone(), provider)?;
+        let tls = Tls::new(identity, clock.clone(), provider)?;
 
         let transport = Arc::new(transport());
         let initial_cids = Arc::new(Mutex::new(seed.child("quic initial cid").rng()));
@@ -68,7 +65,8 @@ impl EndpointSetup {
     }
 
     pub(super) fn client(&self, certificate: &[u8]) -> Result<ClientConfig, rustls::Error> {
-        let mut config = ClientConfig::new(Arc::new(self.tls.client(certificate)?));
+        let tls = QuicClientConfig::try_from(self.tls.client(certificate)?);
+        let mut config = ClientConfig::new(Arc::new(tls.map_err(unsuitable_for_quic)?));
         let rng = Arc::clone(&self.initial_cids);
         let generate = move || {
             let mut rng = rng.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,8 +81,10 @@ impl EndpointSetup {
     }
 
     pub(super) fn server(&self, certificate: &[u8]) -> Result<ServerConfig, rustls::Error> {
-        let mut config =
-            ServerConfig::new(Arc::new(self.tls.server(certificate)?), Arc::new(self.keys.token()));
+        let tls = QuicServerConfig::try_from(self.tls.server(certificate)?);
+        let tls = Arc::new(tls.map_err(unsuitable_for_quic)?);
+
+        let mut config = ServerConfig::new(tls, Arc::new(self.keys.token()));
         config
             .transport_config(self.transport.clone())
             .migration(true)
@@ -125,10 +125,8 @@ fn transport() -> TransportConfig {
     transport
 }
 
-fn private_key(scalar: &[u8; 32]) -> PrivateKeyDer<'static> {
-    let key = SecretKey::from_slice(scalar).expect("signer's scalar is in range");
-    let der = key.to_pkcs8_der().expect("P-256 keys can be encoded as PKCS#8");
-    PrivatePkcs8KeyDer::from(der.as_bytes().to_vec()).into()
+fn unsuitable_for_quic(error: NoInitialCipherSuite) -> rustls::Error {
+    rustls::Error::General(error.to_string())
 }
 
 /// Keys derived from the member's private key, so that they survive a restart. They allow a

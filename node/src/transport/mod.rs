@@ -40,7 +40,7 @@ mod tls;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use self::tls::provider;
+pub use self::tls::{TlsConfigs, provider};
 pub(crate) use self::{
     event::{DialToken, Frame, LinkEvent, LinkKey, Packet, StreamKey},
     stream::{FlowControl, Read, Reset, Stream},

@@ -5,12 +5,16 @@
 //! lets a member that was offline and knows only the old root learn the new root from any such
 //! peer, without contacting the CA.
 
-use crate::pki::{suites, verifier::RingVerifier};
+use crate::pki::{
+    identity::{Identity, pkcs8},
+    suites,
+    verifier::RingVerifier,
+};
 use ifrit_core::{
     MemberId, Wall,
     certificate::{Certificate, CertificateError as ProfileError, Root},
+    view::View,
 };
-use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme,
@@ -25,7 +29,9 @@ use rustls::{
     },
     time_provider::TimeProvider,
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor, UnixTime};
+use rustls_pki_types::{
+    CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, TrustAnchor, UnixTime,
+};
 use std::{
     fmt,
     sync::{
@@ -64,6 +70,84 @@ impl TimeProvider for WallClock {
     }
 }
 
+/// The rustls configurations of a member, for a transport of your own around
+/// [`ifrit_core::adapter`]. A [`Node`](crate::Node) does not need them.
+///
+/// Both ends present a member certificate, and prove that they hold its key (TLS 1.3). Any current
+/// certificate of the network is accepted, except the member's own: the adapter checks who has responded to
+/// a dial, and the core checks for revocation.
+///
+/// ```
+/// use ifrit_core::Wall;
+/// use ifrit_node::{TlsConfigs, pki::Identity};
+/// use rustls::{ClientConnection, ServerConnection};
+///
+/// fn start_handshakes(identity: &Identity, now: Wall) -> Result<(), rustls::Error> {
+///     let tls = TlsConfigs::new(identity)?;
+///     let outgoing = ClientConnection::new(tls.client(now), TlsConfigs::server_name())?;
+///     let incoming = ServerConnection::new(tls.server(now))?;
+///     Ok(())
+/// }
+/// ```
+#[derive(Debug)]
+pub struct TlsConfigs {
+    tls: Tls,
+    client: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
+}
+
+impl TlsConfigs {
+    /// Creates the configurations for `identity`.
+    ///
+    /// # Errors
+    /// Fails if rustls rejects the root, the certificate or the key.
+    pub fn new(identity: &Identity) -> Result<Self, Error> {
+        let tls = Tls::new(identity, Arc::default(), Arc::new(provider()))?;
+        let client = Arc::new(tls.client(identity.certificate.der())?);
+        let server = Arc::new(tls.server(identity.certificate.der())?);
+        Ok(Self { tls, client, server })
+    }
+
+    /// Returns the configuration for one outgoing connection, which starts at `now`.
+    pub fn client(&self, now: Wall) -> Arc<ClientConfig> {
+        self.tls.clock.set(now);
+        self.client.clone()
+    }
+
+    /// Returns the configuration for one incoming connection, which starts at `now`.
+    pub fn server(&self, now: Wall) -> Arc<ServerConfig> {
+        self.tls.clock.set(now);
+        self.server.clone()
+    }
+
+    /// Returns the server name for outgoing connections. It is not sent, and matches every member.
+    pub fn server_name() -> ServerName<'static> {
+        ServerName::try_from(ANY_MEMBER).expect("the name is a valid DNS name")
+    }
+
+    /// Uses the member's current root and certificate for new connections. Call this after a renewal, and
+    /// after [`Notification::RootRotated`](ifrit_core::Notification::RootRotated).
+    ///
+    /// # Errors
+    /// Fails if rustls rejects the root or the certificate.
+    pub fn update(&mut self, view: &View<'_>) -> Result<(), Error> {
+        if *view.root() != self.tls.checker.trusted.root {
+            self.tls.trust(view.root().clone())?;
+        }
+
+        self.client = Arc::new(self.tls.client(view.own_certificate().der())?);
+        self.server = Arc::new(self.tls.server(view.own_certificate().der())?);
+        Ok(())
+    }
+
+    /// Returns the successor of the member's root, if a peer has presented one in a handshake. Pass its
+    /// [bundle](Root::bundle) to [`Command::SetRoot`](ifrit_core::Command::SetRoot) before you report that
+    /// handshake, because the peer's certificate depends on it.
+    pub fn learned_root(&self) -> Option<Root> {
+        self.tls.learned_root()
+    }
+}
+
 /// TLS state: the trusted root and the local identity.
 #[derive(Debug)]
 pub(super) struct Tls {
@@ -75,14 +159,15 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn new(
-        root: Root,
-        me: MemberId,
-        key: PrivateKeyDer<'static>,
+        identity: &Identity,
         clock: Arc<WallClock>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
-        let checker = Arc::new(CertificateChecker::new(root, me, clock.clone(), provider.clone())?);
-        Ok(Self { checker, clock, provider, key })
+        let root = identity.root.clone();
+        let checker =
+            CertificateChecker::new(root, identity.id(), clock.clone(), provider.clone())?;
+        let key = PrivatePkcs8KeyDer::from(pkcs8(&identity.signer)).into();
+        Ok(Self { checker: Arc::new(checker), clock, provider, key })
     }
 
     /// Replaces the trusted root. Existing configurations keep using the old root.
@@ -125,7 +210,7 @@ impl Tls {
 
     /// Builds the configuration for outgoing connections. SNI is disabled, and so is session
     /// resumption, which would skip certificate verification.
-    pub(super) fn client(&self, certificate: &[u8]) -> Result<QuicClientConfig, Error> {
+    pub(super) fn client(&self, certificate: &[u8]) -> Result<ClientConfig, Error> {
         let builder = ClientConfig::builder_with_details(self.provider.clone(), self.clock.clone());
         let mut config = builder
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -136,12 +221,12 @@ impl Tls {
         config.alpn_protocols = vec![ALPN.to_vec()];
         config.enable_sni = false;
         config.resumption = Resumption::disabled();
-        QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
+        Ok(config)
     }
 
     /// Builds the configuration for incoming connections. A client certificate is required; session
     /// tickets and early data are disabled.
-    pub(super) fn server(&self, certificate: &[u8]) -> Result<QuicServerConfig, Error> {
+    pub(super) fn server(&self, certificate: &[u8]) -> Result<ServerConfig, Error> {
         let builder = ServerConfig::builder_with_details(self.provider.clone(), self.clock.clone());
         let mut config = builder
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -152,7 +237,7 @@ impl Tls {
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.max_early_data_size = 0;
-        QuicServerConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
+        Ok(config)
     }
 }
 
