@@ -12,8 +12,8 @@
 //! 3. Sleep until its deadline, unless another input arrives first ([`Network::run_for`]).
 //!
 //! In your own project, the test identities need `cargo add --path CHECKOUT/core --features testing`.
-//! The example `tls` replaces this in-memory network with a real transport, and the crate's
-//! documentation lists everything that a transport must do.
+//! The crate's documentation lists everything that a transport must do. For TCP, its `adapter` does most
+//! of that, as in the example `tls` of `ifrit-driver`.
 
 use ifrit_core::{
     Action, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState, Protocol,

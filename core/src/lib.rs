@@ -27,60 +27,67 @@
 //! [`limits`] bounds the resources that a peer can consume, and all periods and quotas are derived
 //! from [`params`].
 //!
-//! # Writing a transport
-//! `ifrit-node` supplies QUIC in the same sans-IO style, and `ifrit-driver` storage and enrolment; embed this
-//! crate directly only if you need your own transport. Start with the example `memory`, which
-//! runs three members with identities from `TestNetwork` (feature `testing`). The example `tls` is a
-//! complete transport over TCP.
+//! # Embedding the core
+//! Most applications use `ifrit-tokio`, or `ifrit-node`, which adds QUIC in the same sans-IO style. Embed
+//! this crate only if you need your own transport.
 //!
-//! * **Authenticate every link in both directions.** The peer must prove that it holds the key of
-//!   the certificate in [`Input::LinkUp`], and the link must protect the integrity of all data. The
-//!   core trusts the sender that you name. After an [`Action::Dial`], check that the right member
-//!   responded.
-//! * **Verify certificates against the current root**, [`View::root`](view::View::root). It changes with
-//!   [`Notification::RootRotated`]. A verifier that keeps its first root locks out renewed members.
-//! * **Close a link on [`Action::Disconnect`]**, or cancel the dial. The core ends links that no longer
-//!   work (R38), so the transport needs no idle timeout or keep-alive of its own.
-//! * **Keep one link per peer.** If both sides dial at once, both must keep the same link, for
-//!   example the one dialled by the lower id. Another `LinkUp` replaces the peer's previous link;
-//!   pass in no frames from that link afterwards.
-//! * **Deliver frames whole, reliably, and in order within each [`Lane`].** They have at most
-//!   [`FRAME_MAX`] bytes. Earlier lanes should not wait for later ones.
-//!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued. A lost
-//!   message frame closes the link with [`Misbehaviour::OutOfSequence`], or else stalls the lane.
-//! * **Send [`Action::Packet`] over plain UDP**, and pass in what arrives as [`Input::Packet`]. Unlike
-//!   datagrams, packets (probes, their answers, and wills) need no link and have no outcome. A transport
-//!   with only streams clears [`Config::has_packets`] instead, which weakens the guarantee. Probes to dead
-//!   hosts wait for ARP in the send buffer, at about 25 kB per host. If that can fill it, send
-//!   [probes](params::NetworkParams::is_probe) from a second socket, and read that one too.
-//! * **Report the outcome of each action**, as in the table below. The core warns with
-//!   [`Notification::Unreported`] if a kind of outcome never arrives, and with
-//!   [`Notification::LaneStalled`] if a lane makes no progress. Its messages stay pending until the peer
-//!   responds, or you close the link and report [`Input::LinkDown`].
-//! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
-//!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
-//! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported
-//!   down. Late wake-ups also make the member wait longer for its peers (R34), and
-//!   [`Notification::Overloaded`] warns if that lasts. Up to 50 ms of lateness is free on a
-//!   LAN. Optionally, send [`Input::RunQueueDelay`].
-//! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's revocation
-//!   lists with [`Command::SetRevocations`]. The core does not contact the CA.
+//! * **Over TCP or another byte stream,** use the [`adapter`]. It needs only sockets, TLS and a clock, and
+//!   implements the section on links below. The example `tls` of `ifrit-driver` is a complete member.
+//! * **Over anything else,** drive [`Protocol`] directly. The example `memory` runs three members with
+//!   identities from `TestNetwork` (feature `testing`).
 //!
-//! | action | outcome |
+//! ## What every event loop must do
+//! * **Authenticate both ends of each link** against the current root, [`View::root`](view::View::root),
+//!   which changes with [`Notification::RootRotated`]. The peer must prove that it holds the key of its
+//!   certificate, and the link must protect the integrity of all data. `ifrit_node::TlsConfigs` does this
+//!   with rustls.
+//! * **Send and receive packets over plain UDP**, at the advertised address. They carry the probes by which
+//!   members judge each other, and need no link.
+//! * **Save state** when asked to, and report once it is durable. Pass it to the next run as
+//!   [`PersistedState`].
+//! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported down.
+//! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's roots and revocation
+//!   lists. The core does not contact the CA; `ifrit_driver::enrol` does.
+//!
+//! ## What a transport of links must do
+//! The core decides whom to dial, at which address and for how long, and it closes links that no longer
+//! work. The transport needs no retries, timeouts or keep-alives of its own.
+//!
+//! | action | response |
 //! |---|---|
-//! | [`Action::Dial`] | [`Input::Dialing`], then [`Input::LinkUp`] or [`Input::LinkDown`] |
+//! | [`Action::Dial`] | [`Input::LinkUp`], if the right member has responded |
 //! | [`Action::DialSeed`] | `LinkUp` and [`Input::SeedUp`], or [`Input::SeedDown`] |
 //! | [`Action::Frame`] | [`Input::Written`], once the frame has left your send queue |
-//! | [`Action::Datagram`] | [`Input::SendFailed`], only if it could not be sent |
-//! | [`Action::Persist`] | [`Input::Persisted`], once the data is durable |
+//! | [`Action::Datagram`] | none; it may be lost or reordered |
+//! | [`Action::Disconnect`] | none; try to send what is queued, then close the link and cancel the dials |
+//!
+//! * **Keep one link per peer**, the same on both sides. Another `LinkUp` replaces the previous link.
+//!   Report its loss with [`Input::LinkDown`].
+//! * **Deliver frames whole, reliably, and in order within each [`Lane`].** They have at most
+//!   [`FRAME_MAX`] bytes. After [`Refused::Backpressure`], keep the frame, stop reading its lane, and retry
+//!   in a few milliseconds.
+//!
+//! If a response never arrives, the core warns with [`Notification::Unreported`] or
+//! [`Notification::LaneStalled`].
+//!
+//! ## Optional
+//! | feature | purpose |
+//! |---|---|
+//! | [`Input::DialFailed`] | tries the next address at once, and tells senders the reason |
+//! | [`Input::PeerAlive`] | saves the pongs, if the transport has acknowledgements of its own |
+//! | [`Input::NeedLink`] | opens and keeps a link for traffic that does not pass through the core |
+//! | [`Input::RunQueueDelay`] | notices an overloaded host earlier, so that the member waits longer for its peers (R34) |
+//! | [`Config::has_packets`] | runs without UDP. A member is then dialled in order to be probed, so a slow handshake can look like a crash |
+//! | a second UDP socket for [probes](params::NetworkParams::is_probe) | keeps probes to dead hosts, which wait for ARP at about 25 kB per host, from filling the send buffer |
+//! | a limit on each link's pings | bounds the pongs that a peer can provoke; ours is 64 per second |
 //!
 //! # Guarantees
 //! **A correct member is not reported down, whatever the number of attackers**, if the observer can
 //! reach it within the preset's [round trip](params::Params::ping_timeout) and with at most 20 % loss,
 //! and it pauses for at most the patience.
 //!
-//! **A crashed member is down in every correct view, whatever the number of attackers**, if its key and
-//! the observer's seed are secret; a [recording](recorder#secrets) contains the seed. That takes at
+//! **A crashed member is down in every correct view, whatever the number of attackers**, if its key is
+//! secret, and nobody can [predict the observer's probes](recorder#secrets). That takes at
 //! most [`Params::detection`](params::Params::detection) if it has a correct
 //! monitor, and otherwise at most [`Params::audit_bound`](params::Params::audit_bound).
 //!
@@ -90,7 +97,7 @@
 //!
 //! # Components
 //! ```text
-//!   ifrit-node (QUIC links, requests), the simulator, or your own event loop
+//!   ifrit-node (QUIC links, requests), the adapter (byte streams), the simulator, or your own event loop
 //!        │ Input: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
 //! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
 //! │ protocol       handle(now, input)                              poll_action()    │  connects the components
@@ -98,7 +105,7 @@
 //! │ membership     stored records, whom to suspect  │ detector      ping scheduling │
 //! │ rebuttal       local note and rebuttals         │ liveness      probes, verdicts│
 //! │ intake         validation of received records   │ dissemination gossip and sync │
-//! │ bootstrap      joining and healing              │ links         queues, quotas  │
+//! │ bootstrap      joining and healing              │ links         dials, quotas   │
 //! │ values         published key-value pairs        │ messages      app messages    │
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
 //! │ rings, merkle  ring ordering, view digest                                       │
@@ -108,8 +115,8 @@
 //! ```
 //!
 //! # Walkthrough: a crash
-//! [`detector`] pings the members that the local member monitors. A ping that times out is a miss
-//! and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an
+//! [`detector`] pings the members that the local member monitors. A ping that times out starts a volley
+//! of probes. If none of them is answered, `Protocol::accuse` signs an
 //! [accusation](records::Accusation) for each ring on which the local member is its
 //! predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together
 //! with all the records it depends on.
@@ -166,6 +173,7 @@ mod planted;
 #[macro_use]
 pub mod planted;
 
+pub mod adapter;
 pub mod certificate;
 pub mod crypto;
 #[doc(hidden)]
@@ -190,7 +198,7 @@ mod messages;
 mod protocol;
 mod rebuttal;
 mod rings;
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 mod testing;
 #[cfg(test)]
 mod tests;

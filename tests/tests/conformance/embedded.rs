@@ -198,3 +198,47 @@ fn core_runs_over_tls() {
     let index = foreign.enrol();
     start(&foreign, index, Some(&seed)).0.wait_for_line("SeedsUnreachable");
 }
+
+/// The same example enrols, renews its certificate, fetches a revocation, and
+/// leaves when it is asked to terminate.
+#[cfg(unix)]
+#[tokio::test]
+async fn core_over_tls_is_a_complete_member() {
+    let (_dir, ca) = start_ca().await;
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("temp dir is created"));
+    let invites = [invite(&ca).await, invite(&ca).await];
+    let paths = dirs.each_ref().map(|dir| dir.path().to_owned());
+
+    // The CA runs on this thread, so the test must not block it.
+    let first = tokio::task::spawn_blocking(move || {
+        let start = |index: usize, seed: Option<&str>| {
+            let dir = paths[index].to_str().expect("valid UTF-8");
+            let args = [&[dir, "127.0.0.1:0"][..], seed.as_slice()].concat();
+            let program = Program::with_invite("tls", &args, &invites[index]);
+            let line = program.wait_for_line("is listening on");
+            let (id, addr) = line.split_once(" is listening on ").expect("line matches");
+            (program, id.to_owned(), addr.to_owned())
+        };
+        let (first, _, seed) = start(0, None);
+        let enrolled = load_identity(&paths[0]).expect("example has enrolled").certificate;
+        first.wait_for_line("has renewed its certificate");
+        let renewed = load_identity(&paths[0]).expect("certificate was saved").certificate;
+        assert!(renewed.not_after > enrolled.not_after);
+
+        let (mut second, id, _) = start(1, Some(&seed));
+        first.wait_for_line(&format!("{id} says hello"));
+        let killed = Command::new("kill").arg(second.child.id().to_string()).status();
+        assert!(killed.expect("kill runs").success());
+        first.wait_for_line(&format!("{id} has left"));
+        assert!(second.child.wait().expect("example was running").success());
+        (first, renewed.id)
+    });
+    let (mut first, id) = first.await.expect("the examples behave");
+
+    ca.revoke(id).await.expect("member is known");
+    let status = tokio::task::spawn_blocking(move || {
+        first.wait_for_line("has been revoked");
+        first.child.wait()
+    });
+    assert_eq!(status.await.expect("example notices").expect("it was running").code(), Some(1));
+}

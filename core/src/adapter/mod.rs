@@ -1,0 +1,629 @@
+//! Runs the protocol over byte streams, such as TCP with TLS.
+//!
+//! [`StreamAdapter`] contains everything that is the same for all such transports: framing, the
+//! priority of lanes, back-pressure in both directions, timeouts, and the choice between connections
+//! that were dialled at the same time. You supply sockets, TLS and a clock.
+//!
+//! # The event loop
+//!
+//! 1. Pass in what has arrived: [`accept`], [`on_authenticated`], [`on_received`], [`on_closed`]
+//!    and [`on_packet`]. Read each connection for as long as [`wants_read`] is `true`.
+//! 2. Call [`wake`]. A member is reported down only then, so never while its answer is waiting in a socket.
+//! 3. Call [`poll`] and perform each [`StreamOutput`], until it returns [`StreamOutput::Wait`].
+//! 4. Sleep until that deadline, or until a socket is ready.
+//!
+//! ```no_run
+//! use ifrit_core::{Mono, Now, adapter::{StreamAdapter, StreamOutput}};
+//!
+//! /// Steps 2 and 3. Returns the next deadline.
+//! fn turn(adapter: &mut StreamAdapter, now: Now) -> Option<Mono> {
+//!     adapter.wake();
+//!     loop {
+//!         match adapter.poll(now) {
+//!             StreamOutput::Connect { id, addr } => { /* open a connection, and start TLS */ }
+//!             StreamOutput::ConnectSeed { id, seed } => { /* the same, for your seed number `seed` */ }
+//!             StreamOutput::Write { id, bytes } => { /* write them, and then: */ adapter.on_flushed(id) }
+//!             StreamOutput::Close { id } => { /* drop the socket */ }
+//!             StreamOutput::Packet { to, bytes, .. } => { /* send them over UDP */ }
+//!             StreamOutput::Persist { seq, what } => { /* save it, and then: */ adapter.on_persisted(seq) }
+//!             StreamOutput::Notify(notification) => println!("{notification:?}"),
+//!             StreamOutput::Wait { until } => return until,
+//!         }
+//!     }
+//! }
+//! ```
+//!
+//! Listen for TCP and UDP on the same [advertised address](crate::Config::addrs).
+//! `ifrit_node::TlsConfigs` provides the rustls configurations. The example `tls` of `ifrit-driver` is a
+//! complete member, which also renews its certificate and leaves.
+//!
+//! # Limitations
+//!
+//! - Both ends must use the adapter. It does not interoperate with the QUIC of `ifrit-node`.
+//! - All lanes share one stream, so pings wait behind retransmissions, and behind a frame that is held
+//!   back. The probes over UDP keep that from causing a false report.
+//! - A run cannot be [recorded](crate::recorder).
+//!
+//! [`accept`]: StreamAdapter::accept
+//! [`on_authenticated`]: StreamAdapter::on_authenticated
+//! [`on_received`]: StreamAdapter::on_received
+//! [`on_closed`]: StreamAdapter::on_closed
+//! [`on_packet`]: StreamAdapter::on_packet
+//! [`wants_read`]: StreamAdapter::wants_read
+//! [`wake`]: StreamAdapter::wake
+//! [`poll`]: StreamAdapter::poll
+
+mod connection;
+mod framing;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use self::connection::ConnectionId;
+use self::{
+    connection::{Connection, Origin, Session, State},
+    framing::{Kind, Next},
+    table::ConnectionTable,
+};
+use crate::{
+    MemberId, Mono, Now,
+    api::{
+        action::{Action, Notification, Persist},
+        input::{Command, Inbox, Input, Lane, OwnedInput, Refused},
+        link_error::LinkError,
+    },
+    certificate::Certificate,
+    limits::DIAL_TIMEOUT,
+    liveness::packet::carries_packet,
+    protocol::{Protocol, view::View},
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    vec::Vec,
+};
+use core::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+/// Maximum number of accepted connections that are not links yet. Each holds a socket and a TLS
+/// handshake, and anybody can open one.
+const PENDING_MAX: usize = 256;
+/// Time after which a frame that met back-pressure is offered to the core again.
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// Time for writing the last frames of a closed link, which may tell the peer the reason.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Something that the event loop of a [`StreamAdapter`] must do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum StreamOutput {
+    /// Connect to `addr` without blocking, and start a TLS handshake as the client. Report the result with
+    /// [`StreamAdapter::on_authenticated`] or [`StreamAdapter::on_closed`]. The adapter checks who has
+    /// responded, and closes the connection if that takes more than 8 s.
+    Connect {
+        /// The new connection.
+        id: ConnectionId,
+        /// The address.
+        addr: SocketAddr,
+    },
+    /// Like [`StreamOutput::Connect`], for one of the [`Seeds`](crate::Seeds). Resolve its name again.
+    ConnectSeed {
+        /// The new connection.
+        id: ConnectionId,
+        /// Index of the seed in your list.
+        seed: u16,
+    },
+    /// Write `bytes` through TLS, and call [`StreamAdapter::on_flushed`] once the socket has taken them
+    /// all. The connection gets no other `Write` until then.
+    Write {
+        /// The connection.
+        id: ConnectionId,
+        /// The bytes: about 16 KiB, or one large frame more.
+        bytes: Vec<u8>,
+    },
+    /// Drop the connection, if it still exists. This is the last output for every id.
+    Close {
+        /// The connection.
+        id: ConnectionId,
+    },
+    /// Send a UDP packet, as for [`Action::Packet`]. Errors can be ignored.
+    Packet {
+        /// The destination.
+        to: SocketAddr,
+        /// The source address. `None` if the socket has only one.
+        local: Option<IpAddr>,
+        /// The packet.
+        bytes: Vec<u8>,
+    },
+    /// Write state to disk, and call [`StreamAdapter::on_persisted`] once it is durable.
+    Persist {
+        /// The value to pass to `on_persisted`.
+        seq: u64,
+        /// The state to write.
+        what: Persist,
+    },
+    /// Notify the application.
+    Notify(Notification),
+    /// There is nothing to do until `until`, or until a socket is ready. The deadline has already
+    /// passed if a connection [wants to be read](StreamAdapter::wants_read) again.
+    Wait {
+        /// Time of the next turn of the event loop, or `None` if no timer is pending.
+        until: Option<Mono>,
+    },
+}
+
+/// A [`Protocol`] whose links are byte streams. See the [module's documentation](self).
+///
+/// Methods ignore the id of a connection that has been closed.
+#[derive(Debug)]
+pub struct StreamAdapter {
+    protocol: Protocol,
+    connections: ConnectionTable,
+    /// The seeds at which a member was found, until it has a link.
+    seeds: BTreeMap<MemberId, BTreeSet<u16>>,
+    /// The epoch at which this run started, which no other run shares (R15).
+    run: u64,
+
+    /// Inputs for the core. Each waits until the actions of the previous one have been performed.
+    inputs: VecDeque<OwnedInput>,
+    outputs: VecDeque<StreamOutput>,
+    /// The connections that may have something to deliver.
+    readable: BTreeSet<ConnectionId>,
+    /// The connections that may have something to write.
+    writable: BTreeSet<ConnectionId>,
+    is_wake_due: bool,
+    /// Whether a connection has begun to want more bytes since the last [`StreamOutput::Wait`].
+    has_resumed: bool,
+    is_leaving: bool,
+}
+
+impl StreamAdapter {
+    /// Takes over a member that has just been created.
+    pub fn new(protocol: Protocol) -> Self {
+        Self {
+            run: protocol.view().epoch(),
+            protocol,
+            connections: ConnectionTable::default(),
+            seeds: BTreeMap::new(),
+            inputs: VecDeque::new(),
+            outputs: VecDeque::new(),
+            readable: BTreeSet::new(),
+            writable: BTreeSet::new(),
+            is_wake_due: false,
+            has_resumed: false,
+            is_leaving: false,
+        }
+    }
+
+    /// Returns a read-only view of the membership state.
+    pub fn view(&self) -> View<'_> {
+        self.protocol.view()
+    }
+
+    /// Sends a one-way message. See [`Input::Send`] for the guarantees.
+    ///
+    /// # Errors
+    /// Returns [`Refused::Backpressure`] while too much is unanswered, [`Refused::TooLarge`] or
+    /// [`Refused::Left`].
+    pub fn send(
+        &mut self,
+        now: Now,
+        to: MemberId,
+        token: u64,
+        bytes: &[u8],
+    ) -> Result<(), Refused> {
+        self.protocol.handle(now, Input::Send { to, token, bytes })
+    }
+
+    /// Sets what happens to incoming messages.
+    pub fn set_inbox(&mut self, inbox: Inbox) {
+        self.report(Input::SetInbox(inbox));
+    }
+
+    /// Executes a command. After [`Command::Leave`], keep the event loop running until
+    /// [`StreamAdapter::has_left`].
+    ///
+    /// # Errors
+    /// Returns the reason if the command is rejected, in which case nothing has changed.
+    pub fn command(&mut self, now: Now, command: Command) -> Result<(), Refused> {
+        let is_leave = command == Command::Leave;
+        self.protocol.handle(now, Input::Command(command))?;
+
+        self.is_leaving |= is_leave;
+        Ok(())
+    }
+
+    /// Returns `true` once the member has announced its departure, and closed its links. Call it after
+    /// [`StreamOutput::Wait`].
+    pub fn has_left(&self) -> bool {
+        let has_links = self.view().links().next().is_some();
+        self.is_leaving && !has_links && !self.connections.is_closing_any()
+    }
+
+    /// Registers a connection that `host` has opened. Start a TLS handshake on it as the server.
+    ///
+    /// If 256 accepted connections are not links yet, the host with the most loses its oldest.
+    pub fn accept(&mut self, now: Now, host: IpAddr) -> ConnectionId {
+        if self.connections.pending() >= PENDING_MAX
+            && let Some(evicted) = self.connections.most_crowding()
+        {
+            self.abort(evicted, LinkError::Busy);
+        }
+        self.connections.insert(Origin::Accepted(host), self.handshake_deadline(now.mono))
+    }
+
+    /// Reports a completed handshake, in which the peer has proved that it holds the key of the
+    /// DER-encoded `certificate`. The core trusts that proof, and verifies the certificate itself.
+    pub fn on_authenticated(&mut self, id: ConnectionId, certificate: &[u8]) {
+        let Some(Connection { origin, state: State::Handshake, .. }) = self.connections.get(id)
+        else {
+            return;
+        };
+        let me = self.view().me();
+        let peer = Certificate::parse(certificate, self.view().root()).map(|parsed| parsed.id);
+
+        match (*origin, peer) {
+            (Origin::Seed(seed), Ok(peer)) if peer == me => {
+                self.close(id);
+                self.report(Input::SeedUp { seed, member: me });
+            }
+            (Origin::Dial(dialled, _), Ok(peer)) if peer != dialled => {
+                self.abort(id, LinkError::Authentication);
+            }
+            (origin, Ok(peer)) if peer != me => self.add_candidate(id, origin, peer, certificate),
+            _ => self.abort(id, LinkError::Authentication),
+        }
+    }
+
+    /// Returns `true` if the connection should be read. While it is `false`, leave the bytes in the
+    /// socket: that bounds the memory, and slows the peer down.
+    pub fn wants_read(&self, id: ConnectionId) -> bool {
+        self.connections.get(id).is_some_and(Connection::wants_read)
+    }
+
+    /// Passes in decrypted bytes, split anywhere.
+    pub fn on_received(&mut self, id: ConnectionId, bytes: &[u8]) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.on_received(bytes);
+            self.readable.insert(id);
+        }
+    }
+
+    /// Reports that the socket has taken all bytes of the last [`StreamOutput::Write`].
+    pub fn on_flushed(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.on_flushed();
+            self.writable.insert(id);
+        }
+    }
+
+    /// Reports that a connection has failed or ended. If it was a dial, whoever waits for the link gets
+    /// `error`. Use [`LinkError::Refused`] if no other reason fits.
+    pub fn on_closed(&mut self, id: ConnectionId, error: LinkError) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.on_closed(error);
+            self.readable.insert(id);
+            self.writable.insert(id);
+        }
+    }
+
+    /// Passes in a UDP packet. See [`Input::Packet`] for `from` and `local`. A packet that is not valid is
+    /// dropped.
+    pub fn on_packet(&mut self, now: Now, from: SocketAddr, local: Option<IpAddr>, bytes: &[u8]) {
+        // The core counts the packets that it rejects, and their senders expect losses.
+        _ = self.protocol.handle(now, Input::Packet { from, local, bytes });
+    }
+
+    /// Reports that the state of a [`StreamOutput::Persist`] is on disk.
+    pub fn on_persisted(&mut self, seq: u64) {
+        self.report(Input::Persisted { seq });
+    }
+
+    /// Lets the timers that are due fire, once everything that has been received is delivered. Calling it
+    /// early is harmless.
+    pub fn wake(&mut self) {
+        self.is_wake_due = true;
+    }
+
+    /// Returns the next output. Call this until it returns [`StreamOutput::Wait`].
+    pub fn poll(&mut self, now: Now) -> StreamOutput {
+        loop {
+            if let Some(output) = self.outputs.pop_front() {
+                return output;
+            }
+
+            match self.protocol.poll_action() {
+                Action::Datagram { to, bytes } => self.enqueue(to, Kind::Datagram, bytes),
+                Action::Frame { to, lane, bytes } => self.enqueue(to, Kind::Frame(lane), bytes),
+                Action::Dial { member, addr } => {
+                    let id = self.connect(Origin::Dial(member, addr), now.mono);
+                    return StreamOutput::Connect { id, addr };
+                }
+                Action::DialSeed { seed } => {
+                    let id = self.connect(Origin::Seed(seed), now.mono);
+                    return StreamOutput::ConnectSeed { id, seed };
+                }
+                Action::Disconnect { member, .. } => self.disconnect(member, now.mono),
+                Action::Packet { to, local, bytes } => {
+                    return StreamOutput::Packet { to, local, bytes };
+                }
+                Action::Persist { seq, what } => return StreamOutput::Persist { seq, what },
+                Action::Notify(notification) => return StreamOutput::Notify(notification),
+                Action::Wait { until, .. } => {
+                    if !self.step(now) {
+                        return StreamOutput::Wait { until: self.next_turn(until, now.mono) };
+                    }
+                }
+            }
+        }
+    }
+
+    /// Does one piece of pending work. Returns `false` if there is none.
+    ///
+    /// The core has no actions left at this point, so none can refer to a link that is replaced here.
+    fn step(&mut self, now: Now) -> bool {
+        let overdue = self.connections.next_deadline().filter(|(at, _)| *at <= now.mono);
+
+        if let Some(input) = self.inputs.pop_front() {
+            self.handle(now, input.as_input());
+        } else if let Some(id) = self.readable.pop_first() {
+            self.read(id, now);
+        } else if let Some((_, id)) = overdue.filter(|_| self.is_wake_due) {
+            self.on_deadline(id);
+        } else if core::mem::take(&mut self.is_wake_due) {
+            self.handle(now, Input::Wake);
+        } else if let Some(id) = self.writable.pop_first() {
+            self.write(id);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn next_turn(&mut self, timer: Option<Mono>, now: Mono) -> Option<Mono> {
+        let resumed = core::mem::take(&mut self.has_resumed).then_some(now);
+        let deadline = self.connections.next_deadline().map(|(at, _)| at);
+        [timer, resumed, deadline].into_iter().flatten().min()
+    }
+
+    fn report(&mut self, input: Input<'_>) {
+        self.inputs.push_back(input.into_owned());
+    }
+
+    /// Passes in an input that the core rejects only while it has too many actions pending.
+    fn handle(&mut self, now: Now, input: Input<'_>) {
+        let result = self.protocol.handle(now, input);
+        debug_assert_eq!(result, Ok(()), "the core has no actions pending");
+    }
+
+    fn connect(&mut self, origin: Origin, now: Mono) -> ConnectionId {
+        self.connections.insert(origin, self.handshake_deadline(now))
+    }
+
+    /// Allows a handshake as long as the core allows a round of dials (R34).
+    fn handshake_deadline(&self, now: Mono) -> Mono {
+        now + self.view().params().stretch(DIAL_TIMEOUT)
+    }
+
+    fn on_deadline(&mut self, id: ConnectionId) {
+        if self.connections.get(id).is_some_and(Connection::is_link) {
+            self.connections.set_deadline(id, None);
+            self.readable.insert(id);
+        } else {
+            self.abort(id, LinkError::TimedOut);
+        }
+    }
+
+    // ---- choosing the link ----
+    //
+    // Two members may dial each other at once, and at several addresses. The one with the higher id
+    // offers each connection, and the other accepts the first of each session.
+
+    fn add_candidate(
+        &mut self,
+        id: ConnectionId,
+        origin: Origin,
+        peer: MemberId,
+        certificate: &[u8],
+    ) {
+        let session = (self.view().me() > peer).then(|| self.session_with(peer, id));
+        let certificate = certificate.to_vec();
+        self.connections.set_state(id, State::Candidate { peer, certificate, session });
+        self.readable.insert(id);
+
+        if let Some(session) = session {
+            self.send_on(id, Kind::Offer, session.to_vec());
+        }
+        if let Origin::Seed(seed) = origin {
+            self.seeds.entry(peer).or_default().insert(seed);
+        }
+    }
+
+    /// Returns the session of the other connections to `peer`, or else a new one.
+    fn session_with(&self, peer: MemberId, id: ConnectionId) -> Session {
+        let current = self.connections.of(peer).find_map(|(_, connection)| connection.session());
+        let fresh = ((u128::from(self.run) << 64) | u128::from(id.0)).to_be_bytes();
+        current.unwrap_or(fresh)
+    }
+
+    fn on_offer(&mut self, id: ConnectionId, peer: MemberId, session: Session, now: Now) {
+        let current = self.connections.link(peer).and_then(|(_, link)| link.session());
+        if current == Some(session) {
+            self.abort(id, LinkError::Refused);
+            return;
+        }
+
+        self.send_on(id, Kind::Accept, Vec::new());
+        self.promote(id, peer, session, now);
+    }
+
+    /// Makes a candidate the link, which replaces any previous one and ends the dials.
+    fn promote(&mut self, id: ConnectionId, peer: MemberId, session: Session, now: Now) {
+        for superseded in self.connections.select(peer, |other| !other.is_candidate()) {
+            self.close(superseded);
+        }
+
+        self.connections.set_deadline(id, None);
+        let previous = self.connections.set_state(id, State::Link { peer, session });
+        if let Some(State::Candidate { certificate, .. }) = previous {
+            // This cannot wait, or a message sent in the meantime would be numbered for the old link.
+            self.handle(now, Input::LinkUp { member: peer, certificate: &certificate });
+        }
+        self.settle_seeds(peer);
+    }
+
+    /// Reports the outcome for the seeds at which `peer` was found, unless a candidate may still
+    /// become its link.
+    fn settle_seeds(&mut self, peer: MemberId) {
+        let has_link = self.connections.link(peer).is_some();
+        if !has_link && self.connections.has_candidate(peer) {
+            return;
+        }
+
+        for seed in self.seeds.remove(&peer).unwrap_or_default() {
+            let up = Input::SeedUp { seed, member: peer };
+            self.report(if has_link { up } else { Input::SeedDown { seed } });
+        }
+    }
+
+    // ---- reading ----
+
+    /// Delivers one record, or the end of the connection.
+    fn read(&mut self, id: ConnectionId, now: Now) {
+        let Some(connection) = self.connections.get(id) else { return };
+
+        match (&connection.state, connection.peek()) {
+            (State::Closing, _) => {}
+            (_, Next::TooLarge) => self.abort(id, LinkError::Refused),
+            (State::Handshake, _) | (_, Next::Incomplete) => {
+                if let Some(error) = connection.error() {
+                    self.abort(id, error);
+                }
+            }
+
+            (&State::Link { peer, .. }, Next::Record(..)) => self.deliver(id, peer, now),
+            (&State::Candidate { peer, session, .. }, Next::Record(kind, payload)) => {
+                match (kind, session, Session::try_from(payload)) {
+                    (Some(Kind::Offer), None, Ok(offered)) => self.on_offer(id, peer, offered, now),
+                    (Some(Kind::Accept), Some(session), _) => self.promote(id, peer, session, now),
+                    _ => self.abort(id, LinkError::Refused),
+                }
+                self.advance(id);
+            }
+        }
+    }
+
+    /// Passes the next record of a link to the core.
+    fn deliver(&mut self, id: ConnectionId, from: MemberId, now: Now) {
+        let Some(link) = self.connections.get_mut(id) else { return };
+        let is_ping = matches!(
+            link.peek(),
+            Next::Record(Some(Kind::Datagram), bytes) if !carries_packet(bytes)
+        );
+        let is_dropped = is_ping && !link.admit_ping(now.mono);
+
+        let input = match link.peek() {
+            Next::Record(Some(Kind::Frame(lane)), bytes) => {
+                Some(Input::Frame { from, lane, bytes })
+            }
+            Next::Record(Some(Kind::Datagram), bytes) if !is_dropped => {
+                Some(Input::Datagram { from, bytes })
+            }
+            Next::Record(..) | Next::Incomplete | Next::TooLarge => None,
+        };
+
+        // Back-pressure is the only reason for which the core rejects these inputs.
+        if input.is_some_and(|input| self.protocol.handle(now, input).is_err()) {
+            self.connections.set_deadline(id, Some(now.mono + RETRY_DELAY));
+        } else {
+            self.advance(id);
+        }
+    }
+
+    fn advance(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.advance();
+            self.has_resumed |= connection.wants_read();
+            self.readable.insert(id);
+        }
+    }
+
+    // ---- writing ----
+
+    /// Queues a record for the link to `peer`. If that has just failed, the core is about to learn it.
+    fn enqueue(&mut self, peer: MemberId, kind: Kind, payload: Vec<u8>) {
+        if let Some((id, _)) = self.connections.link(peer) {
+            self.send_on(id, kind, payload);
+        }
+    }
+
+    fn send_on(&mut self, id: ConnectionId, kind: Kind, payload: Vec<u8>) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.send(kind, payload);
+            self.writable.insert(id);
+        }
+    }
+
+    fn write(&mut self, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        if connection.state == State::Closing && connection.is_flushed() {
+            self.close(id);
+            return;
+        }
+        let Some(chunk) = connection.take_chunk() else { return };
+
+        if let State::Link { peer, .. } = connection.state {
+            for (lane, bytes) in Lane::ALL.into_iter().zip(chunk.written) {
+                if bytes > 0 {
+                    self.report(Input::Written { member: peer, lane, bytes });
+                }
+            }
+        }
+        self.outputs.push_back(StreamOutput::Write { id, bytes: chunk.bytes });
+    }
+
+    // ---- closing ----
+
+    /// Performs [`Action::Disconnect`]. A connection that the peer is opening is not affected.
+    fn disconnect(&mut self, peer: MemberId, now: Mono) {
+        if let Some((id, _)) = self.connections.link(peer) {
+            self.connections.set_state(id, State::Closing);
+            self.connections.set_deadline(id, Some(now + CLOSE_TIMEOUT));
+            self.writable.insert(id);
+        }
+
+        for dial in self.connections.select(peer, |other| matches!(other.origin, Origin::Dial(..)))
+        {
+            self.close(dial);
+        }
+        self.settle_seeds(peer);
+    }
+
+    /// Closes a connection without telling the core.
+    fn close(&mut self, id: ConnectionId) -> Option<Connection> {
+        let connection = self.connections.remove(id)?;
+        self.outputs.push_back(StreamOutput::Close { id });
+        Some(connection)
+    }
+
+    /// Closes a connection that has failed, and tells the core.
+    fn abort(&mut self, id: ConnectionId, error: LinkError) {
+        let Some(connection) = self.close(id) else { return };
+
+        match (&connection.state, connection.origin) {
+            (State::Link { peer, .. }, _) => self.report(Input::LinkDown { member: *peer }),
+            (State::Handshake, Origin::Seed(seed)) => self.report(Input::SeedDown { seed }),
+            // The peer closes a duplicate, whose counterpart is about to become the link.
+            (State::Candidate { peer, .. }, _) if self.connections.has_candidate(*peer) => {}
+            (State::Handshake | State::Candidate { .. }, Origin::Dial(member, addr)) => {
+                self.report(Input::DialFailed { member, addr, error });
+            }
+            _ => {}
+        }
+
+        if let Some(peer) = connection.peer() {
+            self.settle_seeds(peer);
+        }
+    }
+}
