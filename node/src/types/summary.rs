@@ -6,7 +6,7 @@ use super::{
     text::{format_duration, some_of},
 };
 use ifrit_core::{
-    MemberId, Mono, Notification,
+    LinkError, MemberId, Mono, Notification,
     view::{MemberView, State, View},
 };
 use serde::{Deserialize, Serialize};
@@ -281,8 +281,13 @@ impl Writer<'_> {
             ));
         }
         if is_blocked(&reachability) {
+            // Only silence suggests that large packets are lost.
+            let reason = match reachability.dial_error {
+                None | Some(LinkError::TimedOut) => MTU_ADVICE.to_owned(),
+                Some(error) => error.to_string(),
+            };
             findings.push(format!(
-                "it answers probes, which are small, but {} dials have failed: {MTU_ADVICE}",
+                "it answers probes, which are small, but {} dials have failed: {reason}",
                 reachability.blocked_dials
             ));
         } else if member.state == State::Accused && self.view.is_skippable(&self.id) {
