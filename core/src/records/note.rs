@@ -413,6 +413,26 @@ mod tests {
     use alloc::collections::BTreeSet;
 
     #[test]
+    fn r37_multicast_and_broadcast_addresses_are_ignored() {
+        let addrs = ["224.0.0.1:1", "[ff02::1]:1", "255.255.255.255:1", "10.0.0.1:1"];
+        let addrs = Vec::from(addrs.map(|addr| addr.parse().unwrap()));
+        let fields = NoteFields {
+            id: MemberId([1; 32]),
+            epoch: 5,
+            leaving: false,
+            rebuttal: false,
+            mask: Mask::all(RINGS),
+            addrs: addrs.clone(),
+            tags: Vec::new(),
+            run: None,
+            values: None,
+        };
+
+        let note = fields.sign(&network(RINGS), &mut P256Signer::from_scalar(&[7; 32]).unwrap());
+        assert_eq!(note.addrs(), addrs[3..]);
+    }
+
+    #[test]
     fn unknown_flags_and_fields_are_preserved_and_ignored() {
         let (network, mut signer) =
             (network(RINGS), P256Signer::from_scalar(&[7; 32]).expect("valid scalar"));

@@ -257,3 +257,23 @@ fn seed_link_that_a_relay_cuts_is_replaced_without_an_accusation() {
     world.until(|world| world.ends[&2].transport.member_at(addr(1)) == Some(id(1)));
     assert!(world.ends.values().all(|end| end.core_counters().accusations == 0));
 }
+
+#[test]
+fn refusal_as_a_duplicate_is_only_the_claim_of_that_peer() {
+    let mut world = World::joined(2);
+    let identity_alarms = |world: &World, n: u8| {
+        let is_alarm = |event: &&NodeEvent| {
+            matches!(event, NodeEvent::Member(Notification::IdentityInUse { .. }))
+        };
+        world.ends[&n].events.iter().filter(is_alarm).count()
+    };
+
+    // Member 1 keeps its link to the original, and refuses the copy.
+    world.start_as(identity(&world.authority, 2), 3, &[1]);
+    world.until(|world| world.ends[&3].refused_as_duplicate_by() == Some(id(1)));
+    assert_eq!(identity_alarms(&world, 3), 0);
+
+    world.crash(2);
+    world.until(|world| world.ends[&3].view().joined());
+    assert_eq!(world.ends[&3].refused_as_duplicate_by(), None);
+}

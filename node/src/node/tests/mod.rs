@@ -2,6 +2,7 @@
 
 mod links;
 pub(crate) mod network;
+mod relays;
 mod succession;
 
 use self::network::*;

@@ -3,13 +3,13 @@
 use super::world::*;
 use crate::{
     limits::{
-        ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_GRACE, HALF_OPEN_MAX,
-        RETRY_TOKEN_LIFETIME, UNVALIDATED_BURST, UNVALIDATED_REFILL,
+        ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_GRACE, HALF_OPEN_MAX, MIGRATION_REFILL,
+        MIGRATIONS_BURST, RETRY_TOKEN_LIFETIME, UNVALIDATED_BURST, UNVALIDATED_REFILL,
     },
     transport::LinkEvent,
 };
 use ifrit_core::{Lane, RngSeed, Wall, internals::PING_LIMIT};
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 #[test]
 fn dialer_rejects_wrong_id() {
@@ -361,4 +361,23 @@ fn ping_flood_does_not_starve_other_peers() {
     let (flood, correct) = (pings_from(&mut world, 2), pings_from(&mut world, 3));
     assert!(flood <= limit && flood > limit / 2, "{flood} of 10,000");
     assert_eq!(correct, 20);
+}
+
+#[test]
+fn changes_of_address_are_limited_per_link_and_recover() {
+    let mut world = World::pair();
+    let move_to = |world: &mut World, host: u8| {
+        world.hosts.insert(1, host);
+        world.ping(1, 2, &[1; 26]);
+        world.run(RTT * 4);
+
+        let moved = SocketAddr::new(addr(host).ip(), 8001);
+        world.end(2).transport.member_at(moved) == Some(id(1))
+    };
+
+    let followed = (100..120).filter(|host| move_to(&mut world, *host)).count();
+    assert_eq!(followed as u64, MIGRATIONS_BURST);
+
+    world.run(MIGRATION_REFILL);
+    assert!(move_to(&mut world, 119));
 }

@@ -4,7 +4,7 @@ use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
     internals::{FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE, Prefix, WalkRequest},
-    view::State,
+    view::{Counters, State},
 };
 use ifrit_sim::{
     Setup, World,
@@ -655,4 +655,33 @@ fn r16_made_up_announcements_do_not_delay_a_restart() {
     }
 
     assert!(announced > 0 && world.now().since(began) < world.params().delta, "{announced}");
+}
+
+/// Returns the counters of a newcomer among ten live members, long after `end` has stopped 30 others.
+fn join_among_dead(end: impl Fn(&mut World, usize)) -> Counters {
+    let mut world = World::converged(Setup { newcomers: 1, ..super::shipped(40, 1) });
+    for member in 10..40 {
+        end(&mut world, member);
+    }
+    world.run_for(s(90));
+
+    world.set_seeds(40, (0..10).collect());
+    world.start(40);
+    world.run_for(s(5));
+
+    assert_eq!(world.live_view(40).len(), 11);
+    world.member(40).counters()
+}
+
+#[test]
+fn r16_newcomer_does_not_push_old_departures() {
+    let counters = join_among_dead(|world, member| world.command(member, Command::Leave).unwrap());
+    assert!(counters.sent.records < 30 * 500, "{:?}", counters.sent);
+}
+
+#[test]
+fn r16_newcomer_does_not_download_the_accusations_from_each_contact() {
+    let accusations = join_among_dead(World::crash).accusations_received;
+    assert!(accusations.accepted >= 30, "{accusations:?}");
+    assert!(accusations.duplicate <= accusations.accepted / 2, "{accusations:?}");
 }
