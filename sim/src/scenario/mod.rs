@@ -191,6 +191,9 @@ pub struct LinkConditions {
     /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
     #[serde(skip_serializing_if = "bool::clone")]
     pub idle_timeout: bool,
+    /// Whether each member advertises a silent address first, like a host whose IPv6 is filtered.
+    #[serde(skip_serializing_if = "is_default")]
+    pub silent_address: bool,
 }
 
 impl Default for LinkConditions {
@@ -204,6 +207,7 @@ impl Default for LinkConditions {
             receive_buffer: None,
             packets: true,
             idle_timeout: true,
+            silent_address: false,
         }
     }
 }
@@ -402,6 +406,7 @@ impl Scenario {
             stack: self.stack,
             has_packets: self.links.packets,
             has_idle_timeout: self.links.idle_timeout,
+            has_silent_address: self.links.silent_address,
             has_audits: self.network_params.audits.unwrap_or(true),
             ..Setup::new(self.members, seed)
         }

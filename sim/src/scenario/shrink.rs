@@ -158,6 +158,7 @@ fn links(scenario: &Scenario) -> Candidates {
         set("the CPU limit", |to| to.cpu = None),
         set("the lack of packets", |to| to.links.packets = true),
         set("the lack of an idle timeout", |to| to.links.idle_timeout = true),
+        set("the silent addresses", |to| to.links.silent_address = false),
         set("greetings", |to| to.greet_on_up = false),
         set("common contacts", |to| to.contacts.clear()),
     ];

@@ -130,6 +130,7 @@ pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
             .map(|len| format!("receive buffers of {}", numbers::plural(len, "packet"))),
         flag(!links.packets, "no packets without a link"),
         flag(!links.idle_timeout, "no idle timeout"),
+        flag(links.silent_address, "a silent first address"),
         scenario.cpu.map(cpu),
         scenario.network_params.lease.map(|lease| format!("lease {}", format_duration(lease))),
         flag(scenario.network_params.audits == Some(false), "no audits"),

@@ -13,6 +13,7 @@ use super::{
     steps::StepTap,
 };
 use crate::rng::Decision;
+use core::net::SocketAddr;
 use core::time::Duration;
 use ifrit_core::{
     Command, Config, Input, LocalIdentity, Mono, Now, PersistedState, RngSeed, Seeds, SetValue,
@@ -98,7 +99,7 @@ impl World {
             config: Config {
                 has_packets: self.setup.has_packets,
                 root: self.pki.root().clone(),
-                addrs: vec![*addr],
+                addrs: self.advertised(*addr),
                 tags: Vec::new(),
                 seeds: Seeds::named(u16::try_from(seeds.len()).expect("seed count fits in u16")),
                 verifier: self.pki.verifier(),
@@ -115,6 +116,15 @@ impl World {
         }
     }
 
+    /// Returns the addresses that a member advertises if it listens at `addr`.
+    pub(super) fn advertised(&self, addr: SocketAddr) -> Vec<SocketAddr> {
+        /// Members' ports only ever grow, so none listens on this one.
+        const SILENT_PORT: u16 = 9;
+
+        let silent = self.setup.has_silent_address.then(|| SocketAddr::new(addr.ip(), SILENT_PORT));
+        silent.into_iter().chain([addr]).collect()
+    }
+
     pub(super) fn node_identity(&self, node: usize) -> Identity {
         let credentials = &self.processes[node].credentials;
         let signer = P256Signer::from_scalar(&credentials.scalar).expect("scalar is valid");
@@ -126,7 +136,7 @@ impl World {
         let Process { addr, seeds, clock, .. } = &self.processes[node];
         let life = u64::from(self.schedule.incarnation(node)) + 1;
         let config = NodeConfig {
-            addrs: vec![*addr],
+            addrs: self.advertised(*addr),
             seeds: seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect(),
             stored,
             // The simulated disk does not record the first start.

@@ -126,6 +126,8 @@ pub struct Setup {
     pub has_packets: bool,
     /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
     pub has_idle_timeout: bool,
+    /// Whether each member advertises an address at which nothing responds, before its real one.
+    pub has_silent_address: bool,
     /// Whether members audit each other and raise alarms (R35, R36), as real members always do.
     pub has_audits: bool,
 }
@@ -149,6 +151,7 @@ impl Setup {
             is_sharing: true,
             has_packets: true,
             has_idle_timeout: true,
+            has_silent_address: false,
             has_audits: true,
         }
     }

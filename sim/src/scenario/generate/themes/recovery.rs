@@ -76,10 +76,12 @@ fn history(draft: &mut Draft, sizes: &[u64], links: &str) {
     draft.spec = NetworkSpec::default();
     let contacts = Vec::from_iter(0..CONTACTS);
     line(&mut draft.keys, format_args!("contacts = {contacts:?}\ngreet_on_up = true"));
-    line(&mut draft.tables, format_args!("\n[links]\n{links}"));
 
     let (mut steps, last) = faults(&mut draft.rng, draft.members);
     steps.sort_by_key(|(at, _)| *at);
+
+    let is_silent = draft.rng.below(4) == 0;
+    line(&mut draft.tables, format_args!("\n[links]\nsilent_address = {is_silent}\n{links}"));
 
     // Invariants are checked every second, so the last fault ends on a whole one.
     let calm = (last + 1_000).next_multiple_of(1_000);
