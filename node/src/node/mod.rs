@@ -630,6 +630,14 @@ impl Node {
         self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
     }
 
+    /// Like [`Node::send_raw`], for a datagram.
+    #[cfg(feature = "raw-frames")]
+    #[doc(hidden)]
+    pub fn send_raw_datagram(&mut self, now: Now, to: MemberId, datagram: &[u8]) -> bool {
+        let now = self.advance(now);
+        self.transport.send_ping(now, to, datagram)
+    }
+
     /// Notifies the node that its local address has changed, because the socket was rebound or the
     /// host has moved. Outgoing links survive the change; incoming links are lost and dialled
     /// again. To advertise the new address, use

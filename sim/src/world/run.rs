@@ -596,7 +596,13 @@ impl World {
 
     /// Sends a datagram on behalf of `from`. Does nothing if there is no link.
     pub fn inject_datagram(&mut self, from: usize, to: usize, bytes: &[u8]) {
-        self.net.send_datagram(&mut self.schedule, from, to, bytes);
+        if self.setup.stack == Stack::Core {
+            self.net.send_datagram(&mut self.schedule, from, to, bytes);
+            return;
+        }
+
+        let to = self.id(to);
+        self.with_node(from, |node, now| node.send_raw_datagram(now, to, bytes));
     }
 
     /// Sends a frame on behalf of `from`. Does nothing if there is no link.

@@ -39,8 +39,8 @@ impl fmt::Display for Stack {
     }
 }
 
-/// Adversary strategies that only inject messages. All other strategies filter traffic, which real
-/// nodes do not support.
+/// Adversary strategies that attack by injecting messages. The others depend on filtering traffic, which
+/// real nodes do not support.
 pub const SENDING_STRATEGIES: &[&str] = &[
     "false-accuser",
     "chain-accuser",
@@ -49,6 +49,7 @@ pub const SENDING_STRATEGIES: &[&str] = &[
     "flooder",
     "heal-drainer",
     "patience-trainer",
+    "relay-flooder",
 ];
 
 /// A real node running in the simulation.
