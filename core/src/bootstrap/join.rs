@@ -202,7 +202,7 @@ impl Bootstrap {
     /// Advances the exchange with a contact, and returns the next step.
     ///
     /// Contacts are synced one at a time, because concurrent syncs would yield mostly the same
-    /// records. A slow contact does not block the others.
+    /// records. Only a contact's first sync holds up the others, and for at most Δ/4.
     pub(crate) fn poll_contact(
         &mut self,
         contact: &MemberId,
@@ -235,13 +235,16 @@ impl Bootstrap {
             return Some(ContactStep::Disconnect);
         }
 
-        let is_other_running = now.since(self.sync_started) < delta / 4
-            && exchange.links.peers().any(|id| self.is_contact(id) && exchange.is_running(id));
+        let is_other_running = self.latest_sync.is_some_and(|(other, started)| {
+            now.since(started) < delta / 4 && exchange.is_running(&other)
+        });
         if !exchange.is_idle(contact) || is_other_running {
             return None;
         }
 
-        self.sync_started = now;
+        if self.compared.insert(*contact) {
+            self.latest_sync = Some((*contact, now));
+        }
         Some(ContactStep::Compare)
     }
 

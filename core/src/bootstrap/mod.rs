@@ -49,8 +49,9 @@ pub(crate) struct Bootstrap {
     first_synced: Option<Mono>,
     /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
-    /// Time at which the last sync with a contact started.
-    sync_started: Mono,
+    /// The contacts with which a sync has started, and the latest of them with its start.
+    compared: BTreeSet<MemberId>,
+    latest_sync: Option<(MemberId, Mono)>,
     /// Whether the previous run left a network that had other members.
     has_left_peers: bool,
     phase: Phase,
@@ -113,7 +114,8 @@ impl Bootstrap {
             synced: BTreeSet::new(),
             first_synced: None,
             burst: JoinBurst::default(),
-            sync_started: now,
+            compared: BTreeSet::new(),
+            latest_sync: None,
             has_left_peers: false,
             phase: Phase::Syncing,
             is_confirmed: false,

@@ -4,6 +4,7 @@ use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
     internals::{FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE, Prefix, WalkRequest},
+    params::NetworkSpec,
     view::{Counters, State},
 };
 use ifrit_sim::{
@@ -659,7 +660,8 @@ fn r16_made_up_announcements_do_not_delay_a_restart() {
 
 /// Returns the counters of a newcomer among ten live members, long after `end` has stopped 30 others.
 fn join_among_dead(end: impl Fn(&mut World, usize)) -> Counters {
-    let mut world = World::converged(Setup { newcomers: 1, ..super::shipped(40, 1) });
+    let mut world =
+        World::converged(Setup { newcomers: 1, spec: NetworkSpec::default(), ..Setup::new(40, 1) });
     for member in 10..40 {
         end(&mut world, member);
     }
