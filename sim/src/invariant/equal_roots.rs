@@ -36,7 +36,8 @@ fn revocation_lists(view: &View<'_>) -> Vec<Hash> {
     view.revocations().lists().map(|list| *list.hash()).collect()
 }
 
-/// Per-member data covered by a digest: certificate, note and valid accusations.
+/// Per-member data covered by a digest: certificate, note and valid accusations. While a member is joining,
+/// its digest covers the parked accusations too (R16).
 #[derive(Debug, PartialEq)]
 struct Record<'a> {
     certificate: Option<&'a [u8]>,
@@ -54,9 +55,9 @@ fn records<'a>(view: &'a View<'_>) -> BTreeMap<MemberId, Record<'a>> {
         view.members().map(|member| (member.id, record(&member.id))).collect();
 
     for suspicion in view.suspicions() {
-        let valid = suspicion.accusations.iter().filter(|stored| stored.valid);
+        let covered = suspicion.accusations.iter().filter(|stored| stored.valid || !view.joined());
         if let Some(record) = by_member.get_mut(&suspicion.member.id) {
-            record.accusations = valid.map(|stored| *stored.accusation.hash()).collect();
+            record.accusations = covered.map(|stored| *stored.accusation.hash()).collect();
         }
     }
     by_member
