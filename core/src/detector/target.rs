@@ -229,7 +229,10 @@ impl Target {
     fn send_round(&mut self, round: usize, params: &Params, now: Mono) -> Due {
         let spacing = params.stretch(params.monitor_spacing());
         self.stage = Stage::Probing(round);
-        self.deadline = now + if round < VOLLEY { spacing } else { self.timeout(params) };
+
+        // A monitor that wakes late catches up. Otherwise, each round would add its lateness to the volley.
+        let due = if round == 1 { now } else { self.deadline };
+        self.deadline = if round < VOLLEY { due + spacing } else { now + self.timeout(params) };
         Due::Round(round)
     }
 
