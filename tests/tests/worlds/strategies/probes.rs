@@ -57,7 +57,11 @@ fn probe_reflector() {
         (9000..9008).map(|port| world.journal().packet_bytes_to(SocketAddr::new(host, port))).sum();
     // Each member tests each attacker, with two volleys to four addresses.
     let tests = 1.0 + s(30).div_duration_f64(world.params().ping_interval());
-    let probes = tests * (world.len() * attackers.len() * 2 * VOLLEY * 4) as f64;
+    let tested = tests * (world.len() * 2 * VOLLEY) as f64;
+    // Its monitors take turns, each with a ping, a volley and a few retries.
+    let turns = s(30).div_duration_f64(world.params().ping_period);
+    let monitored = turns * (1 + VOLLEY + 3) as f64;
+    let probes = (tested + monitored) * (attackers.len() * 4) as f64;
     let limit = probes as u64 * ifrit_sim::wire::PROBE_LEN as u64;
     assert!((1..=limit).contains(&bytes), "{bytes} bytes; the limit is {limit}");
 }
