@@ -23,7 +23,7 @@ pub const BODY_PROBE: u8 = 7;
 /// Domain of the answer to a probe.
 pub const BODY_ANSWER: u8 = 8;
 /// Domain of the signature from which a member reseeds its generator. It is never sent (R27).
-pub(crate) const BODY_RESEED: u8 = 9;
+pub const BODY_RESEED: u8 = 9;
 
 /// Frame tag (the first byte) of the hello, which is the first frame on a link.
 pub const FRAME_HELLO: u8 = 1;

@@ -94,6 +94,8 @@ fn every_wire_tag_has_tested_example() {
                 name.starts_with(prefix) && (!prefix.is_empty() || !name.starts_with("REPLY_"))
             })
             .filter(|(name, _)| *name != "FRAME_LATER" && !name.starts_with("BODY_VERSION"))
+            // That signature is never sent.
+            .filter(|(name, _)| *name != "BODY_RESEED")
             .filter(|(name, _)| !name.starts_with("FLAG_"))
             .collect();
         assert!(!numbers.is_empty(), "{file}: no tag begins with {prefix}");

@@ -9,7 +9,9 @@ use ifrit_core::{
     Action, Command, Config, FRAME_MAX, Input, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
     PersistedState, Protocol, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
-    internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, SIGNS_PER_INPUT, VERIFIES_PER_INPUT},
+    internals::{
+        BODY_ANSWER, BODY_PROBE, BODY_RESEED, BODY_VERSION, SIGNS_PER_INPUT, VERIFIES_PER_INPUT,
+    },
     recorder::{Recorder, replay},
     records::{self, Accusation, Mask, Note},
 };
@@ -45,6 +47,9 @@ impl Signer for CheckingSigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
         let (me, params) = (WORLD.members[0].id, WORLD.params());
         let signature = self.signer.sign(message);
+        if let [BODY_VERSION, BODY_RESEED, ..] = message {
+            return signature;
+        }
         let bytes = [message, &signature.0].concat();
         if let Ok(accusation) = Accusation::parse(&bytes, &params) {
             assert_eq!(accusation.accuser, me, "member must only sign its own accusations");

@@ -35,8 +35,7 @@ fn send_puppet_note(world: &mut World, puppet: usize, above: u64, leaving: bool)
 
 /// Returns the number of notes that a member has signed.
 fn notes(world: &World, member: usize) -> u64 {
-    let counters = world.member(member).counters();
-    counters.signed - counters.accusations - counters.answer_batches
+    world.member(member).counters().notes
 }
 
 #[test]
