@@ -157,18 +157,6 @@ fn request_times_out_and_late_response_is_ignored() {
 }
 
 #[test]
-fn pending_request_keeps_link_alive() {
-    let mut world = World::pair();
-    let request = send_request(&mut world, 1, 2, b"?", Duration::from_secs(1000));
-    let token = wait_for_request(&mut world, 2);
-    world.run(IDLE_TIMEOUT * 5);
-    respond(&mut world, 2, token, Ok(b"at last".to_vec()));
-    world.until(|world| !results(world, 1, request).is_empty());
-    assert_eq!(results(&mut world, 1, request), [Ok(b"at last".to_vec())]);
-    world.until(|world| !world.linked(1, 2));
-}
-
-#[test]
 fn cancelled_request_is_dropped_on_both_sides() {
     let mut world = World::pair();
     let request = send_request(&mut world, 1, 2, b"?", LONG);

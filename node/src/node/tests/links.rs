@@ -244,6 +244,30 @@ fn slow_request_keeps_its_link_alive() {
 }
 
 #[test]
+fn idle_stream_keeps_its_link_alive_until_it_is_closed() {
+    let mut pair = Pair::new();
+    let to = id(pair.callee);
+    let stream = pair.world.call(CALLER, |node, now| node.open_stream(now, to, LONG));
+    pair.world.run(IDLE_TIMEOUT * 3);
+
+    let sent = pair.world.call(CALLER, |node, now| node.stream(now, stream).send("?".into()));
+    assert!(sent.is_ok() && pair.is_linked(), "{sent:?}");
+
+    let incoming = pair.world.ends[&pair.callee].events.iter().find_map(|event| match event {
+        NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => Some(*id),
+        _ => None,
+    });
+    for (member, stream) in [(CALLER, stream), (pair.callee, incoming.unwrap())] {
+        pair.world.call(member, |node, now| {
+            node.stream(now, stream).reset(0);
+            node.stream(now, stream).stop(0);
+        });
+    }
+    pair.world.run(IDLE_TIMEOUT);
+    assert!(!pair.is_linked());
+}
+
+#[test]
 fn seed_link_that_a_relay_cuts_is_replaced_without_an_accusation() {
     let mut world = World::new();
     world.relayed_pair = Some([1, 2]);

@@ -155,7 +155,9 @@ fn peer_exceeding_credit_stalls_only_itself() {
     let bytes_in = world.end(2).transport.counters().bytes_in;
     assert!((u64::from(LINK_WINDOW)..limit).contains(&bytes_in), "{bytes_in}");
     // All buffered data is still readable.
-    world.until(|world| read(world, stream.1) == 0);
+    while read(&mut world, stream.1) > 0 {
+        world.run(LONG / 100);
+    }
     transfer(&mut world, stream, 1_000_000);
 }
 

@@ -373,11 +373,9 @@ fn stream_from_unadmitted_member_is_refused() {
 }
 
 #[test]
-fn idle_stream_keeps_link_alive_until_closed() {
+fn abandoned_stream_is_closed_on_both_sides() {
     let mut world = World::pair();
     let (local, remote) = open_and_accept(&mut world, 1, 2);
-    world.run(Duration::from_secs(3 * 3600));
-    assert_eq!(transfer(&mut world, (2, remote), (1, local), b"still there"), b"still there");
     reset(&mut world, 2, remote, 0);
     stop(&mut world, 2, remote, 0);
     let mut received = Vec::new();
