@@ -243,9 +243,10 @@ impl Intake<'_> {
             is_pushed = self.notes.on_flagged(id, self.members.params().rings, now);
         }
 
-        self.notes.spend(id, limit, now);
         if is_exempt {
             self.notes.on_exempt_will(id, now);
+        } else {
+            self.notes.spend(id, limit, now);
         }
         Ok(NewNote { certificate, note, is_pushed })
     }

@@ -72,7 +72,7 @@ fn r25_stolen_will_is_rebutted_immediately() {
             (0..30).all(|node| sees_live(&node))
         };
         let took = world.run_until_condition(s(5), is_back).unwrap();
-        assert!(took <= PROMPTLY * 3, "recovery took {took:?}");
+        assert!(took <= PROMPTLY, "recovery took {took:?}");
 
         // The rebuttal has also superseded the other stolen will.
         let since_back = world.now();
