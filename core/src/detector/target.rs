@@ -169,9 +169,9 @@ impl Target {
         let accuse_at = silence.since + params.stretch(delay);
 
         // The volley, or else the last ping, times out just when the accusation is due.
-        let spacing = params.stretch(params.monitor_spacing());
         let last_ping_at = accuse_at - self.timeout(params);
-        let volley_at = last_ping_at - spacing * (VOLLEY as u32 - 1);
+        let volley: Duration = (1..VOLLEY).map(|round| self.spacing(round, params)).sum();
+        let volley_at = last_ping_at - volley;
 
         match self.stage {
             Stage::Waiting if !silence.is_probed && volley_at <= now.mono => {
@@ -227,13 +227,21 @@ impl Target {
     }
 
     fn send_round(&mut self, round: usize, params: &Params, now: Mono) -> Due {
-        let spacing = params.stretch(params.monitor_spacing());
+        let spacing = self.spacing(round, params);
         self.stage = Stage::Probing(round);
 
         // A monitor that wakes late catches up. Otherwise, each round would add its lateness to the volley.
         let due = if round == 1 { now } else { self.deadline };
         self.deadline = if round < VOLLEY { due + spacing } else { now + self.timeout(params) };
         Due::Round(round)
+    }
+
+    /// Returns the time from one round of the volley to the next. The first nearly always suffices, so it gets
+    /// the time for its answer to arrive.
+    fn spacing(&self, round: usize, params: &Params) -> Duration {
+        let spacing = params.stretch(params.monitor_spacing());
+        let round_trip = (self.round_trip.last * 3 / 2).min(params.stretch(params.ping_timeout));
+        if round == 1 { spacing.max(round_trip) } else { spacing }
     }
 
     fn await_turn(&mut self, params: &Params, now: Now) {
