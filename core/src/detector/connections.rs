@@ -19,7 +19,7 @@ pub(super) struct Schedule {
     is_missing: bool,
     /// Whether peers can dial this member.
     is_reachable: bool,
-    /// The monitored members that had no link when a ping was due.
+    /// The monitored members that have answered a probe, but have no link.
     unlinked: BTreeSet<MemberId>,
 }
 
@@ -51,9 +51,10 @@ impl Detector {
         self.schedule.next = now;
     }
 
-    /// Dials a monitored member until it has a link.
-    pub(crate) fn request_link(&mut self, member: MemberId, now: Mono) {
-        if self.schedule.unlinked.insert(member) {
+    /// Dials a member that has answered a probe until it has a link, if it is monitored.
+    pub(crate) fn request_link(&mut self, member: MemberId, out: &Outbox, now: Mono) {
+        let is_missing = self.targets.contains_key(&member) && !out.is_connected(&member);
+        if is_missing && self.schedule.unlinked.insert(member) {
             self.schedule.is_stale = true;
             self.schedule.next = now;
         }
@@ -81,7 +82,7 @@ impl Detector {
     }
 
     /// Returns the members to dial: the successors on the gossip rings or, if this member cannot be
-    /// dialled, all neighbours. Any other monitored member is dialled when its first ping is due.
+    /// dialled, all neighbours. Any other monitored member is dialled once it has answered a probe.
     fn missing_links(&self, out: &Outbox) -> impl Iterator<Item = &MemberId> {
         let wanted = if self.schedule.is_reachable { &self.successors } else { &self.neighbours };
         wanted.iter().chain(&self.schedule.unlinked).filter(move |id| !out.is_connected(id))

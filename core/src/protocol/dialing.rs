@@ -85,7 +85,9 @@ impl Protocol {
         self.detector.on_response(&member, now, self.membership.params());
 
         // The links to neighbours are paced.
-        if !self.detector.is_neighbour(&member) {
+        if self.detector.is_neighbour(&member) {
+            self.detector.request_link(member, &self.out, now.mono);
+        } else {
             self.dialer.maintain(member, &self.membership, &mut self.out, now.mono);
         }
     }

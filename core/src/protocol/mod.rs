@@ -832,7 +832,7 @@ impl Protocol {
         }
     }
 
-    /// Pings a monitored member. Without a link, it sends a probe instead, and asks for one (R5).
+    /// Pings a monitored member. Without a link, it sends a probe instead, whose answer leads to a dial (R5).
     fn ping(&mut self, member: MemberId, now: Mono) {
         let is_linked = self.links.contains(&member);
         let has_addrs =
@@ -848,7 +848,6 @@ impl Protocol {
             mark!(R5Unlinked);
             planted!(NoLinkNoMiss => self.detector.on_response(&member, self.now, self.membership.params()));
             self.probe_directly(member);
-            self.detector.request_link(member, now);
         } else {
             self.demand_link(member, now);
         }

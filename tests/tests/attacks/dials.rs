@@ -4,19 +4,20 @@ use super::victim::{DialOutcome, Victim};
 use ifrit_core::{Notification, params::Params};
 use std::time::Duration;
 
-/// Returns the time from the first dial to the accusation, or `None` if no accusation occurs within
+/// Returns the time from a silent member's introduction to its accusation, or `None` if no accusation occurs within
 /// a minute.
 fn time_to_accusation(dials: DialOutcome) -> Option<Duration> {
     let mut victim = Victim::with_members(0);
     victim.dials = dials;
     victim.introduce(1);
+    let introduced = victim.now;
     for _ in 0..6_000 {
         victim.advance(Duration::from_millis(10));
         if victim.notices.iter().any(|notice| matches!(notice, Notification::Accused { .. })) {
-            return Some(victim.now.since(victim.dialed[0]));
+            assert!(!victim.dialed.is_empty(), "victim should have dialled");
+            return Some(victim.now.since(introduced));
         }
     }
-    assert!(!victim.dialed.is_empty(), "victim should have dialled");
     None
 }
 
