@@ -1,9 +1,9 @@
-//! A member dials each peer at most once every 5 s (R12), apart from dials to seeds, so a Byzantine
+//! A member starts a round of dials to each peer at most once every 5 s (R12), apart from dials to seeds, so a Byzantine
 //! note cannot direct a flood of packets at one member. Checked every ten seconds.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{Mono, internals::DIAL_BACKOFF_MIN};
+use ifrit_core::{ADDRS_MAX, Mono, internals::DIAL_BACKOFF_MIN};
 use std::collections::BTreeMap;
 
 const INTERVAL_SECS: u64 = 10;
@@ -30,9 +30,15 @@ impl Invariant for Dials {
             let before = self.totals.insert(*pair, *total).unwrap_or(0);
             let dials = total - before;
 
+            // A round has one dial per address. An attacker may have had more addresses than it has now.
+            let addrs = match snapshot.truth.facts[to].correct {
+                true => snapshot.world.advertised_addrs(to).len(),
+                false => ADDRS_MAX,
+            };
+
             let fact = &snapshot.truth.facts[from];
             let restarted = fact.started.is_some_and(|started| started >= self.checked_at);
-            if dials > allowed && !restarted && fact.correct {
+            if dials > allowed * addrs as u64 && !restarted && fact.correct {
                 let detail = format!("member {from} dialled member {to} {dials} times in {span:?}");
                 findings.pair(from, to, detail);
             }

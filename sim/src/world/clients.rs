@@ -68,7 +68,7 @@ impl World {
             .data_dir(dir.join("ifrit"))
             .bind(process.addr);
         if self.setup.has_silent_address {
-            builder = self.advertised(process.addr).into_iter().fold(builder, Builder::advertise);
+            builder = self.advertised_addrs(node).into_iter().fold(builder, Builder::advertise);
         }
         for seed in process.seeds.iter().take(SEEDS_MAX) {
             builder = builder.seed_addr(self.processes[*seed].addr);

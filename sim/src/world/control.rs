@@ -92,14 +92,14 @@ impl World {
         stored: PersistedState,
         view: SharedView,
     ) -> ProcessInit {
-        let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
+        let Process { credentials, seeds, clock, .. } = &self.processes[node];
         let life = u64::from(self.schedule.incarnation(node));
         ProcessInit {
             index: node,
             config: Config {
                 has_packets: self.setup.has_packets,
                 root: self.pki.root().clone(),
-                addrs: self.advertised(*addr),
+                addrs: self.advertised_addrs(node),
                 tags: Vec::new(),
                 seeds: Seeds::named(u16::try_from(seeds.len()).expect("seed count fits in u16")),
                 verifier: self.pki.verifier(),
@@ -116,11 +116,12 @@ impl World {
         }
     }
 
-    /// Returns the addresses that a member advertises if it listens at `addr`.
-    pub(super) fn advertised(&self, addr: SocketAddr) -> Vec<SocketAddr> {
+    /// Returns the addresses that a member advertises when it starts.
+    pub(crate) fn advertised_addrs(&self, node: usize) -> Vec<SocketAddr> {
         /// Members' ports only ever grow, so none listens on this one.
         const SILENT_PORT: u16 = 9;
 
+        let addr = self.processes[node].addr;
         let silent = self.setup.has_silent_address.then(|| SocketAddr::new(addr.ip(), SILENT_PORT));
         silent.into_iter().chain([addr]).collect()
     }
@@ -133,10 +134,10 @@ impl World {
     }
 
     fn spawn_quic(&self, node: usize, stored: PersistedState) -> Option<QuicNode> {
-        let Process { addr, seeds, clock, .. } = &self.processes[node];
+        let Process { seeds, clock, .. } = &self.processes[node];
         let life = u64::from(self.schedule.incarnation(node)) + 1;
         let config = NodeConfig {
-            addrs: self.advertised(*addr),
+            addrs: self.advertised_addrs(node),
             seeds: seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect(),
             stored,
             // The simulated disk does not record the first start.

@@ -1,7 +1,7 @@
 //! Advertises a victim's address as its own.
 //!
 //! *Goal*: make all of the attacker's ring neighbours dial the victim indefinitely. *Defence*: a
-//! member is dialled at most once every 5 s, with increasing backoff, regardless of its note. A
+//! member gets one round of dials in 5 s at most, with increasing backoff, regardless of its note. A
 //! note has at most four addresses (R12).
 
 use crate::{
