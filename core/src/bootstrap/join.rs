@@ -4,7 +4,7 @@
 //! respond. It joins alone only if the CA or the operator has stated that there are no other
 //! members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
-//! **Substitutes.** If none of its contacts responds, a member falls back on any peer with a link:
+//! **Substitutes.** If none of its contacts completes a sync, a member falls back on any peer with a link:
 //! those that dialled it, and the members of its view that answered a probe. This helps if all
 //! members in its saved view have since left, or if its seed crashes during the first exchange.
 //! Substitutes are treated like referred members, so the join stays unconfirmed.
@@ -94,11 +94,16 @@ impl Bootstrap {
 
     /// Advances through the first two phases. Returns `true` once the view is ready to be probed.
     pub(crate) fn poll_sync(&mut self, exchange: &Exchange<'_>, now: Mono) -> bool {
+        if !exchange.links.is_empty() {
+            self.first_linked.get_or_insert(now);
+        }
+
         let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
         let delta = exchange.members.slow_delta();
 
         // Contacts that crash or stall, and are then dialled again, must not hold back the view.
-        let is_overdue = self.first_synced.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS);
+        let waiting_since = self.first_synced.or_else(|| self.substituted_since());
+        let is_overdue = waiting_since.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS);
         if !self.has_enough_contacts() && !is_overdue && !has_tried_all() {
             return false;
         }
@@ -108,6 +113,11 @@ impl Bootstrap {
         }
         let Phase::Settling { since } = self.phase else { return false };
         now >= self.burst.ends(delta).min(since + delta * BURST_DELTAS_MAX)
+    }
+
+    /// Returns the time of the first link, if a substitute has supplied the view.
+    fn substituted_since(&self) -> Option<Mono> {
+        self.first_linked.filter(|_| self.referred.is_any_synced())
     }
 
     pub(crate) fn begin_probing(&mut self, until: Mono) {
@@ -256,7 +266,9 @@ impl Bootstrap {
 
         mark!(R16More);
         self.next_sample = now + exchange.members.delta() * 2;
-        if !self.is_confirmed && !self.is_settled(exchange, now) {
+        let is_early =
+            self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_delta());
+        if !self.is_confirmed && is_early && !self.is_settled(exchange, now) {
             return Vec::new();
         }
 

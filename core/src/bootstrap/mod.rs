@@ -52,6 +52,8 @@ pub(crate) struct Bootstrap {
     /// The contacts with which a sync has started, and the latest of them with its start.
     compared: BTreeSet<MemberId>,
     latest_sync: Option<(MemberId, Mono)>,
+    /// Time of the first link to any peer.
+    first_linked: Option<Mono>,
     /// Whether the previous run left a network that had other members.
     has_left_peers: bool,
     phase: Phase,
@@ -116,6 +118,7 @@ impl Bootstrap {
             burst: JoinBurst::default(),
             compared: BTreeSet::new(),
             latest_sync: None,
+            first_linked: None,
             has_left_peers: false,
             phase: Phase::Syncing,
             is_confirmed: false,
