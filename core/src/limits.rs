@@ -195,6 +195,9 @@ pub const DEMAND_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which the next address of a member is dialled too, as RFC 8305 recommends, unless the preset's round
 /// trip is longer.
 pub const DIAL_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Number of consecutive rounds of dials that are replaced because the member has returned or moved (R12): one
+/// for its note, and one for its `Up`. Without a limit, a member that keeps moving would never let a round fail.
+pub(crate) const ROUND_REPLACEMENTS_MAX: u8 = 2;
 /// Time after which a round of dials fails. QUIC and TCP both retransmit after 1, 3 and 7 s, and a request with
 /// the usual timeout of 10 s still learns the reason.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);

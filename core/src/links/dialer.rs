@@ -18,7 +18,7 @@ use crate::{
     },
     limits::{
         DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, DIAL_TIMEOUT,
-        MAINTENANCE_DIALS_MAX,
+        MAINTENANCE_DIALS_MAX, ROUND_REPLACEMENTS_MAX,
     },
     membership::Membership,
     params::Params,
@@ -76,6 +76,8 @@ struct Peer {
     error: Option<LinkError>,
     /// Number of rounds since the last link that failed although the member had answered.
     blocked: u32,
+    /// Number of consecutive rounds that have ended early, because they were outdated.
+    replaced: u8,
 }
 
 #[derive(Debug)]
@@ -246,16 +248,19 @@ impl Dialer {
             };
             out.push(Action::Disconnect { member, reason });
         }
+
+        let error = round.failure();
+        self.update(member, |peer| {
+            let is_blocked = peer.has_answered && !round.is_outdated;
+            peer.blocked = peer.blocked.saturating_add(is_blocked.into());
+            peer.has_answered = false;
+            peer.error = Some(error);
+            peer.replaced = if round.is_outdated { peer.replaced + 1 } else { 0 };
+        });
         if round.is_outdated {
             return;
         }
 
-        let error = round.failure();
-        self.update(member, |peer| {
-            peer.blocked = peer.blocked.saturating_add(peer.has_answered.into());
-            peer.has_answered = false;
-            peer.error = Some(error);
-        });
         self.events.push_back(DialEvent::RoundFailed(member));
         if round.is_for_demand {
             self.fail_demand(member, error);
@@ -341,6 +346,10 @@ impl Dialer {
     /// to retransmit, so it is replaced as soon as another may start.
     pub(crate) fn on_returned(&mut self, member: MemberId, params: &Params) {
         planted!(OldRunLinkKept => return);
+        if self.peers.get(&member).is_some_and(|peer| peer.replaced >= ROUND_REPLACEMENTS_MAX) {
+            return;
+        }
+
         self.update_round(member, |round| {
             round.is_outdated = true;
             round.deadline = round.started + params.stretch(DEMAND_DIAL_INTERVAL);

@@ -223,3 +223,18 @@ fn r12_member_without_an_address_fails_at_once() {
     harness.demand();
     assert_eq!(harness.failures(), vec![(0, LinkError::NoAddress)]);
 }
+
+#[test]
+fn r12_member_that_keeps_moving_cannot_keep_a_demand_open() {
+    let mut harness = Harness::new(&[1, 2]);
+    harness.demand();
+    harness.run(60_000, |harness| {
+        harness.maintain();
+        if harness.ms % 500 == 0 {
+            harness.advertise(if harness.ms % 1000 == 0 { &[2, 1] } else { &[1, 2] });
+        }
+    });
+
+    assert_eq!(harness.failures(), [(10_000, LinkError::TimedOut)]);
+    assert_eq!(harness.dials.len(), 3 * 2, "{:?}", harness.dials);
+}
