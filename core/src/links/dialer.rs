@@ -35,6 +35,8 @@ use core::{net::SocketAddr, time::Duration};
 #[derive(Debug)]
 pub(crate) struct Dialer {
     peers: IdMap<Peer>,
+    /// The address that last answered a probe, unless that is the member's first.
+    proven: IdMap<SocketAddr>,
     /// The deadline of each member that has a round, or is waiting for one.
     timers: BTreeSet<(Mono, MemberId)>,
     events: VecDeque<DialEvent>,
@@ -68,8 +70,6 @@ struct Peer {
     /// Whether a demand has been neither met nor failed.
     is_demanded: bool,
 
-    /// The address that last answered a probe.
-    proven: Option<SocketAddr>,
     /// Whether the member has answered a probe since the last round ended.
     has_answered: bool,
     /// The reason that the last round failed, unless there has been a link since.
@@ -101,6 +101,7 @@ impl Dialer {
     pub(crate) fn new(has_packets: bool) -> Self {
         Self {
             peers: IdMap::default(),
+            proven: IdMap::default(),
             timers: BTreeSet::new(),
             events: VecDeque::new(),
             has_packets,
@@ -177,7 +178,7 @@ impl Dialer {
         self.is_stopped = true;
     }
 
-    /// Returns the member's addresses, or the reason that it cannot be dialled.
+    /// Returns the member's addresses, the proven one first, or the reason that it cannot be dialled.
     fn addrs_to_dial(
         &self,
         member: &MemberId,
@@ -191,7 +192,8 @@ impl Dialer {
             return Err(LinkError::Penalised);
         }
 
-        let addrs = members.by_id(member).ok_or(LinkError::NotLive)?.note.addrs();
+        let mut addrs = members.by_id(member).ok_or(LinkError::NotLive)?.note.addrs();
+        addrs.sort_by_key(|addr| Some(addr) != self.proven.get(member));
         if addrs.is_empty() { Err(LinkError::NoAddress) } else { Ok(addrs) }
     }
 
@@ -305,8 +307,8 @@ impl Dialer {
 
         self.update(member, |peer| {
             let was_wanted = peer.round.is_some() || peer.is_demanded;
-            let Peer { dialed, next, backoff, proven, .. } = *peer;
-            *peer = Peer { dialed, next, backoff, proven, ..Peer::default() };
+            let Peer { dialed, next, backoff, .. } = *peer;
+            *peer = Peer { dialed, next, backoff, ..Peer::default() };
 
             planted!(WaitsStay => return was_wanted);
             peer.reset_backoff();
@@ -316,14 +318,18 @@ impl Dialer {
 
     /// Handles a signed answer from `addr`, which ends the backoff. That address cannot be a third party's,
     /// because only the member has seen the probe's nonce.
-    pub(crate) fn on_answer(&mut self, note: &Note, addr: SocketAddr, now: Mono) {
-        // A newcomer probes everybody, and most of those answers tell the dialer nothing.
-        if note.addrs().len() == 1 && !self.peers.contains_key(&note.id()) {
-            return;
+    pub(crate) fn on_answer(&mut self, note: &Note, addr: SocketAddr, is_linked: bool, now: Mono) {
+        if note.addrs().first() == Some(&addr) {
+            self.proven.remove(&note.id());
+        } else {
+            self.proven.insert(note.id(), addr);
         }
 
+        // A newcomer probes everybody, and most of those members are never dialled.
+        if is_linked || !self.peers.contains_key(&note.id()) {
+            return;
+        }
         self.update(note.id(), |peer| {
-            peer.proven = Some(addr);
             peer.has_answered = true;
             peer.probed = None;
             peer.reset_backoff();
@@ -377,8 +383,12 @@ impl Dialer {
         self.peers.get(member)?.error
     }
 
-    /// Forgets the members whose backoff and penalty have long ended.
-    pub(crate) fn sweep(&mut self, now: Mono) {
+    /// Forgets the members whose backoff and penalty have long ended, and those that have been removed.
+    pub(crate) fn sweep(&mut self, members: &Membership, now: Mono) {
+        if self.proven.len() > members.len() {
+            self.proven.retain(|id, _| members.ix(id).is_some());
+        }
+
         self.peers.retain(|_, peer| {
             peer.deadline().is_some() || now < (peer.next + DIAL_BACKOFF_MAX).max(peer.penalty_ends)
         });
@@ -422,9 +432,7 @@ impl Peer {
         self.dialed.map_or(Mono(0), |at| at + DEMAND_DIAL_INTERVAL)
     }
 
-    fn start_round(&mut self, mut addrs: Vec<SocketAddr>, params: &Params, now: Mono) {
-        addrs.sort_by_key(|addr| Some(*addr) != self.proven);
-
+    fn start_round(&mut self, addrs: Vec<SocketAddr>, params: &Params, now: Mono) {
         self.dialed = Some(now);
         self.back_off(now);
         self.round = Some(Round {

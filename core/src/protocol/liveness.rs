@@ -125,11 +125,11 @@ impl Protocol {
     /// Ends the dial backoff of a member that has signed an answer at `addr` (R12).
     fn on_reachable(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
         let Some(peer) = self.membership.by_id(&member) else { return };
-        if !self.links.contains(&member) {
-            self.dialer.on_answer(&peer.note, addr, now);
-            if self.detector.is_neighbour(&member) {
-                self.detector.on_dial_possible(now);
-            }
+        let is_linked = self.links.contains(&member);
+        self.dialer.on_answer(&peer.note, addr, is_linked, now);
+
+        if !is_linked && self.detector.is_neighbour(&member) {
+            self.detector.on_dial_possible(now);
         }
     }
 

@@ -702,7 +702,7 @@ impl Protocol {
         self.next_sweep = now.mono + self.membership.delta() * 4;
 
         self.membership.settle_timing(now.mono);
-        self.dialer.sweep(now.mono);
+        self.dialer.sweep(&self.membership, now.mono);
         self.probes.sweep(self.membership.params(), now.mono);
         self.out.sweep(now.mono);
         self.messages.outgoing().sweep(&mut self.out);

@@ -65,7 +65,7 @@ impl Harness {
     }
 
     fn answer(&mut self, host: u8) {
-        self.dialer.on_answer(&self.note(), addr(host), now(self.ms).mono);
+        self.dialer.on_answer(&self.note(), addr(host), false, now(self.ms).mono);
     }
 
     /// Advances the time in steps of 10 ms, and calls `each` before every step.
@@ -237,4 +237,15 @@ fn r12_member_that_keeps_moving_cannot_keep_a_demand_open() {
 
     assert_eq!(harness.failures(), [(10_000, LinkError::TimedOut)]);
     assert_eq!(harness.dials.len(), 3 * 2, "{:?}", harness.dials);
+}
+
+#[test]
+fn r12_proven_address_stays_first_however_old_the_answer_is() {
+    let mut harness = Harness::new(&[1, 2]);
+    harness.answer(2);
+    harness.ms = 3_600_000;
+    harness.call(|dialer, members, _, now| dialer.sweep(members, now));
+
+    harness.demand();
+    assert_eq!(harness.dials, [(3_600_000, addr(2))]);
 }
