@@ -47,12 +47,22 @@ impl Dialer {
     }
 
     /// Queues a dial. Returns `false` if the queue is full.
-    pub(super) fn push(&mut self, target: DialTarget, addr: SocketAddr) -> bool {
-        let has_capacity = self.queue.len() < DIALS_WAITING_MAX;
-        if has_capacity {
-            self.queue.push_back((target, addr));
+    ///
+    /// A member's further addresses do not queue again: they follow its first, or come next if that
+    /// `has_started`. Otherwise, a burst of silent first addresses would keep all others from being tried.
+    pub(super) fn push(&mut self, target: DialTarget, addr: SocketAddr, has_started: bool) -> bool {
+        if self.queue.len() >= DIALS_WAITING_MAX {
+            return false;
         }
-        has_capacity
+
+        let sibling = self.queue.iter().rposition(|(queued, _)| *queued == target);
+        let position = match sibling {
+            Some(sibling) => sibling + 1,
+            None if has_started => 0,
+            None => self.queue.len(),
+        };
+        self.queue.insert(position, (target, addr));
+        true
     }
 
     /// Returns the next dial, if the limits allow it to start.

@@ -44,7 +44,9 @@ impl Transport {
 
     fn enqueue(&mut self, now: Now, target: DialTarget, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
-        let is_queued = self.dialer.push(target, addr);
+        let has_started =
+            matches!(target, DialTarget::Member(member) if !self.peers.dials(&member).is_empty());
+        let is_queued = self.dialer.push(target, addr, has_started);
         if is_queued {
             self.start_dials(at);
         } else {

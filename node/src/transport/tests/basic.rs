@@ -377,3 +377,17 @@ fn address_change_closes_incoming_links() {
     world.until(|world| world.end(5).link_states(id(1)) == [true, false, true]);
     assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(5), "{:?}", world.now);
 }
+
+#[test]
+fn second_address_does_not_wait_behind_the_silent_addresses_of_other_members() {
+    let mut world = World::new(2);
+    let now = world.at();
+    world.end(1).transport.dial(now, id(2), addr(77));
+    for member in 3..=200 {
+        world.end(1).transport.dial(now, id(member), addr(77));
+    }
+
+    world.dial(1, 2);
+    world.until(|world| world.linked(1, 2));
+    assert!(world.now.since(now.mono) < Duration::from_millis(100));
+}
