@@ -124,7 +124,7 @@ impl Dials {
     }
 
     pub(super) fn next_needed(&mut self) -> Option<MemberId> {
-        self.needed.pop_first()
+        std::iter::from_fn(|| self.needed.pop_first()).find(|to| self.waiting.contains_key(to))
     }
 
     /// Returns the next waiter that may open a stream on the link to `to`.

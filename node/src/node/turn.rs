@@ -456,10 +456,7 @@ impl Node {
             // These concern one link, and the transport has already moved on to the next.
             Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => return,
             // Running requests and streams finish on the retired link.
-            Drained => {
-                self.transport.retire(now, member);
-                return;
-            }
+            Drained => self.transport.retire(now, member),
             Unresponsive | Outdated => self.transport.abandon(now, member, reason),
             _ => self.transport.close(now, member, reason),
         }
