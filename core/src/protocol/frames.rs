@@ -85,38 +85,37 @@ impl Protocol {
     }
 
     /// Handles a ping, a pong, or a probe or answer that uses a link.
-    pub(super) fn on_datagram(&mut self, from: MemberId, bytes: &[u8], now: Now) {
+    /// Returns `true` if a turn must follow.
+    pub(super) fn on_datagram(&mut self, from: MemberId, bytes: &[u8], now: Now) -> bool {
         if !self.on_heard(from, now.mono) {
-            return;
+            return true;
         }
         self.counters.received.datagram(bytes);
 
+        // Transports do not limit these, so they must cost no more than they do over UDP.
         if let [DATAGRAM_PACKET, packet @ ..] = bytes {
-            match Packet::parse(packet, self.trust.network()) {
-                Some(parsed) => _ = self.on_packet(Path::Link(from), &parsed, packet, now),
-                None => self.counters.unknown += 1,
-            }
-            return;
+            let Some(parsed) = Packet::parse(packet, self.trust.network()) else {
+                self.counters.unknown += 1;
+                return false;
+            };
+            return self.on_packet(Path::Link(from), &parsed, packet, now);
         }
 
-        let datagram = match Datagram::decode(bytes) {
-            Ok(datagram) => datagram,
-            Err(FrameError::Unknown) => {
-                self.counters.unknown += 1;
-                return;
+        match Datagram::decode(bytes) {
+            Ok(datagram) => {
+                self.reconciler.sync_mut().on_digest(&from, datagram.digest);
+                if datagram.kind == Kind::Pong {
+                    self.on_pong(from, &datagram, now);
+                } else {
+                    self.on_ping(from, &datagram, now.mono);
+                }
             }
+            Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed | FrameError::TooLarge) => {
                 self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono);
-                return;
             }
-        };
-
-        self.reconciler.sync_mut().on_digest(&from, datagram.digest);
-        if datagram.kind == Kind::Pong {
-            self.on_pong(from, &datagram, now);
-        } else {
-            self.on_ping(from, &datagram, now.mono);
         }
+        true
     }
 
     fn on_ping(&mut self, from: MemberId, ping: &Datagram, now: Mono) {

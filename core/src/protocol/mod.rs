@@ -373,7 +373,7 @@ impl Protocol {
     fn dispatch(&mut self, input: Input<'_>, now: Now) -> Result<bool, Refused> {
         let mut needs_turn = true;
         match input {
-            Input::Datagram { from, bytes } => self.on_datagram(from, bytes, now),
+            Input::Datagram { from, bytes } => needs_turn = self.on_datagram(from, bytes, now),
             Input::Frame { from, lane: Lane::App, bytes } => {
                 self.on_message_frame(from, bytes, now.mono);
                 needs_turn = !self.links.contains(&from);
