@@ -18,6 +18,8 @@ pub(crate) struct PendingBundle {
     pub(crate) note: Option<Vec<u8>>,
     pub(crate) accusations: Vec<Vec<u8>>,
     pub(crate) at: Mono,
+    /// Whether the accusations that arrived with these records are queued separately, and come later.
+    pub(crate) is_partial: bool,
 }
 
 impl PendingBundle {
@@ -28,11 +30,13 @@ impl PendingBundle {
             note: bundle.note.map(<[u8]>::to_vec),
             accusations: bundle.accusations.iter().map(|bytes| bytes.to_vec()).collect(),
             at,
+            is_partial: false,
         }
     }
 
     pub(crate) fn from_note(id: MemberId, note: &[u8], at: Mono) -> Self {
-        Self { id, certificate: None, note: Some(note.to_vec()), accusations: Vec::new(), at }
+        let note = Some(note.to_vec());
+        Self { id, certificate: None, note, accusations: Vec::new(), at, is_partial: false }
     }
 
     /// Returns a copy without the accusations, for queueing a rate-limited note. Accusations are
@@ -184,8 +188,9 @@ impl Inboxes {
                     note: None,
                     accusations,
                     at: now,
+                    is_partial: false,
                 };
-                inbox.put(class, pending);
+                inbox.put(class, PendingBundle { is_partial: true, ..pending });
                 inbox.put(ACCUSATIONS, later);
             } else {
                 inbox.put(class, pending);
@@ -306,6 +311,7 @@ mod tests {
             note: None,
             accusations,
             at: Mono(0),
+            is_partial: false,
         }
     }
 

@@ -101,7 +101,9 @@ impl Protocol {
     /// Processes one bundle, which may be the response to a request.
     fn process(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) {
         let new_records = self.apply_bundle(from, bundle, now);
-        self.on_records_response(&bundle.id.prefix(), &from, now.mono);
+        if !bundle.is_partial {
+            self.on_records_response(&bundle.id.prefix(), &from, now.mono);
+        }
 
         self.counters.new_records += new_records;
         self.reconciler.on_new_records(new_records);
