@@ -189,17 +189,27 @@ impl Detector {
             self.schedule.remove(&id);
         }
 
+        // A monitor that is cut off would otherwise race through the whole view.
+        let delay =
+            if self.has_common_cause(None) { members.params().patience } else { Duration::ZERO };
         for (ix, assignment) in monitored {
-            self.monitor(*ix, *assignment, members, now);
+            self.monitor(*ix, *assignment, delay, members, now);
         }
     }
 
     /// Starts to monitor a member, or updates its target with its current note and rings.
-    fn monitor(&mut self, ix: Ix, assignment: Assignment, members: &Membership, now: Now) {
+    fn monitor(
+        &mut self,
+        ix: Ix,
+        assignment: Assignment,
+        delay: Duration,
+        members: &Membership,
+        now: Now,
+    ) {
         let note = &members.peer(ix).note;
         let params = members.params();
 
-        let new_target = || Target::new(&self.me, note, assignment, params, now);
+        let new_target = || Target::new(&self.me, note, assignment, delay, params, now);
         self.targets.get_or_insert_with(note.id(), new_target);
         self.update_target(&note.id(), |target| target.update(note, assignment.rings, params, now));
     }
@@ -265,13 +275,18 @@ impl Detector {
             return Duration::ZERO;
         }
 
-        let others = self.targets.iter().filter(|(id, _)| *id != accused);
-        let silent = others.filter(|(_, target)| target.is_silent()).count();
-        if silent >= WITNESSES_SILENT || self.has_many_suspects {
-            return params.patience;
+        if self.has_common_cause(Some(accused)) {
+            params.patience
+        } else {
+            self.backoff.delay(params, now)
         }
+    }
 
-        self.backoff.delay(params, now)
+    /// Returns `true` if many members other than `accused` are silent or suspected, which suggests a common cause.
+    fn has_common_cause(&self, accused: Option<&MemberId>) -> bool {
+        let others = self.targets.iter().filter(|(id, _)| Some(*id) != accused);
+        let silent = others.filter(|(_, target)| target.is_silent()).count();
+        silent >= WITNESSES_SILENT || self.has_many_suspects
     }
 
     /// Raises the backoff, because a rebuttal has shown an accusation to be false (R5).

@@ -89,10 +89,12 @@ pub(super) enum Due {
 }
 
 impl Target {
+    /// Starts to monitor a member. `delay` is the time by which signs of overload delay a takeover.
     pub(super) fn new(
         me: &MemberId,
         note: &Note,
         assignment: Assignment,
+        delay: Duration,
         params: &Params,
         now: Now,
     ) -> Self {
@@ -106,7 +108,7 @@ impl Target {
             enabled: note.mask(),
             stage: Stage::Waiting,
             // If the preceding member is accused, this one may be unmonitored.
-            deadline: if assignment.follows_suspect { now.mono } else { turn },
+            deadline: if assignment.follows_suspect { turn.min(now.mono + delay) } else { turn },
             turn,
             turns: id.0[4] ^ me.0[4],
             ping: None,
