@@ -309,8 +309,6 @@ impl Dialer {
             let was_wanted = peer.round.is_some() || peer.is_demanded;
             let Peer { dialed, next, backoff, .. } = *peer;
             *peer = Peer { dialed, next, backoff, ..Peer::default() };
-
-            planted!(WaitsStay => return was_wanted);
             peer.reset_backoff();
             was_wanted
         })
@@ -454,6 +452,7 @@ impl Peer {
 
     /// Resets the backoff, while still allowing maintenance at most one attempt per 5 s.
     fn reset_backoff(&mut self) {
+        planted!(WaitsStay => return);
         if let Some(attempted) = self.dialed.max(self.probed) {
             self.backoff = Duration::ZERO;
             self.next = self.next.min(attempted + DIAL_BACKOFF_MIN);

@@ -55,7 +55,7 @@ names! {
         GarbageSpends: "R12: invalid notes consume their owner's rate limit and queue slot",
         TwinsUnordered: "R12: among queued notes with the same epoch, the one from the highest link gets the token",
         Redials: "R12: dials have no backoff",
-        WaitsStay: "R12: a successful handshake does not reset the dial backoff",
+        WaitsStay: "R12: the dial backoff is never reset",
         FirstOfEpoch: "R12: the first note of an epoch is kept instead of the one with the lower hash",
         NewsCharged: "R13: walks that yield new records count as unproductive",
         SupplyAll: "R13: every member serves its full view to any peer",
