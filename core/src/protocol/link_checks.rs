@@ -76,8 +76,13 @@ impl Protocol {
             self.links.on_reported_up(member, self.now.mono);
             self.dialer.on_returned(*member, self.membership.params());
         } else if let Notification::Down { member, .. } = notification {
-            // The test has probed the link too.
+            // The test has probed the link too. Without packets, it has probed nothing else, and only the
+            // link may be dead.
+            let needs_new_link = !self.has_packets && self.links.contains(member);
             self.disconnect(*member, DisconnectReason::Unresponsive);
+            if needs_new_link {
+                self.demand_link(*member, self.now.mono);
+            }
         } else if let Notification::Died { member, .. } = notification {
             // An owner that is still alive needs the link to receive its will and rebut it (R25).
             self.messages.outgoing().fail_in_flight(*member, &mut self.out);
