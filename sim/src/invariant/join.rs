@@ -7,7 +7,7 @@
 //!   no crashed member that was down for the contact.
 //!
 //! If CPU time is limited, both bounds grow with the slowdown (R34). Without packets, a test needs a
-//! dial, which may have to wait 5 s after one to an old address (R12).
+//! dial, which may have to wait a second after one to an old address (R12).
 //!
 //! A member has synced once it has a note for the current run of every correct member that the
 //! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
@@ -15,7 +15,7 @@
 use super::{Findings, Invariant, lost::findable_contacts};
 use crate::{numbers, world::snapshot::Snapshot};
 use core::time::Duration;
-use ifrit_core::{Mono, internals::DIAL_BACKOFF_MIN, view::State};
+use ifrit_core::{Mono, internals::DEMAND_DIAL_INTERVAL, view::State};
 use std::collections::BTreeMap;
 
 const NEWCOMERS_MAX: usize = 32;
@@ -47,7 +47,8 @@ impl Invariant for Join {
 
         let now = snapshot.now();
         let truth = snapshot.truth;
-        let backoff = if snapshot.world.has_packets() { Duration::ZERO } else { DIAL_BACKOFF_MIN };
+        let backoff =
+            if snapshot.world.has_packets() { Duration::ZERO } else { DEMAND_DIAL_INTERVAL };
         let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.slowdown;
 
         self.newcomers.retain(|newcomer, synced| {
