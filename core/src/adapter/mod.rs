@@ -34,15 +34,17 @@
 //! ```
 //!
 //! Listen for TCP and UDP on the same [advertised address](crate::Config::addrs).
-//! `ifrit_node::TlsConfigs` provides the rustls configurations. The example `tls` of `ifrit-driver` is a
-//! complete member, which also renews its certificate and leaves.
+//! `ifrit_node::TlsConfigs` provides the rustls configurations, and `ifrit_driver::store::Store` loads the
+//! identity and saves the state. The example `tls` of `ifrit-driver` is a complete member, which also renews
+//! its certificate and leaves.
 //!
 //! # Limitations
 //!
 //! - Both ends must use the adapter. It does not interoperate with the QUIC of `ifrit-node`.
 //! - All lanes share one stream, so pings wait behind retransmissions, and behind a frame that is held
 //!   back. The probes over UDP keep that from causing a false report.
-//! - A run cannot be [recorded](crate::recorder).
+//! - A run cannot be [recorded](crate::recorder), and takes neither [`Input::NeedLink`] nor
+//!   [`Input::RunQueueDelay`].
 //!
 //! [`accept`]: StreamAdapter::accept
 //! [`on_authenticated`]: StreamAdapter::on_authenticated
@@ -69,6 +71,7 @@ use crate::{
     MemberId, Mono, Now,
     api::{
         action::{Action, Notification, Persist},
+        counters::Counters,
         input::{Command, Inbox, Input, Lane, OwnedInput, Refused},
         link_error::LinkError,
     },
@@ -201,6 +204,11 @@ impl StreamAdapter {
         self.protocol.view()
     }
 
+    /// Returns the cumulative counters.
+    pub fn counters(&self) -> Counters {
+        self.protocol.counters()
+    }
+
     /// Sends a one-way message. See [`Input::Send`] for the guarantees.
     ///
     /// # Errors
@@ -277,7 +285,7 @@ impl StreamAdapter {
     }
 
     /// Returns `true` if the connection should be read. While it is `false`, leave the bytes in the
-    /// socket: that bounds the memory, and slows the peer down.
+    /// socket: that bounds the memory, and slows the peer down. It is `true` during the handshake.
     pub fn wants_read(&self, id: ConnectionId) -> bool {
         self.connections.get(id).is_some_and(Connection::wants_read)
     }

@@ -27,7 +27,7 @@ pub struct Config {
     /// dialled in order to be probed, so accuracy also requires that the handshake completes within
     /// the patience. Defaults to `true`.
     pub has_packets: bool,
-    /// The signature verifier.
+    /// The signature verifier. `ifrit_node::pki::RingVerifier` is faster than the default.
     pub verifier: Arc<dyn Verifier>,
 }
 
@@ -39,11 +39,17 @@ pub struct Seeds {
     pub count: u16,
     /// Number of other members, if provided by the CA or the operator. With 0, this member joins
     /// alone; with `None`, it can only join through other members.
+    ///
+    /// A saved view with other members overrides the value in the [`Config`], because they may still be running.
+    /// To restart a stopped cluster from one member, make it its own only seed, or pass 0 with
+    /// [`Command::SetSeeds`](crate::Command::SetSeeds). Without a count, a join through fewer than c seeds stays
+    /// [unconfirmed](crate::Notification::Joined), which does not keep the member from being ready.
     pub others: Option<u32>,
 }
 
 impl Seeds {
-    /// Creates `count` operator-supplied seeds. A count of 0 means that this is the first member.
+    /// Creates `count` operator-supplied seeds. A count of 0 means that this is the first member, unless
+    /// it has a saved view.
     pub fn named(count: u16) -> Self {
         Self { count, others: (count == 0).then_some(0) }
     }

@@ -135,8 +135,8 @@ pub enum Input<'a> {
     /// delivered in the order in which they were sent, and nothing is lost while the link stays up.
     /// Exactly one [`Notification::Sent`](crate::Notification::Sent) reports the outcome.
     ///
-    /// Rejected with [`Refused::Backpressure`] while
-    /// [`MESSAGE_WINDOW`](crate::limits::MESSAGE_WINDOW) bytes to that member are unanswered. Retry
+    /// Rejected with [`Refused::Backpressure`] while 128 KiB to that member are unanswered, counting 256
+    /// bytes extra for each message. Retry
     /// after the next `Sent`, or after 100 ms if none arrives.
     Send {
         /// The recipient, which may be the local member.
@@ -196,7 +196,8 @@ pub enum Inbox {
 /// A request from the application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Leaves the network by signing a final note with the `leaving` flag.
+    /// Leaves the network by signing a final note with the `leaving` flag. That note overtakes messages, which
+    /// their recipients then refuse, so wait for the outstanding [`Sent`](crate::Notification::Sent) first.
     Leave,
     /// Replaces the tags; at most [`TAGS_MAX`](crate::limits::TAGS_MAX) bytes.
     SetTags(Vec<u8>),

@@ -46,7 +46,7 @@ impl EndpointSetup {
     ) -> Result<Self, rustls::Error> {
         let clock = Arc::new(WallClock::default());
         let scalar = identity.signer.scalar();
-        let tls = Tls::new(identity, clock.clone(), provider)?;
+        let tls = Tls::new(identity, Some(identity.id()), clock.clone(), provider)?;
 
         let transport = Arc::new(transport());
         let initial_cids = Arc::new(Mutex::new(seed.child("quic initial cid").rng()));

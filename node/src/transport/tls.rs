@@ -74,8 +74,8 @@ impl TimeProvider for WallClock {
 /// [`ifrit_core::adapter`]. A [`Node`](crate::Node) does not need them.
 ///
 /// Both ends present a member certificate, and prove that they hold its key (TLS 1.3). Any current
-/// certificate of the network is accepted, except the member's own: the adapter checks who has responded to
-/// a dial, and the core checks for revocation.
+/// certificate of the network is accepted. The adapter checks who has responded, and so recognises a seed
+/// that is the member itself. The core checks for revocation.
 ///
 /// ```
 /// use ifrit_core::Wall;
@@ -102,7 +102,7 @@ impl TlsConfigs {
     /// # Errors
     /// Fails if rustls rejects the root, the certificate or the key.
     pub fn new(identity: &Identity) -> Result<Self, Error> {
-        let tls = Tls::new(identity, Arc::default(), Arc::new(provider()))?;
+        let tls = Tls::new(identity, None, Arc::default(), Arc::new(provider()))?;
         let client = Arc::new(tls.client(identity.certificate.der())?);
         let server = Arc::new(tls.server(identity.certificate.der())?);
         Ok(Self { tls, client, server })
@@ -160,12 +160,12 @@ pub(super) struct Tls {
 impl Tls {
     pub(super) fn new(
         identity: &Identity,
+        me: Option<MemberId>,
         clock: Arc<WallClock>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
         let root = identity.root.clone();
-        let checker =
-            CertificateChecker::new(root, identity.id(), clock.clone(), provider.clone())?;
+        let checker = CertificateChecker::new(root, me, clock.clone(), provider.clone())?;
         let key = PrivatePkcs8KeyDer::from(pkcs8(&identity.signer)).into();
         Ok(Self { checker: Arc::new(checker), clock, provider, key })
     }
@@ -280,7 +280,8 @@ struct CertificateChecker {
     trusted: TrustedRoots,
     /// Successor of the trusted root, learned while verifying a peer's certificate.
     learned: Mutex<Option<Root>>,
-    me: MemberId,
+    /// The local member, if handshakes with itself are refused.
+    me: Option<MemberId>,
     clock: Arc<WallClock>,
     provider: Arc<CryptoProvider>,
 }
@@ -288,7 +289,7 @@ struct CertificateChecker {
 impl CertificateChecker {
     fn new(
         root: Root,
-        me: MemberId,
+        me: Option<MemberId>,
         clock: Arc<WallClock>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
@@ -355,7 +356,7 @@ impl CertificateChecker {
         certificate: &Certificate,
         usage: KeyUsage,
     ) -> Result<MemberId, Error> {
-        if certificate.id == self.me {
+        if Some(certificate.id) == self.me {
             return Err(invalid_certificate(OWN_CERTIFICATE));
         }
         let time = self.verification_time(certificate)?;
@@ -516,7 +517,7 @@ mod tests {
         let server = identity(&authority(0), 2);
         let (clock, provider) = (Arc::new(WallClock::default()), Arc::new(provider()));
         clock.set(START);
-        let checker = CertificateChecker::new(server.root, id(1), clock, provider).unwrap();
+        let checker = CertificateChecker::new(server.root, Some(id(1)), clock, provider).unwrap();
         let accepts = |der: &[u8], dialled: MemberId| {
             let name = ServerName::try_from(dialled.base32()).unwrap();
             checker.verify_server_cert(&owned(der), &[], &name, &[], unix(START)).is_ok()

@@ -186,7 +186,7 @@ fn core_runs_over_tls() {
     let (mut cluster, mut foreign) = (Cluster::new(), Cluster::new());
     let [first, second, third] = [(); 3].map(|()| cluster.enrol());
     let (first, first_id, seed) = start(&cluster, first, None);
-    let (_second, second_id, _) = start(&cluster, second, Some(&seed));
+    let (second, second_id, _) = start(&cluster, second, Some(&seed));
     first.wait_for_line(&format!("{second_id} says hello"));
     for _ in 0..2 {
         let (program, id, _) = start(&cluster, third, Some(&seed));
@@ -195,6 +195,13 @@ fn core_runs_over_tls() {
         drop(program);
         first.wait_for_line(&format!("{id} is down"));
     }
+
+    // A member that is its own only seed starts alone, although its saved view has other members.
+    drop((first, second));
+    let dir = cluster.dirs[0].path().to_str().expect("valid UTF-8");
+    let founder = Program::start("tls", &[dir, &seed, &seed]);
+    founder.wait_for_line("Joined");
+
     let index = foreign.enrol();
     start(&foreign, index, Some(&seed)).0.wait_for_line("SeedsUnreachable");
 }
