@@ -30,9 +30,11 @@ impl Invariant for CrashDetected {
                 snapshot.bound()
             }
         };
-        let is_overdue = |observer, subject, listed_for| {
+        let is_overdue = |observer, subject: usize, listed_for| {
             let since = snapshot.now() - bound(subject);
+            // A run that falls between two checks is not seen, but its crash starts the bound again.
             listed_for > bound(subject)
+                && truth.facts[subject].crashed.is_none_or(|crashed| crashed < since)
                 && truth.is_awake(observer, since)
                 && (!has_crashed(subject)
                     || is_monitored(
