@@ -13,7 +13,7 @@ use std::{
     io::{BufRead, BufReader},
     net::SocketAddr,
     path::PathBuf,
-    process::{Child, Command, Stdio},
+    process::{Child, Command},
     sync::mpsc::{Receiver, sync_channel},
     thread,
     time::Duration,
@@ -37,13 +37,15 @@ impl Program {
     }
 
     fn with_invite(name: &str, args: &[&str], invite: &str) -> Self {
-        let mut child = Command::new(example(name))
+        let (out, writer) = std::io::pipe().expect("pipe is created");
+        let child = Command::new(example(name))
             .args(args)
             .env("IFRIT_JOIN", invite)
-            .stdout(Stdio::piped())
+            .stdout(writer.try_clone().expect("pipe is cloned"))
+            .stderr(writer)
             .spawn()
             .unwrap_or_else(|error| panic!("{name}: {error}"));
-        let out = BufReader::new(child.stdout.take().expect("stdout is piped"));
+        let out = BufReader::new(out);
         let (line, lines) = sync_channel(LINES_MAX);
         thread::spawn(move || {
             out.lines().map_while(Result::ok).all(|text| line.send(text).is_ok())
