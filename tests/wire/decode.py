@@ -322,8 +322,7 @@ def packet(r):
         word = bytearray(sha256(b"ifrit knock 1" + NETWORK + bytes([number])).digest()[:8])
         word[0] = 64 + word[0] // 4
         words[bytes(word)] = name
-    if words[r.take(8, "packet", lambda raw: words[raw])] == "knock":
-        r.take(8, "member")
+    r.take(8, "packet", lambda raw: words[raw])
     r.take(8, "cookie")
 
 
