@@ -75,6 +75,8 @@ pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
             clients,
             cpu,
         ]);
+    } else if seed % 64 == 53 {
+        theme = late_rebuttals;
     }
     let theme = given.unwrap_or(theme);
 
@@ -224,6 +226,21 @@ fn small(draft: &mut Draft) {
 
     let at = 1 + draft.rng.below(30);
     draft.crash_selected(at, "{ ids = [1] }");
+}
+
+/// Theme: an attacker rebuts at about the timeout, again and again, while its rate limit is exhausted (R4).
+fn late_rebuttals(draft: &mut Draft) {
+    draft.size(10, 12);
+    draft.preset = Preset::Lan;
+    draft.adversary("late-answerer", 1, 2);
+
+    // The monitors' delay after a rebuttal must decay, or they would sit out the next silence.
+    let silent_ms = draft.rng.pick(&[450, 600]);
+    line(
+        &mut draft.tables,
+        format_args!("params = {{ silent = \"{silent_ms}ms\", every = \"61s\" }}"),
+    );
+    draft.until_s = 1200;
 }
 
 /// Theme: members pause while being accused repeatedly.
