@@ -23,6 +23,7 @@ mod equal_roots;
 mod equal_views;
 mod false_removal;
 mod in_lease;
+mod isolation;
 mod join;
 mod least_fixpoint;
 mod legal_masks;
@@ -90,6 +91,7 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("starts", Box::<starts::Starts>::default()),
         ("join", Box::<join::Join>::default()),
         ("recovery", Box::<recovery::Recovery>::default()),
+        ("isolation", Box::<isolation::Isolation>::default()),
         ("spread", Box::<spread::Spread>::default()),
         ("stays-dead", Box::<stays_dead::StaysDead>::default()),
         ("valid-accusations", Box::<valid_accusations::ValidAccusations>::default()),

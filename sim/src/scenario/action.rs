@@ -1,6 +1,6 @@
 //! The entries of a scenario's timeline.
 
-use super::{Line, attack::Act, is_default, value};
+use super::{Line, Load, attack::Act, is_default, value};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -234,6 +234,8 @@ pub enum Action {
         #[serde(default = "default_message_count", skip_serializing_if = "is_default_count")]
         count: u32,
     },
+    /// Makes clients send requests, streams or broadcasts for some time.
+    Load(Load),
 }
 
 fn default_message_bytes() -> usize {
@@ -282,6 +284,7 @@ impl Action {
             Self::Greet(_) => "greet",
             Self::Publish { .. } => "publish",
             Self::Send { .. } => "send",
+            Self::Load(_) => "load",
         }
     }
 
@@ -318,6 +321,7 @@ impl Action {
             | Self::Publish { members, .. } => (Some(members), None),
             Self::Revoke { members, to } => (Some(members), to.as_ref()),
             Self::Send { members, to, .. } => (Some(members), Some(to)),
+            Self::Load(load) => (Some(&load.members), load.to.as_ref()),
         };
 
         let keyed = [(".members", members), (".to", to)].into_iter();
@@ -351,7 +355,24 @@ impl Action {
     pub(crate) fn is_fault(&self) -> bool {
         !matches!(
             self,
-            Self::Send { .. } | Self::Publish { .. } | Self::Greet(_) | Self::Attack { .. }
+            Self::Send { .. }
+                | Self::Publish { .. }
+                | Self::Greet(_)
+                | Self::Load(_)
+                | Self::Attack { .. }
+        )
+    }
+
+    /// Returns `true` if the action only starts or stops processes.
+    pub(crate) fn is_lifecycle(&self) -> bool {
+        matches!(
+            self,
+            Self::Crash(_)
+                | Self::Kill(_)
+                | Self::Stop(_)
+                | Self::Leave(_)
+                | Self::Restart(_)
+                | Self::Join { .. }
         )
     }
 

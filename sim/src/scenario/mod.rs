@@ -10,6 +10,7 @@ mod document;
 mod expect;
 mod fault_trace;
 pub(crate) mod generate;
+mod load;
 mod setting;
 mod shrink;
 mod validate;
@@ -22,6 +23,7 @@ pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
 pub use generate::{generate, generated_name, theme_names};
+pub use load::{CallKind, Load, Route};
 pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
 
@@ -392,6 +394,14 @@ impl Scenario {
     /// Fails if the parameters are invalid.
     pub(crate) fn network(&self) -> Result<params::NetworkParams, ParamsError> {
         params::NetworkParams::new(NetworkId([0; 32]), &self.network_spec())
+    }
+
+    /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet loss.
+    /// Members may still start and stop.
+    pub(crate) fn is_healthy(&self) -> bool {
+        let is_limited = self.cpu.is_some() || self.links.bandwidth.is_some();
+        let has_fault = self.at.iter().any(|at| at.action.is_fault() && !at.action.is_lifecycle());
+        !is_limited && !has_fault && self.adversary.is_empty() && self.links.loss <= 0.05
     }
 
     /// Returns the world setup for a run in which `newcomers` members join later.

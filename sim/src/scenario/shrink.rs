@@ -277,6 +277,7 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
             let first_group = between.as_mut().map(|[first, _]| first);
             [members.as_mut(), from.as_mut(), to.as_mut(), first_group].into_iter().flatten().next()
         }
+        Action::Load(load) => Some(&mut load.members),
         Action::Churn { members, .. } => members.as_mut(),
         Action::Partition { groups, .. } => groups.first_mut(),
         Action::Join { .. } | Action::Attack { .. } | Action::Heal {} => None,

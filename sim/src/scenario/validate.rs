@@ -1,8 +1,8 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Action, Adversary, At, Contacts, Error, Expect, NO_STRATEGY, PathKeys, Scenario, Selector,
-    Setting, Source, attack::SCRIPTED, document::Document,
+    Action, Adversary, At, CallKind, Contacts, Error, Expect, Load, NO_STRATEGY, PathKeys,
+    Scenario, Selector, Setting, Source, attack::SCRIPTED, document::Document,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
@@ -10,7 +10,8 @@ use crate::{
     world::{Cpu, SENDING_STRATEGIES, Stack},
 };
 use core::time::Duration;
-use ifrit_core::{MESSAGE_MAX, SEEDS_MAX, VALUES_MAX};
+use ifrit_core::{BROADCAST_MAX, MESSAGE_MAX, SEEDS_MAX, VALUES_MAX};
+use ifrit_node::REQUEST_MAX;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -40,8 +41,9 @@ const LISTS: &[&str] = &[
 /// Those of them with two elements. serde would ignore further ones.
 const PAIRS: &[&str] = &["between", "knows", "equal_digests"];
 /// Keys whose values name an enum variant.
-const STRINGS: &[&str] =
-    &["start", "preset", "crypto", "stack", "contacts", "kind", "epoch", "withhold"];
+const STRINGS: &[&str] = &[
+    "start", "preset", "crypto", "stack", "contacts", "kind", "epoch", "withhold", "route", "call",
+];
 
 /// The only key that all format versions share.
 #[derive(Deserialize)]
@@ -245,6 +247,7 @@ impl Validator<'_> {
                 self.ensure(bytes >= 8, &format!("{key}.bytes"), "must be at least 8")?;
                 self.at_most(&format!("{key}.bytes"), bytes, MESSAGE_MAX)?;
             }
+            Action::Load(ref load) => self.load(key, load)?,
             Action::Loss { burst: Some(burst), gap: Some(gap), .. } => {
                 self.mean(&format!("{key}.burst"), burst)?;
                 self.mean(&format!("{key}.gap"), gap)?;
@@ -287,6 +290,23 @@ impl Validator<'_> {
             self.disjoint(groups.map(|(i, group)| (format!("{key}.{field}[{i}]"), group)))?;
         }
         Ok(())
+    }
+
+    fn load(&self, key: &str, load: &Load) -> Result<(), Error> {
+        let reason = "requires applications: set `stack = \"client\"`";
+        self.ensure(self.scenario.stack == Stack::Client, key, reason)?;
+
+        let is_broadcast = load.call == CallKind::Broadcast;
+        let reason = "contradicts `call`: a broadcast goes to all members";
+        self.ensure(!is_broadcast || load.to.is_none(), &format!("{key}.to"), reason)?;
+
+        let bytes_max = if is_broadcast { BROADCAST_MAX } else { REQUEST_MAX };
+        self.at_most(&format!("{key}.bytes"), load.bytes, bytes_max)?;
+        self.at_most(&format!("{key}.response_bytes"), load.response_bytes, REQUEST_MAX)?;
+        self.at_most(&format!("{key}.topic"), load.topic.into(), usize::from(Load::TOPICS) - 1)?;
+        self.at_most(&format!("{key}.concurrency"), load.concurrency, Load::CONCURRENCY_MAX)?;
+        self.ensure(load.concurrency > 0, &format!("{key}.concurrency"), "must be above 0")?;
+        self.mean(&format!("{key}.interval"), load.interval())
     }
 
     fn paths(&self, key: &str, paths: PathKeys<'_>) -> Result<(), Error> {

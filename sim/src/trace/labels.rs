@@ -74,6 +74,10 @@ pub(super) fn describe(action: &Action, groups: &[Vec<usize>]) -> String {
         Action::Send { bytes, count, .. } => {
             format!("{} of {bytes} B from {who}", numbers::plural(*count as usize, "message"))
         }
+        Action::Load(load) => {
+            let calls = numbers::plural(load.concurrency, load.call.as_str());
+            format!("{calls} at a time from {who}")
+        }
         Action::Greet(_) => format!("greetings among {who}"),
         Action::Attack { .. } => format!("attack by {who}"),
     }
@@ -160,6 +164,7 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         | Action::Erase(_)
         | Action::Sever(_)
         | Action::Greet(_)
+        | Action::Load(_)
         | Action::Attack { .. }
         | Action::Rotate(_)
         | Action::Restart(_)

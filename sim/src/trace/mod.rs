@@ -123,7 +123,7 @@ pub struct Band {
 impl Band {
     /// Returns `true` if the band is an application's work or an attacker's steps, rather than a fault.
     pub fn is_workload(&self) -> bool {
-        matches!(self.kind.as_str(), "send" | "publish" | "greet" | "attack")
+        matches!(self.kind.as_str(), "send" | "publish" | "greet" | "load" | "attack")
     }
 }
 

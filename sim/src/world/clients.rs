@@ -128,6 +128,8 @@ impl World {
                     self.observe(node, notice);
                 }
                 Output::Greeted(token, result) => _ = self.greetings.end(node, token, result),
+                Output::Called(call) => self.loads.calls.push(call),
+                Output::Left(departure) => self.loads.departures.push(departure),
             }
         }
 

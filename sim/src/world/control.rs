@@ -254,12 +254,14 @@ impl World {
     /// as soon as it has left.
     pub fn start_leaving(&mut self, node: usize) {
         if let Some(Program::Client(client)) = &self.processes[node].program {
+            // A client's process ends with its event loop.
             client.leave();
             self.wake_clients();
-        } else {
-            // The command fails if the member is already leaving.
-            self.command(node, Command::Leave).ok();
+            return;
         }
+
+        // The command fails if the member is already leaving.
+        self.command(node, Command::Leave).ok();
         self.schedule.enqueue(node, self.now() + LEAVE_DELAY, EventKind::Stop);
     }
 

@@ -31,6 +31,7 @@ mod event;
 pub(crate) mod greetings;
 pub(crate) mod interceptor;
 mod journal;
+pub(crate) mod loads;
 pub(crate) mod net;
 pub(crate) mod pki;
 mod process;
@@ -68,6 +69,7 @@ use self::{
     disk::Disk,
     event::EventKind,
     greetings::Greetings,
+    loads::Loads,
     process::{Clock, IdleWakeups, Process, Program, Uptime, WakeTimer},
     record_store::RecordStore,
     schedule::Schedule,
@@ -227,6 +229,7 @@ pub struct World {
     journal: Journal,
     pub(crate) steps: Arc<StepLog>,
     pub(crate) greetings: Greetings,
+    pub(crate) loads: Loads,
     /// Contains the clients' directories, so it is dropped after the processes.
     pub(crate) clients: Clients,
 }
@@ -283,6 +286,7 @@ impl World {
             journal: Journal::default(),
             steps: Arc::default(),
             greetings: Greetings::default(),
+            loads: Loads::default(),
             clients: Clients::new(quic_origin),
         }
     }

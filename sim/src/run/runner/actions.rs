@@ -227,6 +227,16 @@ impl Runner<'_> {
                 }
                 members
             }
+            Action::Load(load) => {
+                let chooser = self.chooser.clone();
+                let mut members = self.choose(&load.members, occurrence, 0)?;
+                let to = load.to.as_ref().map(|to| self.choose(to, occurrence, 1)).transpose()?;
+                self.chooser = chooser;
+
+                members.retain(|member| self.is_active(*member));
+                self.state.world.start_load(load, &members, to.as_deref());
+                members
+            }
             Action::Greet(selector) => {
                 let members = self.choose_workers(selector, occurrence)?;
                 self.state.world.greet_each_other(&members);
@@ -292,6 +302,7 @@ impl Runner<'_> {
 
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].crashed = Some(now);
+        truth.facts[member].last_crash = Some(now);
         truth.facts[member].last_epoch =
             world.running_member(member).map_or(0, |real| real.view().epoch());
         self.stats.on_exit(member, true, truth, views, now);

@@ -163,7 +163,8 @@ impl<'a> Runner<'a> {
 
         let calm = timeline.last_disturbance();
         let calm = if calm.is_zero() { Mono(0) } else { origin + calm };
-        let truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
+        let mut truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
+        truth.is_healthy = scenario.is_healthy();
 
         let mut runner = Self {
             scenario,

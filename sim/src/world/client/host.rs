@@ -2,7 +2,11 @@
 
 use crate::{
     rng::Rng,
-    world::{pki::WALL_START, steps::StepLog},
+    world::{
+        loads::{Call, Departure},
+        pki::WALL_START,
+        steps::StepLog,
+    },
 };
 use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_driver::{driver::ReadBuffer, internals::NodeSlot};
@@ -142,6 +146,8 @@ pub(in crate::world) enum Output {
     Notify(Notification),
     /// The greeting with this token has an outcome.
     Greeted(u64, Result<(), String>),
+    Called(Call),
+    Left(Departure),
 }
 
 #[derive(Debug)]

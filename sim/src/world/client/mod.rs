@@ -10,6 +10,7 @@
 //! with the other stacks.
 
 mod host;
+mod load;
 pub(crate) mod panics;
 mod process;
 mod runtime;

@@ -32,6 +32,8 @@ const STOPPED_POLL_DIVISOR: u32 = 256;
 
 pub(in crate::world) struct ClientProcess {
     pub(super) host: Arc<Host>,
+    /// The runtime as the member's tasks see it.
+    pub(super) time: Virtual,
     /// Dropping it aborts all tasks.
     runtime: Runtime,
     tls_rng: TlsRng,
@@ -62,7 +64,8 @@ impl ClientProcess {
         builder: Builder<Virtual>,
         tls_rng: TlsRng,
     ) -> Self {
-        let host = builder.runtime().host;
+        let time = builder.runtime();
+        let host = Arc::clone(&time.host);
         let runtime = paused_runtime().build().expect("the runtime needs no OS resources");
 
         let guard = runtime.enter();
@@ -72,6 +75,7 @@ impl ClientProcess {
         let ready_at = host.shared.now();
         Self {
             host,
+            time,
             runtime,
             tls_rng,
             ready_at,

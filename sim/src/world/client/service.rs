@@ -3,9 +3,10 @@
 use super::{
     Service, Virtual,
     host::{Host, Output},
+    load,
     process::ClientProcess,
 };
-use crate::world::Publication;
+use crate::world::{Publication, loads::Departure};
 use futures_util::{
     TryFutureExt,
     future::{try_join, try_join_all, try_join3},
@@ -49,7 +50,7 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
                 }
             }
         });
-    builder.handlers(handlers).start().await
+    load::add_handlers(builder.handlers(handlers)).start().await
 }
 
 /// Returns the ids of the owners of some keys.
@@ -177,9 +178,16 @@ impl ClientProcess {
         });
     }
 
-    /// Begins to leave. Whether peers hear of it is for the invariants to judge.
+    /// Begins to leave, and reports the outcome.
     pub(in crate::world) fn leave(&self) {
-        self.spawn(|client| async move { _ = client.leave().await });
+        let host = Arc::clone(&self.host);
+        self.spawn(|client| async move {
+            let began = host.shared.now();
+            let result = client.leave().await.map_err(|error| error.to_string());
+
+            let took = host.shared.now().since(began);
+            host.output(Output::Left(Departure { member: host.member, began, took, result }));
+        });
     }
 
     /// Closes the links in the next step, without waiting for unfinished work.

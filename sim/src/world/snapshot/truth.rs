@@ -29,6 +29,8 @@ pub struct MemberFacts {
     pub published: Option<Publication>,
     /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
+    /// The same, but kept across a restart.
+    pub last_crash: Option<Mono>,
     /// Time at which the member left, or by which all views had dropped it after its certificate
     /// expired.
     pub left: Option<Mono>,
@@ -134,6 +136,8 @@ pub struct GroundTruth {
     /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
     /// certificate, round trips above the ping timeout, or a limit on CPU time or bandwidth.
     pub has_fault: bool,
+    /// Whether hosts and network are healthy for the whole run, apart from at most 5 % of packet loss.
+    pub is_healthy: bool,
     /// Whether the current partition still lets packets pass from earlier groups to later groups.
     pub oneway: bool,
     /// Time until which messages may take longer than Δ.
@@ -162,6 +166,7 @@ impl GroundTruth {
             moved: None,
             published: None,
             crashed: None,
+            last_crash: None,
             left: None,
             disturbed_until: Mono(0),
             paused_until: Mono(0),
@@ -183,6 +188,7 @@ impl GroundTruth {
             last_fault: now,
             severed: None,
             has_fault: false,
+            is_healthy: false,
             oneway: false,
             slow_until: Mono(0),
             slowdown: 1,

@@ -1,6 +1,7 @@
 //! Themed random scenarios. Unless a theme sets the number of rings, there are 23. Some small
 //! clusters, in which rings cost little, have the CA's default of 35.
 
+mod load;
 mod recovery;
 
 use super::{ScenarioRng, entry_at, line, links};
@@ -33,6 +34,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("cpu", cpu),
     ("expiry", expiry),
     ("lifecycle", lifecycle),
+    ("load", load::clients),
     ("node", node),
     ("paths", paths),
     ("pauses", pauses),

@@ -1,0 +1,251 @@
+//! Isolation: what the library promises to applications under [load](Load).
+//!
+//! - A call to a healthy, listed member does not fail, except by its timeout. Neither does a call to the
+//!   owner of a key, while members leave and restart.
+//! - A small request takes at most [`ROUND_TRIPS`] round trips, if its handler is free.
+//! - No call starves: it gets a fair share of its link.
+//! - With cooperating handlers, `leave` succeeds in about Δ.
+//!
+//! Hosts and network must be healthy, but members may start and stop. The bounds on time also need a constant
+//! latency and no loss, because congestion control otherwise limits the rate.
+
+use super::{Findings, Invariant};
+use crate::{
+    numbers,
+    scenario::{CallKind, Load},
+    world::{
+        client::TICK,
+        loads::{Call, CallError, Departure, Flow},
+        snapshot::Snapshot,
+    },
+};
+use core::time::Duration;
+use ifrit_core::Mono;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Size up to which a request and its response are small.
+const SMALL: usize = 8 * 1024;
+/// A small request may wait a round trip for stream credit, and two in each direction for the send window.
+const ROUND_TRIPS: u32 = 6;
+/// Time to open a link past a silent address, or to check a link that has been idle (R12, R38).
+const DIAL: Duration = Duration::from_secs(1);
+/// Bytes that a link carries per round trip: a quarter of its send window, which allows for slow start.
+const BYTES_PER_ROUND_TRIP: usize = 64 * 1024;
+/// What each call counts beyond its bodies.
+const CALL_OVERHEAD: usize = 256;
+/// Bytes, and number, of one sender's calls that a recipient handles at once, at least.
+const HANDLED_AT_ONCE: (usize, usize) = (4 * 1024 * 1024, 512);
+/// Time beyond Δ in which an idle member leaves.
+const LEAVE_MARGIN: Duration = Duration::from_millis(100);
+/// The default time for which `leave` waits for unfinished work.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Isolation {
+    /// Numbers of the calls and departures that have been judged or skipped.
+    calls: usize,
+    departures: usize,
+    /// For each sender and recipient, the beginning and end of the latest run of successful calls.
+    in_use: BTreeMap<(usize, usize), (Mono, Mono)>,
+    /// Flows already reported, so that each is reported only once.
+    reported: BTreeSet<usize>,
+    has_judged: bool,
+}
+
+impl Invariant for Isolation {
+    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+        self.has_judged || snapshot.world.loads.flows.is_empty()
+    }
+
+    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        let loads = &snapshot.world.loads;
+        if !snapshot.truth.is_healthy {
+            return;
+        }
+
+        for call in &loads.calls[self.calls..] {
+            self.check_call(snapshot, call, findings);
+        }
+        for departure in &loads.departures[self.departures..] {
+            check_departure(snapshot, departure, findings);
+        }
+        self.calls = loads.calls.len();
+        self.departures = loads.departures.len();
+    }
+}
+
+impl Isolation {
+    fn check_call(&mut self, snapshot: &Snapshot<'_>, call: &Call, findings: &mut Findings) {
+        let flow = &snapshot.world.loads.flows[call.flow];
+        let to = call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id));
+        if !is_covered(snapshot, flow, call) {
+            return;
+        }
+        self.has_judged = true;
+
+        let took = call.ended.since(call.began);
+        let bound = self.bound(snapshot, flow, to, call.began).filter(|bound| took > *bound);
+        let fault = match (&call.result, bound) {
+            (Err(CallError::Other(error)), _) => Some(format!("failed: {error}")),
+            (Err(CallError::Timeout), Some(bound)) => {
+                Some(format!("timed out after {took:.1?}, but needs at most {bound:.1?}"))
+            }
+            (Ok(()), Some(bound)) => {
+                Some(format!("took {took:.1?}, but needs at most {bound:.1?}"))
+            }
+            (Ok(()) | Err(CallError::Timeout), None) => None,
+        };
+
+        if call.result.is_ok() {
+            let (since, until) = self.in_use.entry((flow.from, to)).or_default();
+            if *until + DIAL < call.ended {
+                *since = call.ended;
+            }
+            *until = call.ended;
+        }
+
+        if let Some(fault) = fault.filter(|_| self.reported.insert(call.flow)) {
+            let detail =
+                format!("{} from member {} to member {to} {fault}", describe(flow), flow.from);
+            findings.pair(flow.from, to, detail);
+        }
+    }
+
+    /// Returns the time within which a call must complete, if there is one.
+    fn bound(&self, snapshot: &Snapshot<'_>, flow: &Flow, to: usize, at: Mono) -> Option<Duration> {
+        let (since, until) = self.in_use.get(&(flow.from, to)).copied().unwrap_or_default();
+        let is_linked = since <= at && at <= until + DIAL / 2;
+
+        let dial = if is_linked { Duration::ZERO } else { DIAL };
+        Some(call_time(snapshot, flow, to)? + dial)
+    }
+}
+
+/// Returns `true` if the sender was running, and the recipient was listed and did not crash.
+fn is_covered(snapshot: &Snapshot<'_>, flow: &Flow, call: &Call) -> bool {
+    let facts = &snapshot.truth.facts;
+    let is_present = |member: usize| {
+        let fact = &facts[member];
+        let has_ended = fact.crashed.into_iter().chain(fact.left).any(|at| at <= call.ended);
+        fact.joined.is_some_and(|at| at <= call.began) && !has_ended
+    };
+    if !is_present(flow.from) {
+        return false;
+    }
+
+    let Some((id, run)) = call.to else { return flow.to.is_none() };
+    let to = snapshot.world.index(&id);
+    match flow.to {
+        Some(_) => is_present(to) && run >= facts[to].first_epoch,
+        None => !has_crashed(snapshot, to, call.began),
+    }
+}
+
+/// Returns `true` if `member` has crashed since `at`, or so shortly before that it may still be listed.
+fn has_crashed(snapshot: &Snapshot<'_>, member: usize, at: Mono) -> bool {
+    snapshot.truth.facts[member].last_crash.is_some_and(|crash| at <= crash + snapshot.bound())
+}
+
+fn check_departure(snapshot: &Snapshot<'_>, departure: &Departure, findings: &mut Findings) {
+    let Departure { member, began, took, ref result } = *departure;
+    let world = snapshot.world;
+    if (0..world.len()).any(|member| has_crashed(snapshot, member, began)) {
+        return;
+    }
+
+    // The departure waits for the slowest call of which the member is an end.
+    let mut bound = round_trip(snapshot).map(|rtt| snapshot.params.delta + LEAVE_MARGIN + rtt * 2);
+    let mut slowest = Duration::ZERO;
+    for flow in &world.loads.flows {
+        let is_over = flow.began + flow.load.span + flow.load.timeout() < began;
+        let is_involved = flow.from == member || flow.to.is_none_or(|to| to == member);
+        if is_involved && !is_over {
+            match call_time(snapshot, flow, flow.to.unwrap_or(member)) {
+                Some(time) => slowest = slowest.max(time - idle_time(&flow.load)),
+                None => bound = None,
+            }
+        }
+    }
+
+    let Some(bound) = bound.map(|bound| bound + slowest).filter(|_| slowest < DRAIN_TIMEOUT) else {
+        return;
+    };
+    if let Err(error) = result {
+        findings.violation(Some(member), format!("member {member} failed to leave: {error}"));
+    } else if took > bound {
+        let detail =
+            format!("member {member} took {took:.1?} to leave, but needs at most {bound:.1?}");
+        findings.violation(Some(member), detail);
+    }
+}
+
+/// Returns the time for which the handler of a stream has nothing to do, and does not delay a departure.
+fn idle_time(load: &Load) -> Duration {
+    if load.response_bytes <= SMALL { load.unread } else { Duration::ZERO }
+}
+
+/// Returns the time between a client's call and its result without any load, if it is constant.
+fn round_trip(snapshot: &Snapshot<'_>) -> Option<Duration> {
+    let conditions = &snapshot.world.net.conditions;
+    let latency = conditions.latency.maximum();
+    let is_ideal = conditions.latency.minimum() == latency
+        && conditions.loss_ppm == 0
+        && conditions.reorder_ppm == 0;
+    is_ideal.then(|| (latency + TICK) * 2)
+}
+
+/// Returns the longest time that a call of `flow` needs on an existing link, if there is a bound.
+fn call_time(snapshot: &Snapshot<'_>, flow: &Flow, to: usize) -> Option<Duration> {
+    let load = &*flow.load;
+    let round_trip = round_trip(snapshot).filter(|_| load.call != CallKind::Broadcast)?;
+
+    let may_join = |other: &Flow, from: usize, to: usize| {
+        other.from == from && other.to.is_none_or(|recipient| recipient == to)
+    };
+    let flows = &snapshot.world.loads.flows;
+    let on_link = |other: &&Flow| may_join(other, flow.from, to) || may_join(other, to, flow.from);
+    let same_topic = flows.iter().filter(|other| other.load.topic == load.topic);
+
+    // The calls of one topic and size are served in order.
+    let is_ahead = |other: &&Flow| is_small(&other.load) || !is_small(load);
+    let ahead = Vec::from_iter(same_topic.clone().filter(on_link).filter(is_ahead));
+    let bytes: usize = ahead.iter().map(|flow| in_flight(&flow.load)).sum();
+    let calls: usize = ahead.iter().map(|flow| flow.load.concurrency).sum();
+
+    // A busy handler is not free. Slow calls of any size and sender may occupy it.
+    let to_recipient = same_topic.filter(|other| other.to.is_none_or(|recipient| recipient == to));
+    let delays = to_recipient.clone().map(|other| other.load.delay + other.load.unread);
+    let handled = to_recipient.fold((0, 0), |(bytes, calls), other| {
+        (bytes + in_flight(&other.load), calls + other.load.concurrency)
+    });
+    let rounds = handled.0 / HANDLED_AT_ONCE.0 + handled.1 / HANDLED_AT_ONCE.1;
+    let handling = load.delay + load.unread + delays.max()?.saturating_mul(rounds as u32);
+
+    // Each other flow, and the link's messages, may take the same share.
+    let shares = flows.iter().filter(on_link).count() + 1;
+    let transfer = shares * bytes / BYTES_PER_ROUND_TRIP;
+    // Stream credit doubles with each round trip, and a stream takes two more to open and to finish.
+    let ramp_up = calls.ilog2() + if is_small(load) { 0 } else { 2 * ROUND_TRIPS };
+
+    Some(handling + round_trip * (ROUND_TRIPS + ramp_up + transfer as u32))
+}
+
+fn is_small(load: &Load) -> bool {
+    load.call == CallKind::Request && load.bytes.max(load.response_bytes) <= SMALL
+}
+
+/// Returns the size of the calls that a flow has in flight.
+fn in_flight(load: &Load) -> usize {
+    load.concurrency * (CALL_OVERHEAD + load.bytes + load.response_bytes)
+}
+
+fn describe(flow: &Flow) -> String {
+    let Load { call, bytes, response_bytes, topic, concurrency, .. } = *flow.load;
+    let calls = numbers::plural(concurrency, call.as_str());
+    let size = format!("{bytes} B, response {response_bytes} B, topic {topic}");
+    if concurrency == 1 {
+        format!("a {} ({size})", call.as_str())
+    } else {
+        format!("one of {calls} ({size})")
+    }
+}

@@ -1,0 +1,131 @@
+//! The theme for the invariant `isolation`: applications under load, on a healthy network.
+//!
+//! Heartbeats run between all members, and requests to the owners of keys. A few random loads join them,
+//! most of them on one link, and some members then crash or leave.
+
+use super::{Draft, ScenarioRng, line};
+use core::fmt::Write as _;
+use ifrit_core::params::{NetworkSpec, Preset};
+
+const KIB: u64 = 1024;
+const MIB: u64 = 1024 * KIB;
+/// Time at which the loads begin, in milliseconds. The heartbeats have opened all links by then.
+const START_MS: u64 = 1_000;
+/// Time for which a load lasts, in milliseconds.
+const SPAN_MS: u64 = 2_000;
+/// Time from one member's exit to the next, in milliseconds. It restarts half a second earlier.
+const ROLL_MS: u64 = 2_500;
+/// Time in which all calls end, and all crashes are detected.
+const TAIL_S: u64 = 30;
+/// Maximum size of the calls that one load has in flight, which bounds the run time.
+const IN_FLIGHT_MAX: u64 = 128 * MIB;
+
+pub(super) fn clients(draft: &mut Draft) {
+    draft.members = draft.rng.pick(&[3, 3, 4, 6]);
+    draft.preset = Preset::Lan;
+    draft.spec = NetworkSpec::default();
+    line(&mut draft.keys, format_args!("stack = \"client\"\ncontacts = [0]"));
+
+    let Draft { rng, tables, members, .. } = draft;
+    let latency_ms = rng.pick(&[1, 3, 5, 10, 25]);
+    let loss = rng.pick(&["0.0", "0.0", "0.0", "0.0", "0.0", "0.02"]);
+    let is_silent = rng.below(4) == 0;
+    line(tables, format_args!("\n[links]\nloss = {loss}\nsilent_address = {is_silent}"));
+    line(tables, format_args!("latency = {{ kind = \"fixed\", value = \"{latency_ms}ms\" }}"));
+
+    let mut steps = exits(rng, *members);
+    let last_exit_ms = steps.iter().map(|(at, _)| *at).max().unwrap_or(0);
+    let end_ms = last_exit_ms.max(START_MS + SPAN_MS) + 1_000;
+
+    let all = "{ fraction = 1.0 }";
+    let everybody = format!("{{ ids = {:?} }}", Vec::from_iter(0..*members));
+    let route = rng.pick(&["owner", "watch"]);
+    let span = format!("for = \"{end_ms}ms\"");
+    let heartbeats = format!("members = {all}, to = {everybody}, interval = \"100ms\", {span}");
+    let routed = format!("members = {all}, route = \"{route}\", topic = 7, {span}");
+    steps.extend([heartbeats, routed].map(|load| (0, format!("load = {{ {load} }}"))));
+
+    for _ in 0..rng.pick(&[1, 2, 2, 3, 4]) {
+        let at = START_MS + rng.pick(&[0, 0, 10, 500]);
+        steps.push((at, load(rng, *members)));
+    }
+
+    steps.sort_by_key(|(at, _)| *at);
+    for (at, action) in steps {
+        let entry = format_args!("t = \"{at}ms\"\noptional = true\ndo = {{ {action} }}");
+        line(tables, format_args!("\n[[at]]\n{entry}"));
+    }
+    draft.until_s = end_ms / 1_000 + TAIL_S;
+}
+
+/// Returns the actions, with their times, by which some members exit and restart one after the other.
+/// Member 0 is everybody's contact, and stays.
+fn exits(rng: &mut ScenarioRng, members: u64) -> Vec<(u64, String)> {
+    let count = rng.pick(&[0, 0, 1, 2]).min(members - 1);
+    let exit = rng.pick(&["leave", "leave", "leave", "crash"]);
+    let first = START_MS + 500 + rng.below(SPAN_MS / 2);
+
+    let mut steps = Vec::new();
+    for member in 1..=count {
+        let at = first + (member - 1) * ROLL_MS;
+        steps.push((at, format!("{exit} = {{ ids = [{member}] }}")));
+        steps.push((at + ROLL_MS - 500, format!("restart = {{ ids = [{member}] }}")));
+    }
+    steps
+}
+
+/// Returns a random load.
+fn load(rng: &mut ScenarioRng, members: u64) -> String {
+    let others = |member: u64| Vec::from_iter((0..members).filter(|other| *other != member));
+    let (from, to) = match rng.below(8) {
+        0 => (vec![1], vec![0]),
+        1 => (others(1), vec![1]),
+        2 => (vec![0], others(0)),
+        _ => (vec![0], vec![1]),
+    };
+    let pairs = (from.len() * to.len()) as u64;
+    let ends = format!("members = {{ ids = {from:?} }}, to = {{ ids = {to:?} }}");
+
+    let call = match rng.below(12) {
+        0 => return format!("send = {{ {ends}, bytes = {}, count = 200 }}", 64 * KIB),
+        1 => return broadcasts(rng, &from),
+        2..=4 => "stream",
+        _ => "request",
+    };
+
+    let sizes = [16, 16, 16, 4 * KIB, 64 * KIB, 512 * KIB, MIB, MIB];
+    let (bytes, response_bytes) = match rng.below(4) {
+        0 => (rng.pick(&sizes), rng.pick(&sizes)),
+        1 => (16, rng.pick(&sizes)),
+        _ => (rng.pick(&sizes), 16),
+    };
+    let delay = rng.pick(&["0s", "0s", "0s", "50ms", "500ms", "1h", "1h"]);
+    let most = IN_FLIGHT_MAX / pairs / (bytes + response_bytes);
+    let concurrency = rng.pick(&[1, 8, 8, 16, 16, 100, 100, 3_000]).min(most);
+    // This keeps the number of calls below 10,000 a second.
+    let interval_ms = (concurrency * pairs / 10).max(1);
+
+    let topic = rng.below(4);
+    let mut load = format!(
+        "{ends}, call = \"{call}\", topic = {topic}, concurrency = {concurrency}, bytes = {bytes}, \
+         response_bytes = {response_bytes}, delay = \"{delay}\", interval = \"{interval_ms}ms\", for = \"{SPAN_MS}ms\""
+    );
+    let option = match rng.below(8) {
+        0 => Some(("timeout", rng.pick(&["5ms", "75ms", "500ms"]))),
+        1 => Some(("cancel_after", rng.pick(&["1ms", "20ms", "200ms"]))),
+        2..=5 if call == "stream" => Some(("unread", "8s")),
+        _ => None,
+    };
+    if let Some((key, value)) = option {
+        write!(load, ", {key} = \"{value}\"").expect("writing to a String cannot fail");
+    }
+    format!("load = {{ {load} }}")
+}
+
+fn broadcasts(rng: &mut ScenarioRng, from: &[u64]) -> String {
+    let (concurrency, bytes) = rng.pick(&[(1, 16), (1, 64 * KIB), (400, 8 * KIB)]);
+    format!(
+        "load = {{ members = {{ ids = {from:?} }}, call = \"broadcast\", concurrency = {concurrency}, \
+         bytes = {bytes}, for = \"{SPAN_MS}ms\" }}"
+    )
+}

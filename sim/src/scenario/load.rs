@@ -1,0 +1,110 @@
+//! The load that the applications of real clients put on each other.
+
+use super::{Selector, is_default, value};
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// A workload: each sender runs `concurrency` loops per recipient, and each loop makes one call after
+/// the other.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Load {
+    /// The senders.
+    pub members: Selector,
+    /// The recipients. Without them, each call goes to the owner of a key, as `route` finds it.
+    pub to: Option<Selector>,
+    /// How the owner of a key is found.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub route: Route,
+    /// What a call is.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub call: CallKind,
+    /// The topic of the calls, from 0 to 7.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub topic: u8,
+    /// Number of calls in flight per sender and recipient.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub concurrency: usize,
+    /// Size of a call's body in bytes. It is padded to at least 8 bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bytes: usize,
+    /// Size of a response in bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub response_bytes: usize,
+    /// Time for which the handler sleeps before it responds.
+    #[serde(default, with = "value::duration", skip_serializing_if = "is_default")]
+    pub delay: Duration,
+    /// Time for which the caller leaves a stream's response unread.
+    #[serde(default, with = "value::duration", skip_serializing_if = "is_default")]
+    pub unread: Duration,
+    /// The timeout of a call. Defaults to 10 s.
+    #[serde(default, with = "value::duration")]
+    pub timeout: Option<Duration>,
+    /// Time after which the caller drops a call.
+    #[serde(default, with = "value::duration")]
+    pub cancel_after: Option<Duration>,
+    /// Shortest time between the starts of two calls of one loop. Defaults to 10 ms.
+    #[serde(default, with = "value::duration")]
+    pub interval: Option<Duration>,
+    /// Time during which new calls start.
+    #[serde(rename = "for", with = "value::duration")]
+    pub span: Duration,
+}
+
+impl Load {
+    /// Number of topics for which clients have handlers.
+    pub(crate) const TOPICS: u8 = 8;
+    /// Maximum `concurrency`. Each loop is a task.
+    pub(super) const CONCURRENCY_MAX: usize = 100_000;
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(10))
+    }
+
+    pub(crate) fn interval(&self) -> Duration {
+        self.interval.unwrap_or(Duration::from_millis(10))
+    }
+}
+
+fn one() -> usize {
+    1
+}
+
+fn is_one(number: &usize) -> bool {
+    *number == 1
+}
+
+/// The kind of the calls of a [`Load`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CallKind {
+    /// A request.
+    #[default]
+    Request,
+    /// A stream that carries one message in each direction. The handler keeps it open until the caller
+    /// finishes it, like an HTTP connection with keep-alive.
+    Stream,
+    /// A broadcast. It has no recipients and no response.
+    Broadcast,
+}
+
+impl CallKind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Request => "request",
+            Self::Stream => "stream",
+            Self::Broadcast => "broadcast",
+        }
+    }
+}
+
+/// How a [`Load`] finds the owner of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Route {
+    /// With `Client::owner`.
+    #[default]
+    Owner,
+    /// In the latest snapshot of `Client::watch`.
+    Watch,
+}

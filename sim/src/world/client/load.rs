@@ -1,0 +1,213 @@
+//! The callers and handlers of a scenario's [loads](Load).
+//!
+//! A call's body starts with the size of its response and the handler's delay, so handlers need no state.
+
+use super::{Virtual, host::Output, process::ClientProcess};
+use crate::{
+    scenario::{CallKind, Load, Route},
+    world::loads::{Call, CallError, Flow},
+};
+use core::{fmt::Display, time::Duration};
+use futures_util::{FutureExt, future::Either};
+use ifrit_core::{MemberId, Mono};
+use ifrit_driver::{
+    Builder, Bytes, Client, Handlers, Live, Member, MessageStream, Named, RequestError, Runtime,
+    StreamError, Watch,
+};
+use ifrit_node::REQUEST_MAX;
+use std::{pin::pin, sync::Arc};
+
+/// The source of all responses.
+static ZEROS: [u8; REQUEST_MAX] = [0; REQUEST_MAX];
+
+fn topic(number: u8) -> String {
+    format!("load-{number}")
+}
+
+fn body(load: &Load) -> Bytes {
+    let delay_ms = u32::try_from(load.delay.as_millis()).unwrap_or(u32::MAX);
+    let mut body = [load.response_bytes as u32, delay_ms].map(u32::to_be_bytes).concat();
+    body.resize(body.len().max(load.bytes), 0);
+    body.into()
+}
+
+pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
+    for number in 0..Load::TOPICS {
+        let for_requests = builder.runtime();
+        let for_streams = builder.runtime();
+        let handlers = Handlers::named(topic(number))
+            .on_request(move |_, body| respond(for_requests.clone(), body).map(Ok))
+            .on_stream(move |_, stream| serve(for_streams.clone(), stream).map(drop));
+        builder = builder.handlers(handlers);
+    }
+    builder
+}
+
+async fn respond(time: Virtual, body: Bytes) -> Bytes {
+    let (words, _) = body.as_chunks();
+    let [len, delay_ms] = [words[0], words[1]].map(u32::from_be_bytes);
+
+    time.sleep(Duration::from_millis(delay_ms.into())).await;
+    Bytes::from_static(&ZEROS[..len as usize])
+}
+
+async fn serve(time: Virtual, mut stream: MessageStream) -> Result<(), StreamError> {
+    while let Some(body) = stream.recv().await? {
+        stream.send(respond(time.clone(), body).await).await?;
+    }
+    stream.finish().await
+}
+
+impl ClientProcess {
+    /// Starts the loops of the flow with this index, which report the outcome of each call.
+    pub(in crate::world) fn start_flow(&self, index: usize, flow: &Flow, to: Option<MemberId>) {
+        let body = body(&flow.load);
+        for number in 0..flow.load.concurrency {
+            self.spawn(|client| {
+                let caller = Loop {
+                    flow: index,
+                    load: Arc::clone(&flow.load),
+                    to,
+                    body: body.clone(),
+                    time: self.time.clone(),
+                    key: (number as u64) << 32,
+                    watch: None,
+                    client,
+                };
+                caller.run(flow.began + flow.load.span)
+            });
+        }
+    }
+}
+
+/// A task that makes one call after the other.
+struct Loop {
+    flow: usize,
+    load: Arc<Load>,
+    to: Option<MemberId>,
+    body: Bytes,
+    time: Virtual,
+    /// The key of the latest call.
+    key: u64,
+    watch: Option<(Watch, Live)>,
+    client: Client,
+}
+
+impl Loop {
+    async fn run(mut self, until: Mono) {
+        let host = Arc::clone(&self.time.host);
+        while host.shared.now() < until {
+            let began = host.shared.now();
+            let listed = self.find_recipient().await;
+            let to = self.to.or_else(|| listed.as_ref().map(|member| member.id));
+
+            let cancel_after = self.load.cancel_after.unwrap_or(Duration::MAX);
+            if let Some(result) = self.within(cancel_after, self.call(to)).await {
+                let to = listed.map(|member| (member.id, member.run));
+                let ended = host.shared.now();
+                host.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
+            }
+
+            self.time.sleep((began + self.load.interval()).since(host.shared.now())).await;
+        }
+    }
+
+    /// Returns the recipient of the next call, if it is listed.
+    async fn find_recipient(&mut self) -> Option<Member> {
+        self.key += 1;
+        let key = self.key.to_be_bytes();
+
+        match (self.to, self.load.route) {
+            _ if self.load.call == CallKind::Broadcast => None,
+            (Some(to), _) => self.client.member(to).await.ok()?.filter(|to| to.state.is_live()),
+            (None, Route::Owner) => self.client.owner(key).await.ok()?,
+            (None, Route::Watch) => self.snapshot().await?.owner(key).cloned(),
+        }
+    }
+
+    /// Returns the latest snapshot of this loop's watch.
+    async fn snapshot(&mut self) -> Option<&Live> {
+        if self.watch.is_none() {
+            let mut watch = self.client.watch().await.ok()?;
+            let first = watch.next().await?;
+            self.watch = Some((watch, first));
+        }
+
+        let (watch, latest) = self.watch.as_mut()?;
+        if let Some(newer) = watch.next().now_or_never().flatten() {
+            *latest = newer;
+        }
+        Some(latest)
+    }
+
+    fn call(&self, to: Option<MemberId>) -> impl Future<Output = Result<(), CallError>> + use<> {
+        let topic = self.client.named(topic(self.load.topic)).expect("the topic is short");
+        call(topic, to, self.body.clone(), Arc::clone(&self.load), self.time.clone())
+    }
+
+    fn within<T, F: Future<Output = T>>(
+        &self,
+        limit: Duration,
+        future: F,
+    ) -> impl Future<Output = Option<T>> + use<T, F> {
+        within(self.time.clone(), limit, future)
+    }
+}
+
+async fn call(
+    topic: Named,
+    to: Option<MemberId>,
+    body: Bytes,
+    load: Arc<Load>,
+    time: Virtual,
+) -> Result<(), CallError> {
+    let response = match (load.call, to) {
+        (CallKind::Broadcast, _) => return topic.broadcast(body).await.map(drop).map_err(other),
+        (_, None) => return Err(other("the key has no owner")),
+        (CallKind::Request, Some(to)) => match topic.request_with(to, body, load.timeout()).await {
+            Err(RequestError::Timeout) => return Err(CallError::Timeout),
+            result => result.map(Some).map_err(other)?,
+        },
+        (CallKind::Stream, Some(to)) => {
+            let exchange = exchange(topic, to, body, time.clone(), load.unread);
+            match within(time, load.timeout(), exchange).await {
+                None | Some(Err(StreamError::Timeout)) => return Err(CallError::Timeout),
+                Some(result) => result.map_err(other)?,
+            }
+        }
+    };
+
+    let is_complete = response.is_some_and(|response| response.len() == load.response_bytes);
+    if is_complete { Ok(()) } else { Err(other("the response is incomplete")) }
+}
+
+/// Sends `body` on a new stream, and returns the response.
+async fn exchange(
+    topic: Named,
+    to: MemberId,
+    body: Bytes,
+    time: Virtual,
+    unread: Duration,
+) -> Result<Option<Bytes>, StreamError> {
+    let mut stream = topic.open_stream(to).await?;
+    stream.send(body).await?;
+    time.sleep(unread).await;
+
+    let response = stream.recv().await?;
+    // A handler whose member is stopping does not wait for the end of the stream.
+    _ = stream.finish().await;
+    stream.recv().await?;
+    Ok(response)
+}
+
+/// Drops `future` unless it completes within `limit`.
+async fn within<T>(time: Virtual, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+    match futures_util::future::select(pin!(future), pin!(time.sleep(limit))).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
+}
+
+fn other(error: impl Display) -> CallError {
+    CallError::Other(error.to_string())
+}
