@@ -5,7 +5,9 @@ pub use crate::{
     limits::{
         BROADCAST_BURST, DIAL_PROBE_TIMEOUT, DIAL_PROBES, FIRST_CHECK_IN_DELAY_MAX, LINK_WINDOW,
         LOG_INTERVAL, LogThrottle, REQUESTS_PER_PEER, SEND_WINDOW, STREAM_WINDOW,
-        STREAM_WINDOW_MAX, STREAMS_PER_PEER, STREAMS_TOTAL, fair_share, rate::KeyedRateLimiter,
+        STREAM_WINDOW_MAX, STREAMS_PER_PEER, STREAMS_TOTAL,
+        fair::{Budget, RoundRobin},
+        rate::KeyedRateLimiter,
     },
     node::tap::Tap,
     pki::{

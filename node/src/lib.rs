@@ -71,9 +71,7 @@ pub use self::{
         offenders::{Offence, Offenders},
         stats::{AppCounters, Counters, Queue, TransportCounters},
     },
-    limits::{
-        CONTACTS_MAX, GOSSIP_MAX, Limits, REQUEST_MAX, STREAM_MESSAGE_MAX, STREAMS_FROM_PEER,
-    },
+    limits::{CONTACTS_MAX, GOSSIP_MAX, Limits, REQUEST_MAX, SMALL_MAX, STREAM_MESSAGE_MAX},
     node::{Input, Node, NodeConfig, NodeError, Output, Reply, Save, WaitFor, Wills},
     renewal::{
         CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts,

@@ -27,7 +27,7 @@ DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping", 4: "packet"}
 LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
 STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "relay", 5: "echo", 6: "credit"}
 STREAMS |= {128 + number: f"named-{STREAMS[number]}" for number in (1, 2)}
-ANSWERS = {0: "body", 1: "failure", 2: "too-large"}
+ANSWERS = {0: "body", 1: "failure", 2: "too-large", 3: "continue"}
 RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered", 9: "ask-age", 10: "age"}
 PRESETS = {1: "lan", 2: "wan", 3: "local"}
 NODES = {0: "same", 1: "members", 2: "children"}
@@ -330,7 +330,11 @@ def stream(r):
     kind = STREAMS[r.number(1, "stream", STREAMS)]
     if kind.startswith("named-"):
         r.text(r.number(1, "length"), "name")
-    if kind == "relay":
+    if kind.endswith(("request", "gossip", "echo")):
+        size = r.number(4, "size")
+        if size < 1 << 31:
+            r.take(size, "content")
+    elif kind == "relay":
         relay(r)
     elif kind == "credit":
         while r.left():

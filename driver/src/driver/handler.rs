@@ -1,4 +1,4 @@
-//! Runs the handlers for requests and gossip concurrently, subject to global and per-member limits.
+//! Runs the handlers for requests and gossip concurrently. Topics and their senders share the limit.
 
 use super::{
     inbox::{AsyncFn, HandlerResult, JobId, Message, TaskResult},
@@ -10,50 +10,49 @@ use crate::driver::limits::Limits;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::MemberId;
-use ifrit_node::{CODE_BUSY, CODE_PANIC, CODE_TIMEOUT, Failure, internals::fair_share};
-use std::collections::BTreeMap;
+use ifrit_node::{
+    CODE_PANIC, CODE_TIMEOUT, Failure, Name,
+    internals::{Budget, RoundRobin},
+};
+use std::{collections::BTreeMap, time::Duration};
 
 /// A call to a handler.
 pub(super) struct Job {
     pub(super) id: JobId,
+    /// The topic of a request, or `None` for gossip.
+    pub(super) name: Option<Name>,
     pub(super) handler: AsyncFn<Message, HandlerResult>,
     pub(super) message: Message,
 }
 
-impl Job {
-    fn sender(&self) -> MemberId {
-        let (peer, _) = &self.message;
-        peer.id
-    }
-}
+/// The topic and the sender of a job.
+type Source = (Option<Name>, MemberId);
 
 pub(super) struct HandlerPool {
-    limits: Limits,
-    jobs: BTreeMap<JobId, JobEntry>,
-    members: BTreeMap<MemberId, Usage>,
-    running: usize,
+    timeout: Duration,
+    jobs: BTreeMap<JobId, (Source, JobState)>,
+    /// The jobs that have a task. A cancelled job keeps its slot until its task has ended; otherwise a peer
+    /// could pile up tasks on a busy runtime by cancelling each request.
+    slots: Budget<Option<Name>, MemberId>,
+    /// The node bounds these, because it counts a request until it is answered or cancelled.
+    waiting: RoundRobin<Source, JobId>,
 }
 
-/// A job that is running or waiting.
-struct JobEntry {
-    from: MemberId,
-    /// Cancels the job when it is used or dropped. `None` if the job is waiting or was cancelled.
-    cancel: Option<oneshot::Sender<()>>,
-}
-
-/// One member's jobs. A cancelled job keeps its slot until its task has ended; otherwise a peer
-/// could pile up tasks on a busy runtime by cancelling each request. The next job waits for that
-/// slot instead of being rejected.
-#[derive(Default)]
-struct Usage {
-    running: usize,
-    cancelled: usize,
-    waiting: BTreeMap<JobId, Job>,
+enum JobState {
+    Waiting(Box<Job>),
+    /// Dropping the sender cancels the job.
+    Running(#[expect(dead_code, reason = "only dropped")] oneshot::Sender<()>),
+    Cancelled,
 }
 
 impl HandlerPool {
     pub(super) fn new(limits: Limits) -> Self {
-        Self { limits, jobs: BTreeMap::new(), members: BTreeMap::new(), running: 0 }
+        Self {
+            timeout: limits.handler_timeout,
+            jobs: BTreeMap::new(),
+            slots: Budget::new(limits.handlers.max(1)),
+            waiting: RoundRobin::default(),
+        }
     }
 
     /// Returns the number of jobs that are running or waiting.
@@ -61,38 +60,49 @@ impl HandlerPool {
         self.jobs.len()
     }
 
-    /// Starts a job, or fails if a concurrency limit is reached.
-    pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) -> Result<(), Failure> {
-        let from = job.sender();
-        let available = self.limits.handlers.saturating_sub(self.running);
-        let running = self.members.get(&from).map_or(0, |usage| usage.running);
-        if running < fair_share(self.limits.handlers_per_member, available, 2) {
-            self.spawn(tasks, job);
-            return Ok(());
-        }
+    /// Starts a job as soon as its topic and sender have a share of the limit.
+    pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) {
+        let (peer, _) = &job.message;
+        let source = (job.name.clone(), peer.id);
 
-        // A job may wait only for the slot of a cancelled one.
-        match self.members.get_mut(&from) {
-            Some(usage) if usage.waiting.len() < usage.cancelled => {
-                self.jobs.insert(job.id, JobEntry { from, cancel: None });
-                usage.waiting.insert(job.id, job);
-                Ok(())
-            }
-            _ => Err(Failure::new(CODE_BUSY, "too many concurrent requests: try again later")),
+        if self.admits(&source) && self.waiting.first_of(&source).is_none() {
+            self.spawn(tasks, source, job);
+        } else if let JobId::Request(_) = job.id {
+            self.waiting.push(source.clone(), job.id);
+            self.jobs.insert(job.id, (source.clone(), JobState::Waiting(Box::new(job))));
+            self.resume_source(tasks, &source);
+        } else {
+            tracing::debug!("dropping a reply to gossip, because its handler is busy");
         }
     }
 
-    fn spawn<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) {
-        let from = job.sender();
-        let Job { id, handler, message } = job;
+    fn admits(&self, (name, from): &Source) -> bool {
+        self.slots.admits(name, from)
+    }
 
-        let (cancel, mut cancelled) = oneshot::channel();
-        self.jobs.insert(id, JobEntry { from, cancel: Some(cancel) });
-        self.members.entry(from).or_default().running += 1;
-        self.running += 1;
+    /// Starts as many of one source's waiting jobs as its share allows.
+    fn resume_source<R: Runtime>(&mut self, tasks: &Tasks<R>, source: &Source) {
+        while let Some(id) = self.waiting.first_of(source).filter(|_| self.admits(source)) {
+            self.waiting.remove(source, id);
+            self.resume(tasks, id);
+        }
+    }
+
+    fn resume<R: Runtime>(&mut self, tasks: &Tasks<R>, id: JobId) {
+        if let Some((source, JobState::Waiting(job))) = self.jobs.remove(&id) {
+            self.spawn(tasks, source, *job);
+        }
+    }
+
+    fn spawn<R: Runtime>(&mut self, tasks: &Tasks<R>, source: Source, job: Job) {
+        let Job { id, handler, message, .. } = job;
+
+        let (cancel, cancelled) = oneshot::channel();
+        self.slots.take(&source.0, &source.1, 1);
+        self.jobs.insert(id, (source, JobState::Running(cancel)));
 
         let runtime = tasks.runtime.clone();
-        let limit = self.limits.handler_timeout;
+        let limit = self.timeout;
         // The panic message is not sent, because the caller is remote.
         let panicked = || Err(Failure::new(CODE_PANIC, "the handler panicked"));
         // The handler's future may also panic when it is dropped.
@@ -102,9 +112,10 @@ impl HandlerPool {
             let response = {
                 let timeout = runtime.sleep(limit).fuse();
                 let handling = call_caught(&handler, message).fuse();
-                pin_mut!(handling, timeout);
+                let cancelled = cancelled.map(drop).fuse();
+                pin_mut!(cancelled, handling, timeout);
                 select_biased! {
-                    _ = cancelled => None,
+                    () = cancelled => None,
                     response = handling => Some(response.unwrap_or_else(panicked)),
                     () = timeout => Some(Err(Failure::new(CODE_TIMEOUT, "the handler timed out"))),
                 }
@@ -115,33 +126,29 @@ impl HandlerPool {
 
     /// Drops a handler's future at its next await point, or keeps it from starting.
     pub(super) fn cancel(&mut self, id: JobId) {
-        let Some(JobEntry { from, cancel }) = self.jobs.get_mut(&id) else { return };
-        let Some(usage) = self.members.get_mut(from) else { return };
-
-        if let Some(cancel) = cancel.take() {
-            _ = cancel.send(());
-            usage.cancelled += 1;
-        } else if usage.waiting.remove(&id).is_some() {
-            self.jobs.remove(&id);
+        match self.jobs.get_mut(&id) {
+            Some((source, JobState::Waiting(_))) => {
+                self.waiting.remove(source, id);
+                self.jobs.remove(&id);
+            }
+            Some((_, state)) => *state = JobState::Cancelled,
+            None => {}
         }
     }
 
     /// Records that a job's task has ended, and gives its slot to a waiting job.
     pub(super) fn on_finished<R: Runtime>(&mut self, tasks: &Tasks<R>, id: JobId) {
-        let Some(JobEntry { from, cancel }) = self.jobs.remove(&id) else { return };
-        let Some(usage) = self.members.get_mut(&from) else { return };
+        let Some((source, _)) = self.jobs.remove(&id) else { return };
+        self.slots.release(&source.0, &source.1, 1);
 
-        self.running -= 1;
-        usage.running -= 1;
-        if cancel.is_none() {
-            usage.cancelled -= 1;
+        while !self.slots.is_full()
+            && let Some((_, id)) =
+                self.waiting.next_admitted(|(name, from)| self.slots.admits(name, from))
+        {
+            self.resume(tasks, id);
         }
-
-        match usage.waiting.pop_first() {
-            Some((_, job)) => self.spawn(tasks, job),
-            None if usage.running == 0 => _ = self.members.remove(&from),
-            None => {}
-        }
+        // That search is bounded, so it may have missed this source.
+        self.resume_source(tasks, &source);
     }
 }
 
@@ -158,16 +165,33 @@ mod tests {
         Peer { id, grant: Default::default() }
     }
 
-    fn stuck(id: u64, from: u8) -> Job {
-        let handler = Arc::new(|_| pending().boxed());
-        Job { id: JobId::Reply(id), handler, message: (peer(MemberId([from; 32])), Bytes::new()) }
+    fn request(id: u64) -> JobId {
+        JobId::Request(ifrit_node::RequestToken(id))
+    }
+
+    fn stuck(id: u64, name: &str, from: u8) -> Job {
+        Job {
+            id: request(id),
+            name: Name::new(name).ok(),
+            handler: Arc::new(|_| pending().boxed()),
+            message: (peer(MemberId([from; 32])), Bytes::new()),
+        }
+    }
+
+    fn is_running(pool: &HandlerPool, id: u64) -> bool {
+        matches!(pool.jobs[&request(id)], (_, JobState::Running(_)))
+    }
+
+    fn pool(handlers: usize) -> HandlerPool {
+        HandlerPool::new(crate::driver::testing::limits(|it| it.handlers = handlers))
     }
 
     fn call_now(handler: AsyncFn<Message, HandlerResult>) -> HandlerResult {
         let (tasks, results) = Tasks::immediate();
-        let job = Job { id: JobId::Reply(0), handler, message: (peer(PEER), "hi".into()) };
+        let job =
+            Job { id: JobId::Reply(0), name: None, handler, message: (peer(PEER), "hi".into()) };
         let mut pool = HandlerPool::new(Limits::default());
-        pool.start(&tasks, job).unwrap();
+        pool.start(&tasks, job);
         let Ok(TaskResult::Responded { response, .. }) = results.try_recv() else {
             panic!("no response")
         };
@@ -186,7 +210,7 @@ mod tests {
     #[test]
     fn task_that_is_dropped_still_reports() {
         // This runtime polls a task once, and then drops it.
-        let response = call_now(stuck(0, 0).handler);
+        let response = call_now(stuck(0, "", 0).handler);
         assert_eq!(response.unwrap_err().code, CODE_PANIC);
     }
 
@@ -200,47 +224,61 @@ mod tests {
     }
 
     #[test]
-    fn per_member_limit_applies_until_handler_finishes() {
+    fn jobs_beyond_a_share_wait_in_order() {
         let (tasks, _results) = Tasks::immediate();
-        let mut pool = HandlerPool::new(crate::driver::testing::limits(|it| {
-            it.handlers = 40;
-            it.handlers_per_member = 10;
-        }));
-        for id in 0..10 {
-            assert_eq!(pool.start(&tasks, stuck(id, 0)), Ok(()));
+        let mut pool = pool(30);
+        for id in 0..12 {
+            pool.start(&tasks, stuck(id, "", 0));
         }
-        assert_eq!(pool.start(&tasks, stuck(10, 0)).unwrap_err().code, CODE_BUSY);
-        assert_eq!(pool.start(&tasks, stuck(11, 1)), Ok(()));
-        pool.on_finished(&tasks, JobId::Reply(0));
-        assert_eq!(pool.start(&tasks, stuck(12, 0)), Ok(()));
-        assert_eq!(pool.start(&tasks, stuck(13, 0)).unwrap_err().code, CODE_BUSY);
+        assert!(is_running(&pool, 9) && !is_running(&pool, 10));
+
+        pool.on_finished(&tasks, request(0));
+        assert!(is_running(&pool, 10) && !is_running(&pool, 11));
     }
 
     #[test]
-    fn cancelling_frees_the_quota_but_cannot_pile_up_tasks() {
+    fn senders_take_turns_at_a_single_slot() {
         let (tasks, _results) = Tasks::immediate();
-        let mut pool = HandlerPool::new(crate::driver::testing::limits(|it| {
-            it.handlers_per_member = 2;
-        }));
+        let mut pool = pool(1);
+        for (id, from) in [(0, 0), (1, 0), (2, 0), (3, 1)] {
+            pool.start(&tasks, stuck(id, "", from));
+        }
+
+        for (finished, next) in [(0, 1), (1, 3), (3, 2)] {
+            pool.on_finished(&tasks, request(finished));
+            assert!(is_running(&pool, next), "{next}");
+        }
+    }
+
+    #[test]
+    fn cancelling_cannot_pile_up_tasks() {
+        let (tasks, _results) = Tasks::immediate();
+        let mut pool = pool(6);
         // No task ever ends, as on a runtime that is blocked.
         for id in 0..100 {
-            assert_eq!(pool.start(&tasks, stuck(id, 0)), Ok(()));
-            pool.cancel(JobId::Reply(id));
+            pool.start(&tasks, stuck(id, "", 0));
+            pool.cancel(request(id));
         }
-        assert_eq!((pool.running, pool.len()), (2, 2));
-        assert_eq!(pool.start(&tasks, stuck(100, 0)), Ok(()));
-        pool.on_finished(&tasks, JobId::Reply(0));
-        assert_eq!((pool.running, pool.len()), (2, 2), "the waiting job takes over the slot");
+        assert_eq!((pool.slots.used(), pool.len()), (2, 2));
+
+        pool.start(&tasks, stuck(100, "", 0));
+        pool.on_finished(&tasks, request(0));
+        assert!(is_running(&pool, 100), "the waiting job takes over the slot");
     }
 
     #[test]
-    fn stuck_handlers_do_not_starve_other_members() {
+    fn stuck_handlers_do_not_starve_other_members_or_topics() {
         let (tasks, _results) = Tasks::immediate();
-        let (mut pool, mut ids) = (HandlerPool::new(Limits::default()), 0..);
-        for from in 0..20 {
-            let mut start = || pool.start(&tasks, stuck(ids.next().unwrap(), from));
-            assert!(start().is_ok(), "member {from} should get at least one handler");
-            while start().is_ok() {}
+        let mut pool = pool(800);
+        let mut ids = 0..;
+        for (name, from) in
+            ["a", "b", "c"].into_iter().flat_map(|name| (0..20).map(move |from| (name, from)))
+        {
+            let first = ids.start;
+            for id in ids.by_ref().take(300) {
+                pool.start(&tasks, stuck(id, name, from));
+            }
+            assert!(is_running(&pool, first), "member {from} should get a handler for {name}");
         }
     }
 }

@@ -188,6 +188,7 @@ pub(crate) enum TaskResult {
     Stream(StreamId, StreamCall),
     StreamHandled {
         from: MemberId,
+        name: Name,
     },
     /// A handler has ended. `response` is `None` if it was cancelled.
     Responded {

@@ -1,15 +1,9 @@
 //! Resource limits of the event loop, each with its rationale.
 
-use ifrit_node::internals::REQUESTS_PER_PEER;
 use std::time::Duration;
 
-/// Maximum number of requests handled concurrently. Further requests are rejected as busy. A
-/// waiting task costs about 1 kB.
+/// Maximum number of requests handled concurrently. A waiting task costs about 1 kB.
 const HANDLERS_MAX: usize = 8192;
-/// Maximum number of requests from one member handled concurrently, which matches the sender's
-/// limit. A member is also limited to half of the remaining capacity, so that a few members with
-/// slow requests cannot lock out all others.
-const HANDLERS_PER_MEMBER: usize = REQUESTS_PER_PEER;
 /// Timeout for handling a request. On expiry, the caller receives an error and the handler's future
 /// is dropped.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,18 +23,13 @@ const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Maximum number of outstanding requests to other members. Further ones fail with
-    /// [`Busy`](ifrit_node::RequestError::Busy). Defaults to 16,384.
-    pub requests: usize,
     /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests handled concurrently. Further ones are refused as busy, so 0 refuses
-    /// all. A single sender gets about a third, which leaves capacity for others. Defaults to 8192.
+    /// Maximum number of requests handled concurrently (at least one). Further ones wait. One topic gets at most
+    /// half, and one sender a third, which leaves capacity for others. Defaults to 8192.
     pub handlers: usize,
-    /// Maximum number of requests from one member handled concurrently. Defaults to 1024.
-    pub handlers_per_member: usize,
     /// Timeout for handling a request. Defaults to 30 s.
     pub handler_timeout: Duration,
     /// Maximum number of events, and of broadcasts, buffered per subscriber (at least one).
@@ -54,13 +43,11 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let ifrit_node::Limits { requests, history, broadcast_bytes, .. } = Default::default();
+        let ifrit_node::Limits { history, broadcast_bytes, .. } = Default::default();
         Self {
-            requests,
             history,
             broadcast_bytes,
             handlers: HANDLERS_MAX,
-            handlers_per_member: HANDLERS_PER_MEMBER,
             handler_timeout: HANDLER_TIMEOUT,
             events: EVENTS_MAX,
             event_bytes: EVENT_BYTES_MAX,
@@ -73,7 +60,8 @@ impl Limits {
     /// Returns the limits that the node enforces.
     pub(crate) fn of_node(&self) -> ifrit_node::Limits {
         let mut node = ifrit_node::Limits::default();
-        node.requests = self.requests;
+        // Each outgoing call belongs to a caller that is waiting for it, and ends when that caller is dropped.
+        node.outgoing_bytes = usize::MAX;
         node.history = self.history;
         node.broadcast_bytes = self.broadcast_bytes;
         node

@@ -505,7 +505,6 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn on_event(&mut self, now: Now, event: NodeEvent) {
-        let no_name = Name::default();
         match event {
             NodeEvent::Member(notification) => {
                 self.conditions.schedule_check();
@@ -518,18 +517,18 @@ impl<R: Runtime> Driver<R> {
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, name, body } => {
                 let handler = self.registry.requests.get(&name).cloned();
-                self.start_handler(now, JobId::Request(token), handler, &name, from, body);
+                self.start_handler(now, JobId::Request(token), handler, Some(name), from, body);
             }
             NodeEvent::Cancelled { token } => self.handlers.cancel(JobId::Request(token)),
             NodeEvent::Gossip { token, from, content } => {
                 let handler = self.registry.gossip.clone();
-                self.start_handler(now, JobId::Request(token), handler, &no_name, from, content);
+                self.start_handler(now, JobId::Request(token), handler, None, from, content);
             }
             NodeEvent::GossipReply { from, body } => {
                 self.gossip_replies += 1;
                 let id = JobId::Reply(self.gossip_replies);
                 let handler = self.registry.gossip_reply.clone();
-                self.start_handler(now, id, handler, &no_name, from, body);
+                self.start_handler(now, id, handler, None, from, body);
             }
             NodeEvent::Message { from, body } => {
                 // Without a handler, the inbox is closed.
@@ -558,27 +557,24 @@ impl<R: Runtime> Driver<R> {
         self.events.publish(event);
     }
 
-    /// Starts `handler`, or responds with a failure if it is missing or too many are running.
+    /// Starts `handler`, or responds with a failure if it is missing.
     fn start_handler(
         &mut self,
         now: Now,
         id: JobId,
         handler: Option<AsyncFn<Message, HandlerResult>>,
-        name: &Name,
+        name: Option<Name>,
         from: MemberId,
         body: Bytes,
     ) {
-        let message = (Peer::new(from, &self.node), body);
-        let started = match handler {
-            Some(handler) => self.handlers.start(&self.tasks, Job { id, handler, message }),
-            None => {
-                Err(Failure::new(CODE_NO_HANDLER, format!("no handler is registered for {name}")))
-            }
+        let Some(handler) = handler else {
+            let text = format!("no handler is registered for {}", name.unwrap_or_default());
+            self.respond(now, id, Err(Failure::new(CODE_NO_HANDLER, text)));
+            return;
         };
 
-        if let Err(failure) = started {
-            self.respond(now, id, Err(failure));
-        }
+        let message = (Peer::new(from, &self.node), body);
+        self.handlers.start(&self.tasks, Job { id, name, handler, message });
     }
 
     fn respond(&mut self, now: Now, id: JobId, response: HandlerResult) {
@@ -623,7 +619,7 @@ impl<R: Runtime> Driver<R> {
                 self.feed(now, Input::Resolved { seed, addrs });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
-            TaskResult::StreamHandled { from } => self.mux.handler_returned(&from),
+            TaskResult::StreamHandled { from, name } => self.mux.handler_returned(&from, &name),
             TaskResult::CaResponded(response) => self.feed(now, Input::Ca(response)),
             TaskResult::Responded { id, response } => {
                 self.handlers.on_finished(&self.tasks, id);

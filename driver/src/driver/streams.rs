@@ -16,9 +16,9 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Now};
 use ifrit_node::{
-    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, Name, Node, Received, STREAMS_FROM_PEER, Sent,
-    Stream, StreamError, StreamEvent, StreamId,
-    internals::{STREAMS_TOTAL, fair_share},
+    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, Name, Node, Received, Sent, Stream, StreamError,
+    StreamEvent, StreamId,
+    internals::{Budget, STREAMS_TOTAL},
 };
 use std::{
     collections::BTreeMap,
@@ -156,9 +156,8 @@ impl Future for Handling {
 
 /// All message streams of one member.
 pub(crate) struct StreamMux {
-    /// Number of running handlers, per peer and in total.
-    running: BTreeMap<MemberId, usize>,
-    total: usize,
+    /// The running handlers, which may outlive their streams.
+    running: Budget<MemberId, Name>,
     opening: BTreeMap<StreamId, (MemberId, StreamReply<StreamHalves>)>,
     streams: BTreeMap<StreamId, Waiters>,
     results: Sender<TaskResult>,
@@ -168,8 +167,7 @@ impl StreamMux {
     /// Creates a multiplexer whose streams send their calls to `results`.
     pub(crate) fn new(results: Sender<TaskResult>) -> Self {
         Self {
-            running: BTreeMap::new(),
-            total: 0,
+            running: Budget::new(STREAMS_TOTAL),
             opening: BTreeMap::new(),
             streams: BTreeMap::new(),
             results,
@@ -236,7 +234,7 @@ impl StreamMux {
 
     /// Returns the number of running stream handlers.
     pub(crate) fn handlers(&self) -> usize {
-        self.total
+        self.running.used()
     }
 
     pub(crate) fn on_event<R: Runtime>(
@@ -257,7 +255,7 @@ impl StreamMux {
             StreamEvent::Incoming { id, from, name } => {
                 let handler = registry.streams.get(&name);
                 let peer = Peer::new(from, node);
-                if let Err(code) = self.accept(tasks, handler, id, peer) {
+                if let Err(code) = self.accept(tasks, handler, id, peer, name) {
                     let mut stream = node.stream(now, id);
                     stream.reset(code);
                     stream.stop(code);
@@ -312,16 +310,14 @@ impl StreamMux {
         handler: Option<&AsyncFn<(Peer, StreamHalves)>>,
         id: StreamId,
         peer: Peer,
+        name: Name,
     ) -> Result<(), u32> {
         let from = peer.id;
         let handler = handler.cloned().ok_or(CODE_NO_HANDLER)?;
-        let running = self.running.get(&from).copied().unwrap_or(0);
-        if running >= fair_share(STREAMS_FROM_PEER, STREAMS_TOTAL - self.total, 2) {
+        if !self.running.admits(&from, &name) {
             return Err(CODE_BUSY);
         }
-
-        self.running.insert(from, running + 1);
-        self.total += 1;
+        self.running.take(&from, &name, 1);
 
         let stream = self.register(id, from, true);
         let abort = Some(Report::new(tasks, TaskResult::Stream(id, StreamCall::Abort)));
@@ -329,17 +325,11 @@ impl StreamMux {
             abort,
             call: Box::pin(async move { _ = call_caught(&handler, (peer, stream)).await }),
         };
-        spawn(tasks, handling, TaskResult::StreamHandled { from });
+        spawn(tasks, handling, TaskResult::StreamHandled { from, name });
         Ok(())
     }
 
-    pub(crate) fn handler_returned(&mut self, from: &MemberId) {
-        self.total -= 1;
-        if let Some(running) = self.running.get_mut(from) {
-            *running -= 1;
-            if *running == 0 {
-                self.running.remove(from);
-            }
-        }
+    pub(crate) fn handler_returned(&mut self, from: &MemberId, name: &Name) {
+        self.running.release(from, name, 1);
     }
 }

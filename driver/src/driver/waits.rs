@@ -4,14 +4,13 @@ use super::inbox::{BroadcastReply, Condition, MessageReply, RequestReply, Ticket
 use bytes::Bytes;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
-use ifrit_node::{BroadcastError, Name, Node, RequestError, RequestId};
+use ifrit_node::{BroadcastError, Name, Node, RequestError, RequestId, internals::RoundRobin};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
 };
 
-/// Callers waiting for responses from other members. The node limits the number of requests in
-/// flight.
+/// Callers waiting for responses from other members.
 #[derive(Default)]
 pub(crate) struct PendingRequests {
     callers: BTreeMap<RequestId, (Ticket, RequestReply)>,
@@ -219,11 +218,14 @@ impl Conditions {
     }
 }
 
-/// Broadcasts queued until the local member is allowed to send again. Once
-/// [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
+/// Callers whose broadcasts wait until the local member may send again. Topics take turns.
 #[derive(Default)]
 pub(crate) struct PendingBroadcasts {
-    queue: VecDeque<QueuedBroadcast>,
+    order: RoundRobin<Name, u64>,
+    queued: BTreeMap<u64, QueuedBroadcast>,
+    next: u64,
+    /// Number of broadcasts at which those whose callers were dropped are next removed.
+    purge_at: usize,
     /// Time of the next attempt.
     due: Option<Mono>,
 }
@@ -234,16 +236,23 @@ struct QueuedBroadcast {
     done: BroadcastReply,
 }
 
-/// Maximum number of queued broadcasts, totalling at most 16 MiB.
-const PENDING_BROADCASTS_MAX: usize = 256;
-
 impl PendingBroadcasts {
     pub(crate) fn add(&mut self, name: Name, body: Bytes, done: BroadcastReply) {
-        if self.queue.len() < PENDING_BROADCASTS_MAX {
-            self.queue.push_back(QueuedBroadcast { name, body, done });
-        } else {
-            _ = done.send(Err(BroadcastError::Busy { wait: Duration::from_secs(1) }));
+        // Waiting for the queue to double keeps the cost per broadcast constant.
+        if self.queued.len() >= self.purge_at {
+            self.queued.retain(|id, queued| {
+                let is_dropped = queued.done.is_canceled();
+                if is_dropped {
+                    self.order.remove(&queued.name, *id);
+                }
+                !is_dropped
+            });
+            self.purge_at = 2 * self.queued.len();
         }
+
+        self.next += 1;
+        self.order.push(name.clone(), self.next);
+        self.queued.insert(self.next, QueuedBroadcast { name, body, done });
     }
 
     /// Returns the time at which to call [`PendingBroadcasts::send`].
@@ -251,27 +260,32 @@ impl PendingBroadcasts {
         self.due
     }
 
-    /// Sends as many queued broadcasts as allowed, in FIFO order. Discards broadcasts whose callers
-    /// were dropped.
+    /// Sends as many queued broadcasts as allowed. Discards those whose callers were dropped.
     pub(crate) fn send(&mut self, now: Now, node: &mut Node) {
         if self.due.is_some_and(|due| due > now.mono) {
             return;
         }
-
         self.due = None;
-        self.queue.retain(|queued| !queued.done.is_canceled());
 
-        while let Some(QueuedBroadcast { name, body, .. }) = self.queue.front() {
-            let result = node.broadcast_named(now, name, body);
-            if let Err(BroadcastError::Busy { wait }) = result {
-                self.due = Some(now.mono + wait);
-                return;
-            }
-
-            if let Some(queued) = self.queue.pop_front() {
+        while let Some((id, queued)) = self.take_next() {
+            if !queued.done.is_canceled() {
+                let result = node.broadcast_named(now, &queued.name, &queued.body);
+                if let Err(BroadcastError::Busy { wait }) = result {
+                    self.due = Some(now.mono + wait);
+                    self.queued.insert(id, queued);
+                    return;
+                }
                 _ = queued.done.send(result);
             }
+
+            self.order.remove(&queued.name, id);
+            self.order.end_turn(&queued.name);
         }
+    }
+
+    fn take_next(&mut self) -> Option<(u64, QueuedBroadcast)> {
+        let (_, id) = self.order.heads().next()?;
+        self.queued.remove_entry(&id)
     }
 }
 

@@ -11,7 +11,7 @@ pub struct RequestId(#[doc(hidden)] pub u64);
 /// Identifies an incoming request. Pass it to [`Requests::respond`](crate::Requests::respond) to
 /// send the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestToken(pub(crate) u64);
+pub struct RequestToken(#[doc(hidden)] pub u64);
 
 /// Identifies a message stream opened by either side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,8 +27,8 @@ pub enum StreamError {
     /// The stream could not be opened in time.
     #[error("timed out opening the stream")]
     Timeout,
-    /// The peer refused the stream, because the local member is not live in the peer's view or has
-    /// exceeded a quota.
+    /// The peer refused the stream, because it is stopping, does not list the local member, or has too many
+    /// incoming streams.
     #[error("the member refused the stream")]
     Refused,
     /// The peer reset the stream.
@@ -188,8 +188,7 @@ pub enum RequestError {
     /// The request timed out.
     #[error("the request timed out; the handler may have run")]
     Timeout,
-    /// The peer refused the request, because it is shutting down, or because the local member is
-    /// not live in the peer's view or has exceeded a quota.
+    /// The peer refused the request, because it is stopping or does not list the local member.
     #[error("the member refused the request; the handler did not run")]
     Refused,
     /// The peer's handler returned an error. With [`CODE_NO_HANDLER`] or [`CODE_BUSY`], no handler
@@ -208,7 +207,8 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member; the request was not sent")]
     UnknownMember,
-    /// Too many requests are outstanding.
+    /// The recipient has used up its share of [`Limits::outgoing_bytes`](crate::Limits::outgoing_bytes). Only a
+    /// `Node` reports this: the requests of a `Client` wait instead.
     #[error("too many pending requests; the request was not sent")]
     Busy,
     /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the

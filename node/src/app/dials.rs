@@ -1,9 +1,14 @@
-//! Queues the operations that wait for a link. The core decides how to open one (R12).
+//! Queues the requests and streams that wait for a link, or for their share of one. The core decides how to
+//! open a link (R12).
 
 use super::api::{RequestId, StreamId};
 use crate::{
-    limits::{LINK_WINDOW, STREAM_INITIAL_WINDOW},
+    limits::{
+        LINK_WINDOW, REQUESTS_PER_PEER, STREAM_INITIAL_WINDOW, STREAMS_PER_PEER,
+        fair::{RoundRobin, Usage, has_share},
+    },
     transport::{DialToken, LinkKey, Transport},
+    types::flow::{Flow, Size},
 };
 use ifrit_core::{MemberId, Now};
 use std::{
@@ -18,11 +23,35 @@ pub(crate) enum Waiter {
     Stream(StreamId),
 }
 
-/// The operations waiting for a link to one member.
+/// The operations that share a queue, and a share of the limit per peer.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    Requests(Flow, Size),
+    Streams(Flow),
+}
+
+/// The operations that are open to one member.
 #[derive(Debug, Default)]
-pub(crate) struct Waiters {
-    pub(super) requests: BTreeSet<RequestId>,
-    pub(super) streams: BTreeSet<StreamId>,
+struct Slots {
+    requests: Usage<Class>,
+    streams: Usage<Class>,
+}
+
+impl Slots {
+    fn admits(&self, class: &Class) -> bool {
+        let (usage, limit) = match class {
+            Class::Requests(..) => (&self.requests, REQUESTS_PER_PEER),
+            Class::Streams(_) => (&self.streams, STREAMS_PER_PEER),
+        };
+        has_share(usage.of(class), usage.total(), limit)
+    }
+
+    fn usage(&mut self, class: &Class) -> &mut Usage<Class> {
+        match class {
+            Class::Requests(..) => &mut self.requests,
+            Class::Streams(_) => &mut self.streams,
+        }
+    }
 }
 
 /// A dial to an address whose owner is not yet known, and the requests waiting on it.
@@ -38,7 +67,8 @@ pub(crate) struct Dials {
     /// Pending address dials, keyed by the number in their [`DialToken::Request`].
     dials: BTreeMap<u64, AddressDial>,
     next_dial: u64,
-    waiting: BTreeMap<MemberId, Waiters>,
+    waiting: BTreeMap<MemberId, RoundRobin<Class, Waiter>>,
+    open: BTreeMap<MemberId, Slots>,
     /// Members whose waiters may now be able to open a stream.
     ready: VecDeque<MemberId>,
     /// Members to whom the core has yet to be asked for a working link.
@@ -47,12 +77,8 @@ pub(crate) struct Dials {
 
 impl Dials {
     /// Queues a waiter for a stream to `to`.
-    pub(super) fn wait_for_stream(&mut self, to: MemberId, waiter: Waiter) {
-        let waiting = self.waiting.entry(to).or_default();
-        match waiter {
-            Waiter::Request(id) => waiting.requests.insert(id),
-            Waiter::Stream(id) => waiting.streams.insert(id),
-        };
+    pub(super) fn wait_for_stream(&mut self, to: MemberId, class: Class, waiter: Waiter) {
+        self.waiting.entry(to).or_default().push(class, waiter);
         self.set_ready(to);
     }
 
@@ -81,20 +107,35 @@ impl Dials {
     }
 
     /// Removes and returns everything that is waiting for `to`.
-    pub(super) fn take_waiters(&mut self, to: &MemberId) -> Waiters {
-        self.waiting.remove(to).unwrap_or_default()
+    pub(super) fn take_waiters(&mut self, to: &MemberId) -> Vec<Waiter> {
+        self.waiting.remove(to).unwrap_or_default().into_items().collect()
     }
 
-    pub(super) fn remove_waiter(&mut self, to: &MemberId, waiter: Waiter) {
+    pub(super) fn remove_waiter(&mut self, to: &MemberId, class: &Class, waiter: Waiter) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
-        match waiter {
-            Waiter::Request(id) => waiting.requests.remove(&id),
-            Waiter::Stream(id) => waiting.streams.remove(&id),
-        };
-
-        if waiting.requests.is_empty() && waiting.streams.is_empty() {
+        waiting.remove(class, waiter);
+        if waiting.is_empty() {
             self.waiting.remove(to);
         }
+    }
+
+    /// Records that a waiter has opened its stream, which ends the turn of its class.
+    pub(super) fn on_opened(&mut self, to: MemberId, class: &Class, waiter: Waiter) {
+        self.remove_waiter(&to, class, waiter);
+        if let Some(waiting) = self.waiting.get_mut(&to) {
+            waiting.end_turn(class);
+        }
+        self.open.entry(to).or_default().usage(class).add(class, 1);
+    }
+
+    /// Records that an operation has closed its stream, which a waiter may then replace.
+    pub(super) fn on_closed(&mut self, to: MemberId, class: &Class) {
+        let Some(slots) = self.open.get_mut(&to) else { return };
+        slots.usage(class).remove(class, 1);
+        if slots.requests.total() + slots.streams.total() == 0 {
+            self.open.remove(&to);
+        }
+        self.set_ready(to);
     }
 
     /// Removes a request that is waiting on a dial to `addr`.
@@ -128,12 +169,11 @@ impl Dials {
     }
 
     /// Returns the next waiter that may open a stream on the link to `to`.
-    pub(super) fn next(&self, to: &MemberId, allows_requests: bool) -> Option<Waiter> {
-        let waiting = self.waiting.get(to)?;
-        if allows_requests && let Some(id) = waiting.requests.first() {
-            return Some(Waiter::Request(*id));
-        }
-        waiting.streams.first().map(|id| Waiter::Stream(*id))
+    pub(super) fn next(&self, to: &MemberId) -> Option<Waiter> {
+        let slots = self.open.get(to);
+        let mut heads = self.waiting.get(to)?.heads();
+        let (_, waiter) = heads.find(|(class, _)| slots.is_none_or(|slots| slots.admits(class)))?;
+        Some(waiter)
     }
 }
 
@@ -154,7 +194,7 @@ pub(crate) enum LinkUse {
 pub(crate) struct LinkUses(BTreeMap<LinkKey, ([usize; 3], u64)>);
 
 impl LinkUses {
-    pub(super) fn count(&self, link: LinkKey, purpose: LinkUse) -> usize {
+    fn count(&self, link: LinkKey, purpose: LinkUse) -> usize {
         self.0.get(&link).map_or(0, |(uses, _)| uses[purpose as usize])
     }
 

@@ -6,6 +6,7 @@ use super::{
     dials::{Dials, LinkUses},
     directory::Directory,
     event::NodeEvent,
+    stream_type::Header,
 };
 use crate::{
     diagnostics::{offenders::Offenders, stats::AppCounters},
@@ -38,10 +39,12 @@ impl Io<'_> {
     pub(super) fn open_stream(
         &mut self,
         to: MemberId,
-        header: Vec<u8>,
+        header: &Header,
         owner: Owner,
     ) -> Option<StreamKey> {
-        let key = self.transport.open_stream(&to, header)?;
+        let key = self.transport.open_stream(&to)?;
+        // The peer cannot have stopped a new stream, and the loss of the link has its own event.
+        _ = self.transport.stream(key).send(&header.flow, header.encode());
         self.streams.assign(key, to, owner);
         Some(key)
     }
@@ -107,6 +110,7 @@ impl StreamTable {
         Some(self.entries.get(&key)?.owner)
     }
 
+    /// Returns the part of an unidentified stream's header that has been read.
     pub(super) fn header(&mut self, key: StreamKey) -> Option<&mut Vec<u8>> {
         Some(&mut self.entries.get_mut(&key)?.header)
     }

@@ -6,7 +6,7 @@
 //!
 //! The first byte of every bidirectional QUIC stream is its type (`stream_type`). Adding a type
 //! requires an [`Owner`] variant, an arm in each match on `Owner` in this file, and an arm in
-//! `Session::accept`. Each type has its own per-peer quota, so that no type can starve another. The
+//! `Parts::accept`. Each type has its own per-peer quota, so that no type can starve another. The
 //! QUIC stream limit is the sum of these quotas
 //! ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
 //!
@@ -41,9 +41,10 @@ pub(crate) use self::{broadcast::Quorum, directory::Directory};
 
 use self::{
     broadcast::Relay,
-    dials::{Dials, LinkUse, LinkUses, Waiter, Waiters},
+    dials::{Dials, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
-    requests::{Gossip, IncomingRequests, LocalRequests, OutgoingRequests, Purpose},
+    requests::{Gossip, IncomingRequests, LocalRequests, OutgoingRequests},
+    stream_type::Header,
     streams::{Framing, LocalStreams, Messages},
 };
 use crate::{
@@ -88,12 +89,37 @@ struct Parts {
 }
 
 impl Parts {
-    fn fail_waiters(&mut self, waiters: Waiters, error: LinkError, io: &mut Io<'_>) {
-        for id in waiters.requests {
-            self.outgoing.end(id, Err(RequestError::Unreachable(error)), io);
-        }
-        for id in waiters.streams {
-            self.messages.fail(id, StreamError::Unreachable(error), io);
+    /// Hands an incoming stream to the component for its type, or returns the reason to refuse it.
+    fn accept(
+        &mut self,
+        key: StreamKey,
+        from: MemberId,
+        header: Header,
+        io: &mut Io<'_>,
+    ) -> Result<Owner, Reset> {
+        let owner = match header.flow.stream_type {
+            stream_type::RELAY => self.relay.accept(key, from, io),
+            stream_type::CREDIT => self.messages.credit.accept(key, from),
+            stream_type::ECHO => return self.incoming.accept(key, from, header, io),
+            // The remaining types bring new work for the application.
+            _ if self.is_draining => None,
+            stream_type::REQUEST | stream_type::GOSSIP => {
+                return self.incoming.accept(key, from, header, io);
+            }
+            stream_type::MESSAGES => self.messages.accept(key, from, header.flow, io),
+            _ => None,
+        };
+        owner.ok_or(Reset::Refused)
+    }
+
+    fn fail_waiters(&mut self, waiters: Vec<Waiter>, error: LinkError, io: &mut Io<'_>) {
+        for waiter in waiters {
+            match waiter {
+                Waiter::Request(id) => {
+                    self.outgoing.end(id, Err(RequestError::Unreachable(error)), io)
+                }
+                Waiter::Stream(id) => self.messages.fail(id, StreamError::Unreachable(error), io),
+            }
         }
     }
 }
@@ -105,12 +131,12 @@ impl App {
         gossip_interval: Option<Duration>,
     ) -> Self {
         let parts = Parts {
-            outgoing: OutgoingRequests::new(limits.requests),
+            outgoing: OutgoingRequests::new(limits.outgoing_bytes),
             incoming: IncomingRequests::default(),
-            local_requests: LocalRequests::default(),
+            local_requests: LocalRequests::new(limits.outgoing_bytes),
             local_streams: LocalStreams::default(),
             gossip: Gossip::new(signer.network(), gossip_interval),
-            messages: Messages::default(),
+            messages: Messages::new(limits.outgoing_bytes),
             framing: Framing::default(),
             relay: Relay::new(signer.clone(), limits.broadcast_bytes),
             is_closed: false,
@@ -238,12 +264,8 @@ impl App {
     pub(crate) fn queues(&self) -> [Queue; 3] {
         let Parts { outgoing, incoming, relay, .. } = &self.parts;
         [
-            Queue { name: "outgoing requests", depth: outgoing.len(), limit: outgoing.capacity() },
-            Queue {
-                name: "incoming request bytes",
-                depth: incoming.bytes(),
-                limit: REQUEST_BYTES_TOTAL,
-            },
+            outgoing.queue(),
+            incoming.queue(),
             Queue {
                 name: "stored broadcast bytes",
                 depth: relay.stored_bytes(),
@@ -255,7 +277,7 @@ impl App {
     /// Returns the number of bytes buffered for incoming requests and for their responses.
     #[cfg(test)]
     pub(crate) fn buffered_bytes(&self) -> (usize, usize) {
-        (self.parts.incoming.bytes(), self.parts.incoming.response_bytes())
+        (self.parts.incoming.queue().depth, self.parts.incoming.response_bytes())
     }
 
     #[cfg(test)]
@@ -398,7 +420,7 @@ impl<'a> Session<'a> {
     }
 
     /// Opens QUIC streams for pending requests and message streams whose target has a link with
-    /// stream credit, and resumes queued responses.
+    /// stream credit, and resumes queued requests and responses.
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
         parts.incoming.advance_queues(io);
@@ -409,14 +431,10 @@ impl<'a> Session<'a> {
                 continue;
             }
 
-            while let Some(link) = io.transport.link_to(&to) {
-                // Once the per-peer limit is reached, further requests wait until an earlier one
-                // completes.
-                let allows_requests = io.uses.count(link, LinkUse::Request) < REQUESTS_PER_PEER;
-                let is_opened = match io.dials.next(&to, allows_requests) {
-                    Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
-                    Some(Waiter::Stream(id)) => parts.messages.connect(id, to, io),
-                    None => false,
+            while let Some(waiter) = io.dials.next(&to) {
+                let is_opened = match waiter {
+                    Waiter::Request(id) => parts.outgoing.open(id, to, io),
+                    Waiter::Stream(id) => parts.messages.connect(id, to, io),
                 };
                 if !is_opened {
                     break;
@@ -494,7 +512,7 @@ impl<'a> Session<'a> {
 
         let read = match io.streams.owner(key) {
             None => 0,
-            Some(Owner::Unidentified(from)) => self.accept(key, from),
+            Some(Owner::Unidentified(from)) => self.accept(key, from, budget),
             Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
             Some(Owner::In(token)) => parts.incoming.read(token, key, budget, io),
             Some(Owner::Messages(id)) => {
@@ -514,52 +532,51 @@ impl<'a> Session<'a> {
 
     /// Reads an incoming stream's header and assigns the stream to its owner. Returns the number of
     /// bytes read.
-    fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
+    fn accept(&mut self, key: StreamKey, from: MemberId, budget: usize) -> usize {
         let Self { parts, io } = self;
-        let Some(header) = io.streams.header(key) else { return 0 };
-        let (read, parsed) =
-            match io.transport.stream(key).read(stream_type::missing(header), header) {
-                Read::Blocked => return 0,
+        let Some(bytes) = io.streams.header(key) else { return 0 };
+
+        let before = bytes.len();
+        while let missing @ 1.. = Header::missing(bytes) {
+            match io.transport.stream(key).read(missing, bytes) {
+                Read::Bytes(_) => {}
+                Read::Blocked => return bytes.len() - before,
+                Read::Finished => break,
                 Read::Reset(reason) => {
                     io.streams.remove(key);
                     io.transport.stream(key).abandon(reason);
                     return 0;
                 }
-                Read::Bytes(read) if stream_type::missing(header) > 0 => return read,
-                Read::Bytes(read) => (read, stream_type::parse(header)),
-                Read::Finished => (0, None),
-            };
-
-        let owner = parsed.and_then(|(stream_type, name)| match stream_type {
-            stream_type::RELAY => parts.relay.accept(key, from, io),
-            stream_type::CREDIT => parts.messages.credit.accept(key, from),
-            stream_type::ECHO => parts.incoming.accept(key, from, (Purpose::Echo, name), io),
-            // The remaining types bring new work for the application.
-            _ if parts.is_draining => None,
-            stream_type::REQUEST => parts.incoming.accept(key, from, (Purpose::Request, name), io),
-            stream_type::GOSSIP => parts.incoming.accept(key, from, (Purpose::Gossip, name), io),
-            stream_type::MESSAGES => parts.messages.accept(key, from, name, io),
-            _ => None,
-        });
-
-        if let Some(owner) = owner {
-            io.transport.flow_control(key.link).on_stream_accepted();
-            io.streams.assign(key, from, owner);
-        } else {
-            tracing::trace!(%from, "refusing stream");
-            io.counters.streams_refused += 1;
-            io.streams.remove(key);
-            io.transport.stream(key).abandon(Reset::Refused);
+            }
         }
-        read
+        let read = bytes.len() - before;
+
+        let header = Header::parse(bytes).filter(|_| Header::missing(bytes) == 0);
+        match header.ok_or(Reset::Refused).and_then(|header| parts.accept(key, from, header, io)) {
+            Ok(owner) => {
+                io.transport.flow_control(key.link).on_stream_accepted();
+                io.streams.assign(key, from, owner);
+
+                // A small body has arrived with its header.
+                let Owner::In(token) = owner else { return read };
+                read + parts.incoming.read(token, key, budget, io)
+            }
+            Err(reason) => {
+                tracing::trace!(%from, ?reason, "refusing stream");
+                io.counters.streams_refused += u64::from(reason == Reset::Refused);
+                io.streams.remove(key);
+                io.transport.stream(key).abandon(reason);
+                read
+            }
+        }
     }
 
     fn on_writable(&mut self, key: StreamKey) {
         let Self { parts, io } = self;
         match io.streams.owner(key) {
-            Some(Owner::In(token)) => parts.incoming.flush(token, io),
+            Some(Owner::In(token)) => parts.incoming.on_writable(token, io),
             Some(Owner::Relay(to)) => parts.relay.flush_to(to, io),
-            Some(Owner::Out(id)) => parts.outgoing.write(id, io),
+            Some(Owner::Out(id)) => parts.outgoing.on_writable(id, io),
             Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
             Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
             None if io.transport.stream(key).stopped().is_some() => {

@@ -1,6 +1,7 @@
 //! Stream types, which are identified by the first byte of a stream.
 
-use crate::types::name::Name;
+use crate::types::{flow::Flow, name::Name};
+use bytes::Bytes;
 
 /// A request and its response.
 pub(super) const REQUEST: u8 = 1;
@@ -21,32 +22,76 @@ pub(super) const REPLY_BODY: u8 = 0;
 pub(super) const REPLY_FAILURE: u8 = 1;
 /// Response status byte: the body would exceed [`REQUEST_MAX`](crate::limits::REQUEST_MAX).
 pub(super) const REPLY_TOO_LARGE: u8 = 2;
+/// Byte that precedes the response to a request that waits: the body may follow.
+pub(super) const REPLY_CONTINUE: u8 = 3;
 
 /// Flag in a stream type. The type is followed by a length (u8) and a name.
 const FLAG_NAMED: u8 = 0x80;
+/// Flag in the length of a request's body. The body follows only after [`REPLY_CONTINUE`].
+const FLAG_WAITS: u32 = 1 << 31;
 
-/// Encodes the header of a stream.
-pub(super) fn header(stream_type: u8, name: &Name) -> Vec<u8> {
-    if name.is_default() {
-        return vec![stream_type];
-    }
-
-    let name = name.as_str().as_bytes();
-    [&[stream_type | FLAG_NAMED, name.len() as u8], name].concat()
+/// The first bytes of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) flow: Flow,
+    /// Size of the body, if the stream is a request.
+    pub(super) len: usize,
+    /// Whether the request's body waits for [`REPLY_CONTINUE`].
+    pub(super) waits: bool,
 }
 
-/// Returns the number of bytes to read next to complete `header`.
-pub(super) fn missing(header: &[u8]) -> usize {
-    match header {
-        [first] if first & FLAG_NAMED == 0 => 0,
-        [] | [_] => 1,
-        [_, len, name @ ..] => usize::from(*len) - name.len(),
+impl Header {
+    /// Returns the header of a stream that is not a request.
+    pub(super) fn of(flow: Flow) -> Self {
+        Self { flow, len: 0, waits: false }
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let Flow { stream_type, name } = &self.flow;
+        let name = name.as_str().as_bytes();
+
+        let mut header = Vec::with_capacity(6 + name.len());
+        if name.is_empty() {
+            header.push(*stream_type);
+        } else {
+            header.extend([stream_type | FLAG_NAMED, name.len() as u8]);
+            header.extend(name);
+        }
+
+        if is_request(*stream_type) {
+            let flag = if self.waits { FLAG_WAITS } else { 0 };
+            header.extend((self.len as u32 | flag).to_be_bytes());
+        }
+        header.into()
+    }
+
+    /// Returns the number of bytes to read next to complete `header`.
+    pub(super) fn missing(header: &[u8]) -> usize {
+        let (first, start) = match *header {
+            [first, ..] if first & FLAG_NAMED == 0 => (first, 1),
+            [] | [_] => return 1,
+            [first, len, ..] => (first & !FLAG_NAMED, 2 + usize::from(len)),
+        };
+
+        let len = if is_request(first) { start + 4 } else { start };
+        len - header.len()
+    }
+
+    /// Decodes a complete header. Returns `None` if the name is invalid.
+    pub(super) fn parse(header: &[u8]) -> Option<Self> {
+        let stream_type = header.first()? & !FLAG_NAMED;
+        let (start, word) = if is_request(stream_type) {
+            header.split_last_chunk().map(|(start, word)| (start, u32::from_be_bytes(*word)))?
+        } else {
+            (header, 0)
+        };
+
+        let name = Name::new(str::from_utf8(start.get(2..).unwrap_or_default()).ok()?).ok()?;
+        let len = (word & !FLAG_WAITS) as usize;
+        Some(Self { flow: Flow { stream_type, name }, len, waits: word & FLAG_WAITS != 0 })
     }
 }
 
-/// Decodes a complete header. Returns `None` if the name is invalid.
-pub(super) fn parse(header: &[u8]) -> Option<(u8, Name)> {
-    let stream_type = header.first()? & !FLAG_NAMED;
-    let name = str::from_utf8(header.get(2..).unwrap_or_default()).ok()?;
-    Some((stream_type, Name::new(name).ok()?))
+fn is_request(stream_type: u8) -> bool {
+    matches!(stream_type, REQUEST | GOSSIP | ECHO)
 }

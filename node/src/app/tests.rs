@@ -1,10 +1,15 @@
 //! Checks that the examples in WIRE.md match this version's encoding byte for byte.
 
 use super::{
-    Failure, Io, Parts, Purpose, Session, broadcast::RelayFrame, requests::encode_response,
-    stream_type, streams::encode_grant,
+    Failure, Io, Parts, Session,
+    broadcast::RelayFrame,
+    requests::encode_response,
+    stream_type::{self, Header},
+    streams::encode_grant,
 };
-use crate::{Name, limits::REQUEST_MAX, transport::tests::wire::assert_wire_vector};
+use crate::{
+    Name, limits::REQUEST_MAX, transport::tests::wire::assert_wire_vector, types::flow::Flow,
+};
 use bytes::Bytes;
 use ifrit_core::{MemberId, records::RunId};
 
@@ -19,12 +24,16 @@ impl Session<'_> {
 fn stream_encodings_match_wire_md() {
     let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015, name: [0; 8] };
     let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
-    assert_wire_vector("stream request", &tagged(Purpose::Request.stream_type(), b"hello"));
-    let name = Name::new("stock").expect("name is valid");
-    let named = [stream_type::header(stream_type::REQUEST, &name), b"hello".to_vec()].concat();
-    assert_wire_vector("stream named-request", &named);
-    assert_wire_vector("stream gossip", &tagged(Purpose::Gossip.stream_type(), b"hello"));
-    assert_wire_vector("stream echo", &tagged(Purpose::Echo.stream_type(), b"hello"));
+    let header = |stream_type, name, waits| {
+        let flow = Flow { stream_type, name: Name::new(name).expect("name is valid") };
+        Header { flow, len: 5, waits }.encode()
+    };
+    let request = |stream_type, name| [&header(stream_type, name, false)[..], b"hello"].concat();
+    assert_wire_vector("stream request", &request(stream_type::REQUEST, ""));
+    assert_wire_vector("stream named-request", &request(stream_type::REQUEST, "stock"));
+    assert_wire_vector("stream gossip", &request(stream_type::GOSSIP, ""));
+    assert_wire_vector("stream echo", &request(stream_type::ECHO, ""));
+    assert_wire_vector("stream waiting-request", &header(stream_type::REQUEST, "", true));
     assert_wire_vector("stream messages", &tagged(stream_type::MESSAGES, b"hello"));
     assert_wire_vector(
         "stream relay",
@@ -38,6 +47,7 @@ fn stream_encodings_match_wire_md() {
     };
     assert_wire_vector("answer body", &response(Ok(Bytes::from_static(b"world"))));
     assert_wire_vector("answer failure", &response(Err(Failure::new(404, "no such key"))));
+    assert_wire_vector("answer continue", &[stream_type::REPLY_CONTINUE]);
     assert_wire_vector("answer too-large", &response(Ok(vec![0; REQUEST_MAX + 1].into())));
 
     assert_wire_vector(

@@ -1,5 +1,6 @@
 //! Resource limits for links, requests and streams, each with its rationale.
 
+pub(crate) mod fair;
 pub(crate) mod log_throttle;
 pub(crate) mod rate;
 
@@ -9,47 +10,54 @@ use std::time::Duration;
 
 /// Maximum size of a request or response body. Use a stream for larger payloads.
 pub const REQUEST_MAX: usize = 1024 * 1024;
-/// Maximum number of outstanding outgoing requests: enough for ten thousand concurrent requests, at
-/// 300 bytes each. Their bodies are limited by [`REQUEST_BYTES_TOTAL`].
-pub(crate) const REQUESTS_OUT_MAX: usize = 16 * 1024;
-/// Maximum number of requests in flight to one peer. Further requests are queued.
-pub const REQUESTS_PER_PEER: usize = 1024;
+/// Size up to which a body is small: seven packets, which a new link sends in its first round trip.
+pub const SMALL_MAX: usize = 8 * 1024;
+/// Bytes added to the size of each request, and charged for each stream, in budgets of bytes. They stand for the
+/// state at both ends and for a handler's task.
+pub(crate) const CALL_OVERHEAD: usize = 1024;
+/// Default of [`Limits::outgoing_bytes`]: enough for 20,000 small requests to one peer.
+const OUTGOING_BYTES: usize = 64 * 1024 * 1024;
+/// Maximum number of requests in flight to one peer, of which one topic gets half. Further requests are queued.
+pub const REQUESTS_PER_PEER: usize = 2048;
 /// Maximum number of open incoming requests per peer. This is 25 % above the sender's limit,
 /// because cancellations may arrive late.
 pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
-/// Maximum number of outgoing message streams per peer. Further streams are refused. If left
-/// unread, this many streams buffer 80 MiB (1.25 × `STREAM_INITIAL_WINDOW` each), plus 20 MiB for
-/// `STREAM_EXTRA_WINDOW_PER_PEER`.
-pub const STREAMS_PER_PEER: usize = 1024;
-/// Maximum number of open incoming message streams per peer (see `REQUESTS_FROM_PEER`). A peer is
-/// also limited to half of what remains of [`STREAMS_TOTAL`], so that four peers cannot lock out
-/// all others.
-pub const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
-/// Maximum total number of message streams in each direction. If left unread, this many streams
-/// buffer 320 MiB, plus 80 MiB for `STREAM_EXTRA_WINDOW_TOTAL`.
+/// Number of times that a request is sent to a peer that has no capacity for it. A correct peer needs two,
+/// and more only if it evicts the request.
+pub(crate) const REQUEST_ATTEMPTS_MAX: u8 = 8;
+/// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
+/// queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
+pub const STREAMS_PER_PEER: usize = 2048;
+/// Maximum number of open incoming message streams per peer (see `REQUESTS_FROM_PEER`).
+pub(crate) const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
+/// Maximum number of incoming message streams, which peers and their topics share. If left unread, this many
+/// streams buffer 320 MiB, plus 80 MiB for `STREAM_EXTRA_WINDOW_TOTAL`.
 pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
 /// Maximum bytes of incomplete messages per peer: 16 messages of the maximum size. At the limit,
-/// the peer's other streams wait until a message is complete.
+/// the peer's other large messages wait until one is complete.
 pub(crate) const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the
 /// peer with the most buffered data is dropped.
 pub(crate) const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
-/// Maximum bytes of incomplete or unanswered incoming requests per peer.
-pub(crate) const REQUEST_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
-/// Maximum bytes of responses being sent to one peer. Further responses are queued, and the peer's
-/// new requests are not passed to the application until that queue is empty.
-pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
-/// Maximum bytes of responses being sent or queued across all peers. Queued responses come from
-/// handlers that were already running when their peer reached [`RESPONSE_BYTES_PER_PEER`]. Beyond
-/// this, the largest response of the peer with the most data is dropped.
-pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
-/// Maximum total bytes of incomplete or unanswered requests in each direction.
+/// Maximum bytes of incoming requests of each size class that are being received or handled, which topics and
+/// their peers share. Further requests wait at their senders.
 pub(crate) const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;
-/// Maximum bytes of incomplete responses received from one peer: the peer's own limit on unread
-/// responses, plus one response in transit. A peer that enforces its limit never exceeds this.
-pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = RESPONSE_BYTES_PER_PEER + REQUEST_MAX;
+/// Maximum bytes reserved for the large requests that one peer is still sending. A peer can hold these for as long
+/// as it likes.
+pub(crate) const RECEIVING_LARGE_PER_PEER: usize = 4 * REQUEST_MAX;
+/// The same for small requests, which are incomplete only after packet loss: two send windows.
+pub(crate) const RECEIVING_SMALL_PER_PEER: usize = 2 * SEND_WINDOW as usize;
+/// Maximum bytes of large responses being sent to one peer. Further ones are queued, and topics take turns.
+pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
+/// Maximum bytes of responses being sent or queued across all peers. Beyond this, the largest response of the
+/// peer with the most data is dropped. A peer's new requests to a topic wait long before that, once its
+/// unsent responses exceed a quarter of what is free.
+pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
+/// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and as much again for small
+/// responses and for those that have lost a packet.
+pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = 2 * RESPONSE_BYTES_PER_PEER;
 /// Maximum bytes of incomplete responses across all peers. Beyond this, the largest response of the
 /// peer with the most buffered data is dropped.
 pub(crate) const RESPONSE_BYTES_TOTAL: usize = 128 * REQUEST_MAX;
@@ -238,6 +246,9 @@ pub const SEND_WINDOW: u64 = 256 * 1024;
 /// Additional unacknowledged bytes allowed for message streams whose window has grown beyond
 /// [`STREAM_INITIAL_WINDOW`].
 pub(crate) const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
+/// Bytes that one flow may write to a link whose send window is full, before it is the next flow's turn. Sixteen
+/// flows thus get a turn in each round trip.
+pub(crate) const SEND_QUANTUM: usize = SEND_WINDOW as usize / 16;
 /// Send window reserved for each lane beyond the limit of lower-priority lanes, so that an
 /// accusation is not delayed when other lanes, requests or streams fill [`SEND_WINDOW`].
 pub(crate) const LANE_RESERVE: u64 = 64 * 1024;
@@ -317,19 +328,16 @@ pub(crate) const OFFENDERS_MAX: usize = 32;
 /// under full load. Exceeding it leaves a gap in the trace.
 pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 
-/// Returns one peer's share of a common resource: its own limit, capped at a fraction of the
-/// remaining capacity. This prevents a few peers at their limits from exhausting the resource.
-pub fn fair_share(per_peer: usize, remaining: usize, parts: usize) -> usize {
-    per_peer.min(remaining.div_ceil(parts))
-}
-
 /// Limits that each member can configure independently, because no other member relies on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Maximum number of outstanding outgoing requests. Further requests fail with
-    /// [`Busy`](crate::RequestError::Busy). Defaults to 16,384.
-    pub requests: usize,
+    /// Maximum bytes of outgoing calls that the node holds. Defaults to 64 MiB.
+    ///
+    /// Small requests, large requests and streams each have a budget of this size, and each call counts 1 KiB
+    /// beyond its body. One peer gets at most half of a budget, and one of its topics a third. Further calls fail
+    /// with [`RequestError::Busy`](crate::RequestError::Busy) or [`StreamError::Busy`](crate::StreamError::Busy).
+    pub outgoing_bytes: usize,
     /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
@@ -339,7 +347,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            requests: REQUESTS_OUT_MAX,
+            outgoing_bytes: OUTGOING_BYTES,
             history: HISTORY_MAX,
             broadcast_bytes: BROADCAST_STORED_BYTES,
         }

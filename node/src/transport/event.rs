@@ -36,7 +36,7 @@ pub(crate) enum LinkEvent {
     Opened { stream: StreamKey, from: MemberId },
     /// A stream has data to read or has ended.
     Readable { stream: StreamKey },
-    /// A blocked stream is writable again, or the peer has stopped reading.
+    /// The queued data of a stream has been written, or the peer has stopped reading.
     Writable { stream: StreamKey },
     /// The peer has received all data written to a stream, including the FIN.
     Finished { stream: StreamKey },
@@ -151,6 +151,7 @@ pub(super) enum CloseReason {
     Timeout = 7,
     Unknown = 8,
     Refused = 9,
+    Busy = 10,
 }
 
 impl CloseReason {

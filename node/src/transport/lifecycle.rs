@@ -94,22 +94,20 @@ impl Transport {
                 return;
             }
             StreamEvent::Readable { id } => LinkEvent::Readable { stream: stream(id) },
-            StreamEvent::Writable { id } | StreamEvent::Stopped { id, .. }
-                if id.dir() == Dir::Bi =>
-            {
+            StreamEvent::Stopped { id, .. } if id.dir() == Dir::Bi => {
                 LinkEvent::Writable { stream: stream(id) }
             }
             StreamEvent::Finished { id } if id.dir() == Dir::Bi => {
                 LinkEvent::Finished { stream: stream(id) }
             }
             StreamEvent::Available { dir: Dir::Bi } => LinkEvent::Available { member },
-            // `poll_lanes` runs after every event. It also accepts new streams.
+            // `poll_lanes` runs after every event. It also accepts new streams, and writes queued data.
             _ => return,
         };
         self.events.push(link_event);
     }
 
-    /// Accepts new lanes and streams, and writes as much lane data as flow control allows.
+    /// Accepts new lanes and streams, and writes as much as flow control allows.
     fn poll_lanes(&mut self, slot: usize, at: Instant) {
         let Some(link) = self.connections.get(slot) else { return };
         let Some(key) = self.connections.key(slot) else { return };
@@ -150,6 +148,15 @@ impl Transport {
         if flushed == Some(Err(FramingError)) {
             self.on_malformed(slot, at);
         }
+
+        // Streams come after the lanes. Messages cannot starve them, because their window is smaller than the
+        // link's.
+        self.connections.with(slot, |link| {
+            let (queue, conn) = link.send_queue();
+            queue.flush(conn, |id| {
+                self.events.push(LinkEvent::Writable { stream: StreamKey::new(key, id) })
+            });
+        });
 
         if let Some(round_trip) = self.connections.with(slot, Link::take_acked).flatten() {
             self.events.push(LinkEvent::Acked { member, round_trip });

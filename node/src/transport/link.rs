@@ -4,6 +4,7 @@ use super::{
     congestion::{PingBypass, last_acked},
     event::{CloseReason, DialToken},
     lane::{FramingError, LaneIn, LaneOut, lane_of, read},
+    send_queue::SendQueue,
 };
 use crate::limits::*;
 use bytes::Bytes;
@@ -14,7 +15,6 @@ use ifrit_core::{
 use quinn_proto::{Connection, ConnectionEvent, Dir, StreamId, Transmit, VarInt};
 use rustls_pki_types::CertificateDer;
 use std::{
-    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -92,8 +92,7 @@ pub(super) struct Link {
     lanes_in: [Option<LaneIn>; Lane::ALL.len()],
     /// Unidirectional streams whose first byte has not arrived. QUIC limits their number.
     unidentified: Vec<StreamId>,
-    /// First bytes of bidirectional streams that have not been written yet.
-    headers: BTreeMap<StreamId, Vec<u8>>,
+    send_queue: SendQueue,
     /// Total number of streams accepted from the peer.
     accepted_streams: u64,
     send_window: u64,
@@ -125,7 +124,7 @@ impl Link {
             lanes_out: Default::default(),
             lanes_in: Default::default(),
             unidentified: Vec::new(),
-            headers: BTreeMap::new(),
+            send_queue: SendQueue::default(),
             accepted_streams: 0,
             send_window: SEND_WINDOW,
             receive_window: LINK_WINDOW.into(),
@@ -488,8 +487,9 @@ impl Link {
         self.lanes_in[lane as usize] = None;
     }
 
-    pub(super) fn stream_headers(&mut self) -> &mut BTreeMap<StreamId, Vec<u8>> {
-        &mut self.headers
+    /// Returns the queue of the bidirectional streams' writes, and the connection that it writes to.
+    pub(super) fn send_queue(&mut self) -> (&mut SendQueue, &mut Connection) {
+        (&mut self.send_queue, &mut self.conn)
     }
 
     /// Counts an accepted stream. Doubles the peer's stream credit if half of it is in use, or if

@@ -10,6 +10,7 @@
 //! | [`Acceptor`], [`Dialer`] | admission of incoming and outgoing handshakes |
 //! | [`Peers`] | the active, spare and retired links and the dials of each member |
 //! | [`Lanes`] | fair scheduling of the core's frames |
+//! | `SendQueue` | fair scheduling of the writes to a link's streams |
 //! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
 //! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
 //!
@@ -34,6 +35,7 @@ mod log;
 mod peers;
 mod probe;
 mod queues;
+mod send_queue;
 mod stream;
 mod tls;
 
@@ -157,23 +159,17 @@ impl Transport {
         FlowControl::new(&mut self.connections, key)
     }
 
-    /// Opens a stream to a member and sends `header` as its first bytes. Returns `None` if there is
-    /// no link or no stream credit: try again after [`LinkEvent::Up`] or [`LinkEvent::Available`].
-    pub(crate) fn open_stream(&mut self, to: &MemberId, header: Vec<u8>) -> Option<StreamKey> {
-        self.open_stream_on(self.link_to(to)?, header)
+    /// Opens a stream to a member. Returns `None` if there is no link or no stream credit: try again after
+    /// [`LinkEvent::Up`] or [`LinkEvent::Available`].
+    pub(crate) fn open_stream(&mut self, to: &MemberId) -> Option<StreamKey> {
+        self.open_stream_on(self.link_to(to)?)
     }
 
     /// Like [`Transport::open_stream`], but on a given link, which may be retired.
-    pub(crate) fn open_stream_on(&mut self, link: LinkKey, header: Vec<u8>) -> Option<StreamKey> {
+    pub(crate) fn open_stream_on(&mut self, link: LinkKey) -> Option<StreamKey> {
         self.connections.by_key(link)?;
         let id = self.connections.with(link.slot, |link| link.quic().streams().open(Dir::Bi))??;
-        let key = StreamKey::new(link, id);
-
-        let mut stream = self.stream(key);
-        stream.set_header(header);
-        // An empty write flushes the header. Any error is reported again by the next write.
-        let _ = stream.write(&[]);
-        Some(key)
+        Some(StreamKey::new(link, id))
     }
 
     /// Handles a UDP datagram from an untrusted source.

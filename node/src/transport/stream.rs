@@ -5,9 +5,12 @@ use super::{
     event::{CloseReason, LinkKey, StreamKey},
     link::Link,
 };
-use crate::limits::{SEND_WINDOW, SEND_WINDOW_EXTRA, STREAM_WINDOW_MAX};
+use crate::{
+    limits::{SEND_WINDOW, SEND_WINDOW_EXTRA, STREAM_WINDOW_MAX},
+    types::flow::Flow,
+};
 use bytes::Bytes;
-use quinn_proto::{Chunks, ReadError, SendStream, StreamId, VarInt, WriteError};
+use quinn_proto::{Chunks, ReadError, VarInt, WriteError};
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub(crate) enum Read {
 pub(crate) enum Reset {
     /// The peer refused the stream.
     Refused,
+    /// The peer has no capacity for the request yet.
+    Busy,
     /// The stream was cancelled, or the link is gone.
     Dropped,
     /// An application-defined error code.
@@ -40,6 +45,7 @@ impl Reset {
     fn code(self) -> VarInt {
         match self {
             Self::Refused => CloseReason::Refused.code(),
+            Self::Busy => CloseReason::Busy.code(),
             Self::Dropped => CloseReason::Idle.code(),
             Self::Code(code) => {
                 VarInt::from_u64(APP_CODE_BASE | u64::from(code)).expect("33 bits fit in a varint")
@@ -52,6 +58,7 @@ impl Reset {
         match code.into_inner().checked_sub(APP_CODE_BASE).map(u32::try_from) {
             Some(Ok(code)) => Self::Code(code),
             None if code == CloseReason::Refused.code() => Self::Refused,
+            None if code == CloseReason::Busy.code() => Self::Busy,
             _ => Self::Dropped,
         }
     }
@@ -104,80 +111,56 @@ impl<'a> Stream<'a> {
         outcome.flatten().unwrap_or(Read::Reset(Reset::Dropped))
     }
 
-    /// Sets the bytes to send before the next write: the stream's type and name, or the status of a
-    /// response.
-    pub(crate) fn set_header(&mut self, header: Vec<u8>) {
-        if let Some(link) = self.connections.by_key(self.key.link) {
-            link.stream_headers().insert(self.key.id, header);
-        }
-    }
-
-    /// Returns `true` if the header has been written. The stream must not be finished before that.
-    pub(crate) fn is_header_sent(&mut self) -> bool {
-        self.connections
-            .by_key(self.key.link)
-            .is_some_and(|link| !link.stream_headers().contains_key(&self.key.id))
-    }
-
-    /// Writes as much as flow control allows. Fails if the peer has stopped reading, or the link is
-    /// gone.
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Reset> {
-        self.write_with(|mut stream| stream.write(bytes))
-    }
-
-    /// Writes as much of `message[part]` as flow control allows.
+    /// Sends `bytes` as part of `flow`. Fails if the peer has stopped reading, or the link is gone.
     ///
-    /// Only writes that start in the first half of the message avoid a copy. Otherwise a peer that
-    /// acknowledges all but the last byte would pin the whole message in memory, while only that
-    /// byte counts towards the window.
-    pub(crate) fn write_part(
-        &mut self,
-        message: &Bytes,
-        part: Range<usize>,
-    ) -> Result<usize, Reset> {
-        let mut offset = part.start;
-        loop {
-            let written = if offset > message.len() / 2 {
-                self.write(&message[offset..part.end])?
-            } else {
-                let mut chunks = [message.slice(offset..part.end)];
-                self.write_with(|mut stream| {
-                    stream.write_chunks(&mut chunks).map(|written| written.bytes)
-                })?
-            };
-            offset += written;
-
-            // Retry after a partial write, because quinn reports a stream as writable only after a
-            // write that was blocked.
-            if written == 0 || offset == part.end {
-                return Ok(offset - part.start);
-            }
-        }
+    /// What does not fit into the send window is queued, and a `Writable` event follows once it has been written.
+    /// The caller must bound what it queues.
+    pub(crate) fn send(&mut self, flow: &Flow, bytes: Bytes) -> Result<(), Reset> {
+        let all = 0..bytes.len();
+        self.send_part(flow, bytes, all)
     }
 
-    /// Runs `write` once the stream's header has been written.
-    fn write_with(
+    /// Like [`Stream::send`], for `message[part]`.
+    pub(crate) fn send_part(
         &mut self,
-        write: impl FnOnce(SendStream<'_>) -> Result<usize, WriteError>,
-    ) -> Result<usize, Reset> {
+        flow: &Flow,
+        message: Bytes,
+        part: Range<usize>,
+    ) -> Result<(), Reset> {
         let id = self.key.id;
-        let written = self.connections.update(self.key.link, |link| {
-            if !write_header(link, id)? {
-                return Ok(0);
+        let sent = self.connections.update(self.key.link, |link| {
+            let (queue, conn) = link.send_queue();
+            match conn.send_stream(id).stopped() {
+                Ok(None) => queue.write(conn, (id, flow), message, part),
+                Ok(Some(code)) => Err(WriteError::Stopped(code)),
+                Err(_) => Err(WriteError::ClosedStream),
             }
-
-            // Quinn checks for a full send window first, which would hide a cancellation.
-            if let Ok(Some(code)) = link.quic().send_stream(id).stopped() {
-                return Err(WriteError::Stopped(code));
-            }
-            write(link.quic().send_stream(id))
         });
 
-        match written {
+        match sent {
+            Some(Ok(())) => Ok(()),
+            Some(Err(WriteError::Stopped(code))) => Err(Reset::from_code(code)),
+            Some(Err(_)) | None => Err(Reset::Dropped),
+        }
+    }
+
+    /// Returns `true` if none of the data that has been sent is still queued.
+    pub(crate) fn is_flushed(&mut self) -> bool {
+        let link = self.connections.by_key(self.key.link);
+        link.is_none_or(|link| !link.send_queue().0.contains(self.key.id))
+    }
+
+    /// Writes as much as flow control allows, ahead of the queue, like a peer with another implementation.
+    #[cfg(test)]
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Reset> {
+        let id = self.key.id;
+        match self
+            .connections
+            .update(self.key.link, |link| link.quic().send_stream(id).write(bytes))
+        {
             Some(Ok(written)) => Ok(written),
             Some(Err(WriteError::Blocked)) => Ok(0),
-            Some(Err(WriteError::Stopped(code))) => Err(Reset::from_code(code)),
-            Some(Err(WriteError::ClosedStream)) | None => Err(Reset::Dropped),
+            Some(Err(_)) | None => Err(Reset::Dropped),
         }
     }
 
@@ -190,19 +173,23 @@ impl<'a> Stream<'a> {
         stopped?.ok().flatten().map(Reset::from_code)
     }
 
-    /// Finishes the sending half after the bytes written so far. Does nothing if that half has
+    /// Finishes the sending half after the bytes sent so far. Does nothing if that half has
     /// already ended.
     pub(crate) fn finish(&mut self) {
-        self.connections
-            .update(self.key.link, |link| link.quic().send_stream(self.key.id).finish());
+        self.connections.update(self.key.link, |link| {
+            let (queue, conn) = link.send_queue();
+            queue.finish(conn, self.key.id);
+        });
     }
 
     /// Resets the sending half. Does nothing if that half has already ended.
     pub(crate) fn reset(&mut self, reason: Reset) {
         self.connections.update(self.key.link, |link| {
-            link.stream_headers().remove(&self.key.id);
-            link.quic().send_stream(self.key.id).reset(reason.code())
+            let (queue, conn) = link.send_queue();
+            queue.discard(self.key.id);
+            conn.send_stream(self.key.id).reset(reason.code())
         });
+        on_window_freed(self.connections, self.key.link);
     }
 
     /// Stops the receiving half. Does nothing if that half has already ended.
@@ -245,25 +232,16 @@ impl<'a> FlowControl<'a> {
         if self.connections.by_key(self.link).is_some() {
             let window = SEND_WINDOW + (streams * STREAM_WINDOW_MAX).min(SEND_WINDOW_EXTRA);
             self.connections.with(self.link.slot, |link| link.set_send_window(window));
+            on_window_freed(self.connections, self.link);
         }
     }
 }
 
-/// Writes what remains of a stream's header. Returns `true` once nothing remains.
-fn write_header(link: &mut Link, id: StreamId) -> Result<bool, WriteError> {
-    while let Some(header) = link.stream_headers().get(&id).cloned() {
-        let written = link.quic().send_stream(id).write(&header)?;
-        if written == 0 {
-            return Ok(false);
-        }
-
-        if written == header.len() {
-            link.stream_headers().remove(&id);
-        } else {
-            link.stream_headers().insert(id, header[written..].to_vec());
-        }
+/// Lets queued writes use space in the send window that was freed without a packet from the peer.
+fn on_window_freed(connections: &mut Connections, key: LinkKey) {
+    if connections.by_key(key).is_some_and(|link| !link.send_queue().0.is_empty()) {
+        connections.mark_busy(key.slot);
     }
-    Ok(true)
 }
 
 /// Appends the next chunk to `into`. The data is copied, because a slice from quinn would keep a

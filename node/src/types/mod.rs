@@ -2,6 +2,7 @@
 
 pub(crate) mod addr;
 pub(crate) mod event;
+pub(crate) mod flow;
 pub(crate) mod member;
 pub(crate) mod name;
 pub(crate) mod problem;

@@ -2,7 +2,7 @@
 
 use super::tags::escaped;
 use ifrit_core::NAME_MAX;
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 /// The name to which a request, stream or broadcast is addressed: at most [`NAME_MAX`] bytes of
 /// UTF-8. The default name is empty.
@@ -15,7 +15,7 @@ use std::fmt;
 /// # Ok::<(), ifrit_node::NameTooLong>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(String);
+pub struct Name(Arc<str>);
 
 /// Error returned when a [`Name`] exceeds [`NAME_MAX`] bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,7 +32,7 @@ impl Name {
         if name.len() > NAME_MAX {
             return Err(NameTooLong);
         }
-        Ok(Self(name))
+        Ok(Self(name.into()))
     }
 
     /// Returns the name as a string.

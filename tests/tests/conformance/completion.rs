@@ -144,7 +144,7 @@ pub(crate) async fn cancellation_drops_handler_and_frees_quota<D: Driver>() {
     cluster.add::<D>(|builder| builder.limits(limits)).await;
     cluster.converge::<D>().await;
     let (client, server) = (&cluster.members[0], &cluster.members[1]);
-    let count = Limits::default().handlers_per_member;
+    let count = ifrit_node::internals::REQUESTS_PER_PEER / 2;
     let ((started, has_started), (dropped, was_dropped)) = (bounded(count), bounded(count));
     let handlers = Handlers::new().on_request(move |_, _| {
         let signal = DropSignal(dropped.clone());

@@ -118,7 +118,7 @@ on_both_drivers![
     network::request_is_delivered_with_sender_id,
     network::request_to_unknown_member_fails_immediately,
     network::request_handler_panic_is_isolated,
-    network::busy_member_rejects_requests_and_stays_live,
+    network::requests_to_a_busy_member_wait_and_it_stays_live,
     network::request_by_address_returns_responder_id,
     network::ten_thousand_concurrent_requests_succeed #[ignore = "slow; run by .ci/run"],
     network::dropped_requests_are_all_cancelled,

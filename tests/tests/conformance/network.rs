@@ -4,14 +4,12 @@ use crate::{
     cluster::{Cluster, state_of},
     driver::Driver,
 };
-use futures_util::future::{join_all, select};
+use futures_util::future::{join, join_all, select};
 use ifrit_core::{
     MemberId, TAGS_MAX,
     view::{State, View},
 };
-use ifrit_driver::{
-    Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers, Limits,
-};
+use ifrit_driver::{Bytes, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Handlers, Limits};
 use ifrit_node::{Node, RequestError, internals::REQUESTS_PER_PEER};
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
 
@@ -119,35 +117,44 @@ pub(crate) async fn request_handler_panic_is_isolated<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn busy_member_rejects_requests_and_stays_live<D: Driver>() {
+pub(crate) async fn requests_to_a_busy_member_wait_and_it_stays_live<D: Driver>() {
     let mut cluster = Cluster::new();
-    let stuck = |_, _| async { pending::<Result<Bytes, Failure>>().await };
-    let (mut server_limits, mut client_limits) = (Limits::default(), Limits::default());
-    server_limits.handlers_per_member = 3;
-    server_limits.handler_timeout = Duration::MAX;
-    client_limits.requests = 4;
-    let busy = cluster
-        .add::<D>(|builder| {
-            builder.handlers(Handlers::new().on_request(stuck)).limits(server_limits)
-        })
-        .await;
-    let client = cluster.add::<D>(|builder| builder.limits(client_limits)).await;
-    cluster.converge::<D>().await;
-    // The client allows four requests in flight, so it rejects the fifth locally. The server runs
-    // three handlers, so it rejects the fourth. The other three requests time out.
-    let timeout = Duration::from_secs(5);
-    let requests = |count: usize| {
-        join_all((0..count).map(|_| client.request_with(busy.id(), "hello", timeout)))
+    let (release, released) = async_channel::bounded::<()>(1);
+    let (started, has_started) = async_channel::bounded(5);
+    let slow = move |_, body| {
+        _ = started.try_send(());
+        let released = released.clone();
+        async move {
+            _ = released.recv().await;
+            Ok(body)
+        }
     };
-    let responses = D::within("responses", requests(5)).await;
-    let is_rejected = |response: &Result<_, RequestError>| matches!(response, Err(RequestError::Remote(f)) if f.code == CODE_BUSY);
-    let rejected_locally =
-        responses.iter().filter(|response| **response == Err(RequestError::Busy)).count();
-    let timed_out =
-        responses.iter().filter(|response| **response == Err(RequestError::Timeout)).count();
-    let rejected_remotely = responses.iter().filter(|response| is_rejected(response)).count();
-    assert_eq!((rejected_locally, timed_out, rejected_remotely), (1, 3, 1), "{responses:?}");
+
+    // One sender gets a third of the handlers.
+    let mut limits = Limits::default();
+    limits.handlers = 9;
+    limits.handler_timeout = Duration::MAX;
+    let handlers = Handlers::new().on_request(slow);
+    let busy = cluster.add::<D>(|builder| builder.handlers(handlers).limits(limits)).await;
+    let client = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;
+
+    let hour = Duration::from_secs(3600);
+    let requests = join_all((0..5).map(|_| client.request_with(busy.id(), "hello", hour)));
+    let observer = async {
+        let received = |node: &Node| node.counters().app.requests_in;
+        while busy.query(received).await.expect("member is running") < 5 {}
+        for _ in 0..3 {
+            has_started.recv().await.expect("handler is registered");
+        }
+
+        cluster.converge::<D>().await;
+        assert!(has_started.is_empty(), "two requests should be waiting");
+        release.close();
+    };
+
+    let (responses, ()) = D::within("responses", join(requests, observer)).await;
+    assert_eq!(responses, vec![Ok("hello".into()); 5]);
     cluster.stop::<D>().await;
 }
 
@@ -206,7 +213,6 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
     // Lift the handler limits so that only the sender's limit applies.
     let mut limits = Limits::default();
     limits.handlers = usize::MAX;
-    limits.handlers_per_member = usize::MAX;
     let stuck = cluster
         .add::<D>(|builder| builder.handlers(Handlers::new().on_request(stuck)).limits(limits))
         .await;
@@ -219,7 +225,7 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
     );
     let all_sent = async {
         let sent = |node: &Node| node.counters().app.requests_out as usize;
-        while client.query(sent).await.expect("member is running") < REQUESTS_PER_PEER {}
+        while client.query(sent).await.expect("member is running") < REQUESTS_PER_PEER / 2 {}
     };
     D::within("all requests in flight", select(Box::pin(requests), pin!(all_sent))).await;
     // All requests were cancelled, so the next request is not blocked.

@@ -12,7 +12,10 @@ use ifrit_core::{MemberId, view::State};
 use ifrit_driver::{
     CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, Client, Handlers, MessageStream,
 };
-use ifrit_node::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, StreamError, internals::STREAMS_PER_PEER};
+use ifrit_node::{
+    STREAM_MESSAGE_MAX, StreamError,
+    internals::{STREAMS_PER_PEER, STREAMS_TOTAL},
+};
 use std::{
     future::{Future, pending},
     time::Duration,
@@ -246,7 +249,8 @@ pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
 pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     let mut cluster = Cluster::new();
     let opener = cluster.add::<D>(|builder| builder).await;
-    let (ended, ends) = async_channel::bounded(4 * STREAMS_PER_PEER);
+    let per_topic = STREAMS_PER_PEER / 2;
+    let (ended, ends) = async_channel::bounded(4 * per_topic);
     let mut others = Vec::new();
     for _ in 0..2 {
         let ended = ended.clone();
@@ -260,12 +264,12 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
         others.push(cluster.add::<D>(|builder| builder.handlers(handlers)).await.id());
     }
     cluster.converge::<D>().await;
-    let opens = others.iter().flat_map(|to| (0..STREAMS_PER_PEER).map(|_| opener.open_stream(*to)));
+    let opens = others.iter().flat_map(|to| (0..per_topic).map(|_| opener.open_stream(*to)));
     let streams = D::within("streams", join_all(opens)).await;
     let mut streams: Vec<_> =
         streams.into_iter().map(|stream| stream.expect("stream is within the quota")).collect();
-    let over = D::within("rejection", opener.open_stream(others[0])).await;
-    assert_eq!(over.err(), Some(StreamError::Busy));
+    let excess = opener.open_stream_with(others[0], Duration::from_millis(100));
+    assert_eq!(D::within("timeout", excess).await.err(), Some(StreamError::Timeout));
     let exchanges = streams.iter_mut().enumerate().map(|(n, stream)| async move {
         stream.send(n.to_be_bytes().to_vec()).await.expect("send succeeds");
         assert_eq!(stream.recv().await, Ok(Some(n.to_be_bytes().to_vec().into())));
@@ -273,7 +277,7 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     D::within("echoes", join_all(exchanges)).await;
     drop(streams);
     // An opener that has stopped would not retransmit the resets.
-    for _ in 0..others.len() * STREAMS_PER_PEER {
+    for _ in 0..others.len() * per_topic {
         D::within("end of a handler", ends.recv()).await.expect("channel is open");
     }
     let reopen = async { while opener.open_stream(others[0]).await.is_err() {} };
@@ -452,7 +456,8 @@ pub(crate) async fn stuck_stream_handlers_are_bounded<D: Driver>() {
             pending().await
         })
         .await;
-        for n in 0..STREAMS_FROM_PEER {
+        // One topic of one peer gets a third of the limit.
+        for n in 0..STREAMS_TOTAL.div_ceil(3) {
             let mut stream = open::<D>(&opener, to).await;
             assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"here".to_vec())), "{n}");
             // The stream is dropped here, but its handler keeps running.

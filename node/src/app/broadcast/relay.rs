@@ -12,13 +12,13 @@ use crate::{
         event::{Broadcast, NodeEvent},
         io::{Io, Owner},
         sign::AppSigner,
-        stream_type,
+        stream_type::{self, Header},
     },
     diagnostics::offenders::Offence,
     limits::{BROADCAST_CHECK_COST, BROADCAST_PENALTY_MAX, CONFIRM_INTERVAL},
     pki::verifier::RingVerifier,
     transport::{LinkKey, Read, Reset, StreamKey},
-    types::name::Name,
+    types::{flow::Flow, name::Name},
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -43,9 +43,8 @@ struct Draining {
 struct RelayStream {
     stream: Option<StreamKey>,
     reader: FrameReader,
-    /// The encoded frame being sent, of which `written` bytes have been written.
-    frame: Vec<u8>,
-    written: usize,
+    /// A frame that waits for the stream to be opened.
+    unsent: Option<RelayFrame>,
 }
 
 #[derive(Debug)]
@@ -317,7 +316,7 @@ impl Relay {
 
         let content = || broadcasts.next_content(now, &to);
         let content_result = write(local, io, content, |io| {
-            io.open_stream(to, vec![stream_type::RELAY], Owner::Relay(to))
+            io.open_stream(to, &Header::of(Flow::of_type(stream_type::RELAY)), Owner::Relay(to))
         });
 
         // Requests refer to announcements on the neighbour's stream, so there are none until that
@@ -435,26 +434,24 @@ fn write<'a>(
 ) -> Result<(), Reset> {
     let mut open = Some(open);
     loop {
-        if to.written == to.frame.len() {
-            let Some(frame) = next() else { return Ok(()) };
-            to.frame = frame.encode();
-            to.written = 0;
+        if to.stream.is_some_and(|key| !io.transport.stream(key).is_flushed()) {
+            return Ok(());
         }
+        let Some(frame) = to.unsent.take().or_else(&mut next) else { return Ok(()) };
 
         if to.stream.is_none()
             && let Some(open) = open.take()
         {
             to.stream = open(io);
         }
-        let Some(key) = to.stream else { return Ok(()) };
+        let Some(key) = to.stream else {
+            to.unsent = Some(frame);
+            return Ok(());
+        };
 
-        match io.transport.stream(key).write(&to.frame[to.written..])? {
-            0 => return Ok(()),
-            written => {
-                to.written += written;
-                io.counters.broadcast_bytes_out += written as u64;
-            }
-        }
+        let bytes = frame.encode();
+        io.counters.broadcast_bytes_out += bytes.len() as u64;
+        io.transport.stream(key).send(&Flow::of_type(stream_type::RELAY), bytes.into())?;
     }
 }
 

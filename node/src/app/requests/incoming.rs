@@ -1,19 +1,27 @@
 //! Incoming requests.
 //!
-//! A peer that reads its responses slowly gets back-pressure. Beyond [`RESPONSE_BYTES_PER_PEER`],
-//! its responses are queued, and its new requests are deferred until that queue is empty.
+//! A request is admitted when its topic and peer have a share of the memory for requests, and the peer is keeping up
+//! with the topic's responses. Until then it waits, and costs only its header.
 
-use super::{Purpose, ledger::Ledger};
+use super::{
+    Purpose,
+    intake::{Intake, Source},
+    ledger::Ledger,
+};
 use crate::{
     app::{
         api::{Failure, RequestToken},
         event::NodeEvent,
         io::{Io, Owner},
-        stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
+        stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
     },
-    limits::*,
+    diagnostics::stats::Queue,
+    limits::{
+        fair::{RoundRobin, Usage},
+        *,
+    },
     transport::{LinkKey, Read, Reset, StreamKey},
-    types::name::Name,
+    types::flow::{BySize, Flow, Size},
 };
 use bytes::Bytes;
 use ifrit_core::MemberId;
@@ -21,65 +29,104 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 enum State {
+    /// The body is still with the requester.
+    Waiting,
     /// The body is being received. Holds the bytes read so far.
     Receiving(Vec<u8>),
-    /// The body is complete, but the peer's earlier responses are still queued.
-    Deferred(Bytes),
     /// The application is preparing the response.
     Handling,
-    /// The response, a header byte followed by `rest`, is waiting for earlier ones to be sent.
+    /// The response, a status byte followed by `rest`, is large and waits for earlier ones to be sent.
     Queued { status: u8, rest: Bytes },
-    /// The response is being sent: a header byte followed by `rest`.
-    Responding { rest: Bytes, written: usize },
+    /// The transport is sending a response, of which this many bytes follow the status.
+    Responding(usize),
 }
 
 #[derive(Debug)]
 struct IncomingRequest {
-    from: MemberId,
-    purpose: Purpose,
-    name: Name,
+    source: Source,
     stream: StreamKey,
+    /// Size of the body.
+    len: usize,
     state: State,
-    /// Request bytes charged to the peer, until the response is being sent.
-    bytes: usize,
 }
 
-/// Resources used by one peer's requests.
+impl IncomingRequest {
+    fn peer(&self) -> MemberId {
+        self.source.1
+    }
+
+    fn size(&self) -> Size {
+        Size::of(self.len)
+    }
+
+    fn cost(&self) -> usize {
+        CALL_OVERHEAD + self.len
+    }
+}
+
+/// The open requests of one peer.
 #[derive(Debug, Default)]
-struct PeerUsage {
-    requests: usize,
-    bytes: usize,
-    deferred: BTreeSet<RequestToken>,
-    queued: BTreeSet<RequestToken>,
+struct PeerRequests {
+    count: usize,
+    /// Bytes of the large responses that are being sent.
+    sending: usize,
+    queued: RoundRobin<Flow, RequestToken>,
+}
+
+/// The sizes of the responses that are queued or being sent.
+#[derive(Debug, Default)]
+struct Backlog {
+    by_peer: Ledger<RequestToken>,
+    by_source: Usage<Source>,
+}
+
+impl Backlog {
+    fn add(&mut self, source: &Source, token: RequestToken, len: usize) {
+        self.by_peer.set(source.1, token, 0, 1 + len);
+        self.by_source.add(source, 1 + len);
+    }
+
+    fn remove(&mut self, source: &Source, token: RequestToken, len: usize) {
+        self.by_peer.set(source.1, token, 1 + len, 0);
+        self.by_source.remove(source, 1 + len);
+    }
+
+    /// Returns `true` if `source` may start further handlers.
+    fn is_short(&self, source: &Source) -> bool {
+        let free = RESPONSE_QUEUE_BYTES.saturating_sub(self.by_source.total());
+        self.by_source.of(source) < RESPONSE_BYTES_PER_PEER.max(free / 4)
+    }
 }
 
 /// All incoming requests in progress.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct IncomingRequests {
     next: u64,
     requests: BTreeMap<RequestToken, IncomingRequest>,
-    usage: BTreeMap<MemberId, PeerUsage>,
-    bytes: usize,
-    /// Bytes of partially received requests, which may be evicted to free memory. Requests already
-    /// passed to the application cannot be evicted.
-    receiving: Ledger<RequestToken>,
-    /// Bytes of responses being sent.
-    responses: Ledger<RequestToken>,
-    /// Bytes of queued responses.
-    queued: Ledger<RequestToken>,
+    peers: BTreeMap<MemberId, PeerRequests>,
+    intakes: BySize<Intake>,
+    backlog: Backlog,
     /// Streams whose response is written but not yet acknowledged.
     unacknowledged: BTreeSet<StreamKey>,
-    /// Peers whose queue may be able to advance.
-    unblocked: BTreeSet<MemberId>,
+    /// Sources that have released something for which requests or responses may be waiting.
+    unblocked: BTreeSet<Source>,
+}
+
+impl Default for IncomingRequests {
+    fn default() -> Self {
+        Self {
+            next: 0,
+            requests: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            intakes: BySize::new(Intake::new),
+            backlog: Backlog::default(),
+            unacknowledged: BTreeSet::new(),
+            unblocked: BTreeSet::new(),
+        }
+    }
 }
 
 impl IncomingRequests {
-    /// Returns the number of bytes a peer may still send under both the per-peer and global quotas.
-    fn capacity(&self, from: &MemberId) -> usize {
-        let used = self.usage.get(from).map_or(0, |usage| usage.bytes);
-        (REQUEST_BYTES_PER_PEER - used).min(REQUEST_BYTES_TOTAL - self.bytes)
-    }
-
     #[cfg(test)]
     pub(crate) fn streams(&self) -> Vec<StreamKey> {
         self.requests.values().map(|request| request.stream).collect()
@@ -87,82 +134,83 @@ impl IncomingRequests {
 
     #[cfg(test)]
     pub(crate) fn usage(&self) -> impl Iterator<Item = &MemberId> {
-        self.usage.keys()
+        self.peers.keys()
     }
 
-    fn charge(&mut self, token: RequestToken, additional: usize) {
-        let Some(request) = self.requests.get_mut(&token) else { return };
-        self.receiving.set(request.from, token, request.bytes, request.bytes + additional);
-        request.bytes += additional;
-        self.bytes += additional;
-        self.usage.entry(request.from).or_default().bytes += additional;
-    }
-
-    /// Marks a request as fully received and no longer evictable. Its bytes remain charged until
-    /// the response is queued.
-    fn mark_received(&mut self, token: RequestToken) {
-        if let Some(request) = self.requests.get(&token) {
-            self.receiving.set(request.from, token, request.bytes, 0);
-        }
-    }
-
-    fn remove(&mut self, token: RequestToken) -> Option<IncomingRequest> {
-        let request = self.requests.remove(&token)?;
-        let from = request.from;
-
-        self.bytes -= request.bytes;
-        match &request.state {
-            State::Receiving(_) => self.receiving.set(from, token, request.bytes, 0),
-            State::Queued { rest, .. } => self.queued.set(from, token, 1 + rest.len(), 0),
-            State::Responding { rest, .. } => self.responses.set(from, token, 1 + rest.len(), 0),
-            State::Deferred(_) | State::Handling => {}
-        }
-
-        if let Some(usage) = self.usage.get_mut(&from) {
-            if !usage.queued.is_empty() {
-                self.unblocked.insert(from);
-            }
-            usage.deferred.remove(&token);
-            usage.queued.remove(&token);
-
-            usage.bytes -= request.bytes;
-            usage.requests -= 1;
-            if usage.requests == 0 {
-                self.usage.remove(&from);
-            }
-        }
-        Some(request)
-    }
-
-    /// Accepts a request stream. Returns `None` to refuse it.
+    /// Accepts a request stream, or returns the reason to refuse it.
     pub(crate) fn accept(
         &mut self,
         stream: StreamKey,
         from: MemberId,
-        (purpose, name): (Purpose, Name),
+        Header { flow, len, waits }: Header,
         io: &mut Io<'_>,
-    ) -> Option<Owner> {
-        let open = self.usage.get(&from).map_or(0, |usage| usage.requests);
-        ifrit_core::planted!(UnlimitedRequests => let open = 0);
-        if open >= REQUESTS_FROM_PEER || !io.view.admits(&from) {
+    ) -> Result<Owner, Reset> {
+        let max = Purpose::of(&flow).max();
+        ifrit_core::planted!(OversizedRequest => let max = usize::MAX);
+        if len > max || !io.view.admits(&from) {
             io.counters.requests_refused += 1;
-            return None;
+            return Err(Reset::Refused);
+        }
+
+        let open = self.peers.get(&from).map_or(0, |peer| peer.count);
+        ifrit_core::planted!(UnlimitedRequests => let open = 0);
+        if open >= REQUESTS_FROM_PEER {
+            io.counters.requests_refused += 1;
+            return Err(Reset::Busy);
+        }
+
+        // A body that is already on its way cannot wait here, because it would fill the link's receive window.
+        let source = (flow, from);
+        let size = Size::of(len);
+        let is_next = self.intakes[size].first_waiting(&source).is_none();
+        if !(waits || is_next && self.make_room(size, &source, io)) {
+            return Err(Reset::Busy);
         }
 
         let token = RequestToken(self.next);
         self.next += 1;
-        self.usage.entry(from).or_default().requests += 1;
+        self.peers.entry(from).or_default().count += 1;
+        if waits {
+            self.intakes[size].enqueue(source.clone(), token);
+            self.unblocked.insert(source.clone());
+        }
 
-        let request = IncomingRequest {
-            from,
-            purpose,
-            name,
-            stream,
-            state: State::Receiving(Vec::new()),
-            bytes: 0,
+        self.requests.insert(token, IncomingRequest { source, stream, len, state: State::Waiting });
+        if !waits {
+            self.admit(token);
+        }
+        Ok(Owner::In(token))
+    }
+
+    /// Returns `true` if a request from `source` can be admitted, if necessary after evicting others.
+    fn make_room(&mut self, size: Size, source: &Source, io: &mut Io<'_>) -> bool {
+        if !self.backlog.is_short(source) {
+            return false;
+        }
+
+        while let Some(victim) = self.intakes[size].victim(source) {
+            self.abandon(victim, Reset::Busy, io);
+        }
+        self.intakes[size].admits(source)
+    }
+
+    fn admit(&mut self, token: RequestToken) {
+        let Some(request) = self.requests.get_mut(&token) else { return };
+        request.state = State::Receiving(Vec::new());
+        self.intakes[request.size()].admit(&request.source, token, request.cost());
+    }
+
+    /// Admits a waiting request, and asks for its body.
+    fn resume(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        self.admit(token);
+
+        let Some(IncomingRequest { source: (flow, _), stream, .. }) = self.requests.get(&token)
+        else {
+            return;
         };
-        self.requests.insert(token, request);
-        Some(Owner::In(token))
+        if io.transport.stream(*stream).send(flow, Bytes::from_static(&[REPLY_CONTINUE])).is_err() {
+            self.abandon(token, Reset::Dropped, io);
+        }
     }
 
     /// Reads a request body. Returns the number of bytes read.
@@ -173,56 +221,47 @@ impl IncomingRequests {
         budget: usize,
         io: &mut Io<'_>,
     ) -> usize {
-        let Some(from) = self.requests.get(&token).map(|request| request.from) else { return 0 };
-        self.evict_to_fit(&from, budget, io);
-
-        let capacity = self.capacity(&from);
         let Some(request) = self.requests.get_mut(&token) else { return 0 };
-        let max = request.purpose.max();
-        ifrit_core::planted!(OversizedRequest => let max = usize::MAX);
-        let State::Receiving(body) = &mut request.state else { return 0 };
+        let from = request.peer();
+        let (body, len) = match &mut request.state {
+            State::Receiving(body) => (body, request.len),
+            State::Waiting => (&mut Vec::new(), 0),
+            State::Handling | State::Queued { .. } | State::Responding(_) => return 0,
+        };
 
-        // Read one byte past the limit to detect an oversized body.
-        match io.transport.stream(stream).read(budget.min(capacity + 1), body) {
-            Read::Bytes(read) if body.len() <= max && read <= capacity => {
-                io.counters.request_bytes_in += read as u64;
-                self.charge(token, read);
-                return read;
-            }
-            Read::Finished if io.view.admits(&from) => {
-                let body = Bytes::from(std::mem::take(body));
-                request.state = State::Deferred(body);
-                self.mark_received(token);
+        // Read one byte past the end to detect a body that is longer than announced.
+        let (read, outcome) =
+            io.transport.stream(stream).read_all(budget.min(len - body.len() + 1), body);
+        io.counters.request_bytes_in += read as u64;
 
-                if let Some(usage) = self.usage.get_mut(&from)
-                    && !usage.queued.is_empty()
-                {
-                    usage.deferred.insert(token);
-                } else {
-                    self.dispatch(token, io);
-                }
-            }
-            Read::Bytes(_) | Read::Finished => self.refuse(token, io),
+        let received = body.len();
+        let is_complete = received == len && !matches!(request.state, State::Waiting);
+        match outcome {
             Read::Reset(_) => self.abandon(token, Reset::Dropped, io),
-            Read::Blocked => {}
+            Read::Finished if is_complete && io.view.admits(&from) => self.dispatch(token, io),
+            Read::Blocked | Read::Bytes(_) if received <= len => {}
+            Read::Finished | Read::Blocked | Read::Bytes(_) => {
+                self.refuse(token, Reset::Refused, io)
+            }
         }
-        0
+        read
     }
 
     /// Passes a complete request to the application.
     fn dispatch(&mut self, token: RequestToken, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&token) else { return };
-        let State::Deferred(body) = std::mem::replace(&mut request.state, State::Handling) else {
+        let State::Receiving(body) = std::mem::replace(&mut request.state, State::Handling) else {
             return;
         };
 
-        let from = request.from;
-        let purpose = request.purpose;
-        let name = std::mem::take(&mut request.name);
-        tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
+        let (flow, from) = request.source.clone();
+        self.intakes[request.size()].end_receiving(from, token, request.cost());
+        self.unblock(token);
+        tracing::trace!(?token, %from, ?flow, len = body.len(), "received request");
 
-        let event = match purpose {
-            Purpose::Request => NodeEvent::Request { token, from, name, body },
+        let body = Bytes::from(body);
+        let event = match Purpose::of(&flow) {
+            Purpose::Request => NodeEvent::Request { token, from, name: flow.name, body },
             Purpose::Gossip => NodeEvent::Gossip { token, from, content: body },
             Purpose::Echo => {
                 self.respond(token, Ok(body), io);
@@ -246,91 +285,109 @@ impl IncomingRequests {
             return;
         }
 
-        let from = request.from;
         let (status, rest) = encode(response);
-        let bytes = 1 + rest.len();
-        let is_next = self.usage.get(&from).is_none_or(|usage| usage.queued.is_empty());
-        if is_next && self.responses.usage(&from) + bytes <= RESPONSE_BYTES_PER_PEER {
-            self.transmit(token, status, rest, io);
+        let source = &request.source;
+        self.intakes[request.size()].release(source, request.cost());
+        self.backlog.add(source, token, rest.len());
+
+        let size = Size::of(rest.len());
+        request.state = State::Queued { status, rest };
+        if size == Size::Small {
+            self.transmit(token, io);
         } else {
-            request.state = State::Queued { status, rest };
-            self.queued.set(from, token, 0, bytes);
-            self.usage.entry(from).or_default().queued.insert(token);
+            self.peers.entry(source.1).or_default().queued.push(source.0.clone(), token);
         }
+        self.unblock(token);
 
-        // Over the global limit, drop queued responses before those that are being sent.
-        while self.queued.total() + self.responses.total() > RESPONSE_QUEUE_BYTES
-            && let Some((_, largest)) = self.queued.largest().or_else(|| self.responses.largest())
+        while self.backlog.by_peer.total() > RESPONSE_QUEUE_BYTES
+            && let Some((_, largest, _)) = self.backlog.by_peer.largest()
         {
-            self.refuse(largest, io);
+            self.refuse(largest, Reset::Dropped, io);
         }
     }
 
-    /// Starts sending a response, and charges the peer for it instead of the request.
-    fn transmit(&mut self, token: RequestToken, status: u8, rest: Bytes, io: &mut Io<'_>) {
+    /// Hands a queued response to the transport.
+    fn transmit(&mut self, token: RequestToken, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&token) else { return };
-        let from = request.from;
-        let bytes = 1 + rest.len();
+        let State::Queued { status, rest } = &mut request.state else { return };
+        let status = Bytes::copy_from_slice(&[*status]);
+        let rest = std::mem::take(rest);
 
-        let released = std::mem::take(&mut request.bytes);
-        request.state = State::Responding { rest, written: 0 };
-        io.transport.stream(request.stream).set_header(vec![status]);
+        let (flow, from) = &request.source;
+        request.state = State::Responding(rest.len());
+        if Size::of(rest.len()) == Size::Large {
+            self.peers.entry(*from).or_default().sending += rest.len();
+        }
+        io.counters.request_bytes_out += rest.len() as u64;
 
-        self.usage.entry(from).or_default().bytes -= released;
-        self.bytes -= released;
-        self.responses.set(from, token, 0, bytes);
-
-        self.flush(token, io);
+        let mut stream = io.transport.stream(request.stream);
+        if stream.send(flow, status).and_then(|()| stream.send(flow, rest)).is_err() {
+            self.abandon(token, Reset::Dropped, io);
+            return;
+        }
+        stream.finish();
+        self.on_writable(token, io);
     }
 
-    /// Sends the queued responses that now fit. Once a peer has none left, passes its deferred
-    /// requests to the application.
-    pub(crate) fn advance_queues(&mut self, io: &mut Io<'_>) {
-        while let Some(peer) = self.unblocked.pop_first() {
-            while let Some(usage) = self.usage.get_mut(&peer) {
-                let Some(&token) = usage.queued.first() else {
-                    let Some(token) = usage.deferred.pop_first() else { break };
-                    self.dispatch(token, io);
-                    continue;
-                };
+    /// Removes a request whose response has been written, or whose requester has stopped reading.
+    pub(crate) fn on_writable(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get(&token) else { return };
+        let mut stream = io.transport.stream(request.stream);
 
-                let Some(State::Queued { status, rest }) =
-                    self.requests.get(&token).map(|request| &request.state)
-                else {
-                    break;
-                };
-                if self.responses.usage(&peer) + 1 + rest.len() > RESPONSE_BYTES_PER_PEER {
-                    break;
+        if stream.stopped().is_some() {
+            self.abandon(token, Reset::Dropped, io);
+        } else if matches!(request.state, State::Responding(_)) && stream.is_flushed() {
+            self.unacknowledged.insert(request.stream);
+            self.release(token, io);
+        }
+    }
+
+    /// Notes that a request has released something, if anything is waiting.
+    fn unblock(&mut self, token: RequestToken) {
+        let Some(request) = self.requests.get(&token) else { return };
+        let has_queued =
+            self.peers.get(&request.peer()).is_some_and(|peer| !peer.queued.is_empty());
+        if has_queued || self.intakes.iter().any(Intake::has_waiting) {
+            self.unblocked.insert(request.source.clone());
+        }
+    }
+
+    /// Sends the queued responses that now fit, and admits the waiting requests that do.
+    pub(crate) fn advance_queues(&mut self, io: &mut Io<'_>) {
+        while let Some(source) = self.unblocked.pop_first() {
+            while let Some(peer) = self.peers.get_mut(&source.1)
+                && peer.sending < RESPONSE_BYTES_PER_PEER
+                && let Some((_, token)) = peer.queued.next_admitted(|_| true)
+            {
+                self.transmit(token, io);
+            }
+
+            for size in Size::ALL {
+                while let Some(token) =
+                    self.intakes[size].next_waiting(|it| self.backlog.is_short(it))
+                {
+                    self.resume(token, io);
                 }
 
-                usage.queued.remove(&token);
-                self.queued.set(peer, token, 1 + rest.len(), 0);
-                self.transmit(token, *status, rest.clone(), io);
+                // That search is bounded, so it may have missed this source.
+                while let Some(token) = self.intakes[size].first_waiting(&source)
+                    && self.make_room(size, &source, io)
+                {
+                    self.intakes[size].dequeue(&source, token);
+                    self.resume(token, io);
+                }
             }
         }
     }
 
-    /// If memory is exhausted, evicts the largest partial request of the peer with the most
-    /// buffered data. This prevents a few peers that never finish a request from locking out all
-    /// other peers.
-    fn evict_to_fit(&mut self, from: &MemberId, bytes: usize, io: &mut Io<'_>) {
-        while self.bytes + bytes > REQUEST_BYTES_TOTAL
-            && let Some((_, token)) = self.receiving.largest().filter(|(peer, _)| peer != from)
-        {
-            self.refuse(token, io);
-        }
-    }
-
-    /// Returns the number of complete requests whose response has not been acknowledged.
+    /// Returns the number of requests whose response has not been acknowledged.
     pub(crate) fn unfinished(&self) -> usize {
-        let is_complete =
-            |request: &&IncomingRequest| !matches!(request.state, State::Receiving { .. });
-        self.requests.values().filter(is_complete).count() + self.unacknowledged.len()
+        self.requests.len() + self.unacknowledged.len()
     }
 
     /// Returns `true` if a request from `peer`, or its response, is in progress on `link`.
     pub(crate) fn is_serving(&self, peer: &MemberId, link: LinkKey) -> bool {
-        self.usage.contains_key(peer)
+        self.peers.contains_key(peer)
             || self.unacknowledged.range(StreamKey::all_of(link)).next().is_some()
     }
 
@@ -347,61 +404,29 @@ impl IncomingRequests {
         }
     }
 
-    /// Returns the total size of the requests being received or handled.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns the size of the requests being received or handled, in the fuller size class.
+    pub(crate) fn queue(&self) -> Queue {
+        let depth = self.intakes.iter().map(Intake::bytes).max().unwrap_or(0);
+        let limit = REQUEST_BYTES_TOTAL + CALL_OVERHEAD + REQUEST_MAX;
+        Queue { name: "incoming request bytes", depth, limit }
     }
 
+    /// Returns the size of the responses that are queued or being sent.
     #[cfg(test)]
-    pub(crate) fn queued_bytes(&self) -> usize {
-        self.queued.total()
+    pub(crate) fn backlog_bytes(&self) -> usize {
+        self.backlog.by_peer.total()
     }
 
+    /// Returns the size of the large responses that are being sent.
     #[cfg(test)]
     pub(crate) fn response_bytes(&self) -> usize {
-        self.responses.total()
-    }
-
-    /// Writes as much of a response as flow control allows. Removes the request if the requester
-    /// has stopped reading.
-    pub(crate) fn flush(&mut self, token: RequestToken, io: &mut Io<'_>) {
-        let Some(request) = self.requests.get_mut(&token) else { return };
-        let stream = request.stream;
-        let State::Responding { rest, written } = &mut request.state else {
-            // There is no response yet, but an empty write detects whether the requester has
-            // cancelled.
-            if io.transport.stream(stream).write(&[]).is_err() {
-                self.abandon(token, Reset::Dropped, io);
-            }
-            return;
-        };
-
-        match io.transport.stream(stream).write_part(rest, *written..rest.len()) {
-            Ok(len) => {
-                *written += len;
-                io.counters.request_bytes_out += len as u64;
-            }
-            Err(_) => {
-                self.abandon(token, Reset::Dropped, io);
-                return;
-            }
-        }
-
-        if *written == rest.len() && io.transport.stream(stream).is_header_sent() {
-            io.transport.stream(stream).finish();
-            self.unacknowledged.insert(stream);
-            self.release(token, io);
-        }
+        self.peers.values().map(|peer| peer.sending).sum()
     }
 
     /// Abandons a request because of a limit. `Refused` promises that no handler has run.
-    fn refuse(&mut self, token: RequestToken, io: &mut Io<'_>) {
+    fn refuse(&mut self, token: RequestToken, reason: Reset, io: &mut Io<'_>) {
         tracing::debug!(?token, "refusing request: quota exceeded or requester not live");
         io.counters.requests_refused += 1;
-
-        let state = self.requests.get(&token).map(|request| &request.state);
-        let has_run = !matches!(state, Some(State::Receiving(_) | State::Deferred(_)));
-        let reason = if has_run { Reset::Dropped } else { Reset::Refused };
         self.abandon(token, reason, io);
     }
 
@@ -414,10 +439,40 @@ impl IncomingRequests {
 
     /// Removes a request and its stream table entry, regardless of how the request ended.
     pub(crate) fn release(&mut self, token: RequestToken, io: &mut Io<'_>) {
-        let Some(request) = self.remove(token) else { return };
+        self.unblock(token);
+        let Some(request) = self.requests.remove(&token) else { return };
         io.streams.remove(request.stream);
-        if let (State::Handling, Purpose::Request) = (request.state, request.purpose) {
-            io.events.push_back(NodeEvent::Cancelled { token });
+
+        let source @ (flow, from) = &request.source;
+        let intake = &mut self.intakes[request.size()];
+        let peer = self.peers.entry(*from).or_default();
+        match &request.state {
+            State::Waiting => intake.dequeue(source, token),
+            State::Receiving(_) => {
+                intake.end_receiving(*from, token, request.cost());
+                intake.release(source, request.cost());
+            }
+            State::Handling => {
+                intake.release(source, request.cost());
+                if Purpose::of(flow) == Purpose::Request {
+                    io.events.push_back(NodeEvent::Cancelled { token });
+                }
+            }
+            State::Queued { rest, .. } => {
+                self.backlog.remove(source, token, rest.len());
+                peer.queued.remove(flow, token);
+            }
+            State::Responding(len) => {
+                self.backlog.remove(source, token, *len);
+                if Size::of(*len) == Size::Large {
+                    peer.sending -= len;
+                }
+            }
+        }
+
+        peer.count -= 1;
+        if peer.count == 0 {
+            self.peers.remove(from);
         }
     }
 }

@@ -61,11 +61,11 @@ impl<K: Ord + Copy> Ledger<K> {
         }
     }
 
-    /// Returns the largest entry of the member that uses the most memory.
-    pub(super) fn largest(&self) -> Option<(MemberId, K)> {
+    /// Returns the member that uses the most memory, with its largest entry and that entry's size.
+    pub(super) fn largest(&self) -> Option<(MemberId, K, usize)> {
         let (_, member) = self.sizes.last()?;
-        let (_, key) = self.accounts.get(member)?.entries.last()?;
-        Some((*member, *key))
+        let (size, key) = self.accounts.get(member)?.entries.last()?;
+        Some((*member, *key, *size))
     }
 }
 
@@ -80,12 +80,15 @@ mod tests {
         ledger.set(a, 1, 0, 50);
         ledger.set(b, 2, 0, 30);
         ledger.set(b, 3, 0, 10);
-        assert_eq!((ledger.total(), ledger.usage(&b), ledger.largest()), (90, 40, Some((a, 1))));
+        assert_eq!(
+            (ledger.total(), ledger.usage(&b), ledger.largest()),
+            (90, 40, Some((a, 1, 50)))
+        );
         ledger.set(b, 3, 10, 25);
-        assert_eq!(ledger.largest(), Some((b, 2)));
+        assert_eq!(ledger.largest(), Some((b, 2, 30)));
         ledger.set(b, 2, 30, 0);
         ledger.set(a, 1, 50, 0);
-        assert_eq!((ledger.total(), ledger.usage(&a), ledger.largest()), (25, 0, Some((b, 3))));
+        assert_eq!((ledger.total(), ledger.usage(&a), ledger.largest()), (25, 0, Some((b, 3, 25))));
         ledger.set(b, 3, 25, 0);
         assert_eq!((ledger.total(), ledger.largest()), (0, None));
         assert!(ledger.accounts.is_empty() && ledger.sizes.is_empty());

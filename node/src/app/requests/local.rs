@@ -7,7 +7,7 @@ use crate::{
         event::NodeEvent,
         io::Io,
     },
-    limits::{REQUEST_TIMEOUT_MAX, REQUESTS_OUT_MAX},
+    limits::{CALL_OVERHEAD, REQUEST_TIMEOUT_MAX},
     types::name::Name,
 };
 use bytes::Bytes;
@@ -20,13 +20,20 @@ use std::{
 /// Marks the token of a local request, whose other bits are the request's id.
 const LOCAL: u64 = 1 << 63;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LocalRequests {
+    /// Maximum number of requests. Their bodies go straight to the application.
+    capacity: usize,
     requests: BTreeMap<RequestId, Mono>,
     deadlines: BTreeSet<(Mono, RequestId)>,
 }
 
 impl LocalRequests {
+    pub(crate) fn new(outgoing_bytes: usize) -> Self {
+        let capacity = outgoing_bytes / CALL_OVERHEAD;
+        Self { capacity, requests: BTreeMap::new(), deadlines: BTreeSet::new() }
+    }
+
     /// Returns the local request that `token` belongs to, if any.
     pub(super) fn request_of(token: RequestToken) -> Option<RequestId> {
         (token.0 & LOCAL != 0).then_some(RequestId(token.0 & !LOCAL))
@@ -45,7 +52,7 @@ impl LocalRequests {
             io.events.push_back(NodeEvent::Reply { id, from: Some(from), result: Ok(body) });
             return Ok(());
         }
-        if self.requests.len() >= REQUESTS_OUT_MAX {
+        if self.requests.len() >= self.capacity {
             return Err(RequestError::Busy);
         }
 

@@ -1,21 +1,30 @@
 //! Requests. Each request uses one QUIC stream, has a timeout and produces exactly one result.
 //!
-//! The requester sends the body. The responder sends a status byte, followed by a body or a
-//! failure. The end of each half delimits its body. The link's certificate authenticates the
-//! requester. Either side resets the stream to cancel or refuse the request. Pings and application
-//! gossip are requests with other stream types.
+//! The requester sends a header with the body's size, and the body. The responder sends a status byte, followed
+//! by a body or a failure. The link's certificate authenticates the requester. Either side resets the stream to
+//! cancel or refuse the request. Pings and application gossip are requests with other stream types.
+//!
+//! Only the responder decides when it has capacity for a request:
+//!
+//! ```text
+//!  header, body ─► admitted ─────────────────────────────────────────────────────► handler ─► response
+//!       └────────► reset as busy ─► header that waits ─► queued ─► continue ─► body ───┘
+//! ```
+//!
+//! A request thus takes one round trip if there is capacity. Otherwise its body stays with the requester.
 //!
 //! An outgoing request crosses four layers:
 //!
 //! 1. **Client.** `Client::request` queues a call for the driver and awaits the response.
 //! 2. **Driver.** `Driver::on_call` passes it to [`Requests::send`].
-//! 3. **Application layer.** `OutgoingRequests::enqueue` waits in `Dials` for a link with stream
-//!    credit. `Session::open_ready` then opens a stream and writes the body.
-//! 4. **Transport.** quinn buffers the bytes until `Node::poll` calls `Transport::transmit`, which
+//! 3. **Application layer.** `OutgoingRequests::enqueue` waits in `Dials` for its share of a link.
+//!    `Session::open_ready` then opens a stream and sends the body.
+//! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the bytes until `Node::poll` calls `Transport::transmit`, which
 //!    returns the datagrams that the driver sends.
 
 mod gossip;
 mod incoming;
+mod intake;
 mod ledger;
 mod local;
 mod outgoing;
@@ -30,7 +39,10 @@ pub(super) use self::{
 };
 
 use super::stream_type;
-use crate::limits::{ECHO_MAX, GOSSIP_MAX, REQUEST_MAX};
+use crate::{
+    limits::{ECHO_MAX, GOSSIP_MAX, REQUEST_MAX},
+    types::flow::Flow,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -48,6 +60,14 @@ impl Purpose {
             Self::Request => stream_type::REQUEST,
             Self::Gossip => stream_type::GOSSIP,
             Self::Echo => stream_type::ECHO,
+        }
+    }
+
+    fn of(flow: &Flow) -> Self {
+        match flow.stream_type {
+            stream_type::GOSSIP => Self::Gossip,
+            stream_type::ECHO => Self::Echo,
+            _ => Self::Request,
         }
     }
 

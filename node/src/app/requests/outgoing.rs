@@ -5,21 +5,24 @@ use crate::{
     app::{
         Session,
         api::{Failure, RequestError, RequestId, RequestToken},
-        dials::{LinkUse, Waiter},
+        dials::{Class, LinkUse, Waiter},
         event::NodeEvent,
         io::{Io, Owner},
-        stream_type::{self, REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
+        stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
     },
-    limits::*,
+    diagnostics::stats::Queue,
+    limits::{fair::Budget, *},
     transport::{Read, Reset, StreamKey},
-    types::name::Name,
+    types::{
+        flow::{BySize, Flow, Size},
+        name::Name,
+    },
 };
 use bytes::{Buf, Bytes};
 use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    ops::Range,
     time::Duration,
 };
 
@@ -68,6 +71,10 @@ impl Requests<'_> {
     ///
     /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
     /// 64 bytes for [`Target::Echo`].
+    ///
+    /// The request waits in the node until the recipient has capacity for it. Beyond the recipient's share of
+    /// [`Limits::outgoing_bytes`](crate::Limits::outgoing_bytes), it fails at once with [`RequestError::Busy`].
+    /// That is back-pressure: send it again after the next reply.
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_named(to, Name::default(), body, timeout)
     }
@@ -98,7 +105,8 @@ impl Requests<'_> {
         } else if to.member() == Some(io.transport.me()) {
             parts.local_requests.send(id, (purpose, name), body, timeout, io)
         } else {
-            parts.outgoing.enqueue(id, to, (purpose, name), body, timeout, io)
+            let flow = Flow { stream_type: purpose.stream_type(), name };
+            parts.outgoing.enqueue(id, to, flow, body, timeout, io)
         };
         if let Err(error) = queued {
             io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Err(error) });
@@ -124,22 +132,26 @@ impl Requests<'_> {
             Some(id) => parts.local_requests.respond(id, response, io),
             None => parts.incoming.respond(token, response, io),
         }
+        self.0.open_ready();
     }
 }
 
 #[derive(Debug)]
 struct OutgoingRequest {
     to: Target,
+    /// The recipient to whose share of the budget the request is charged. `None` stands for all addresses.
+    account: Option<MemberId>,
+    flow: Flow,
     deadline: Mono,
     body: Bytes,
-    written: usize,
-    finished: bool,
     stream: Option<StreamKey>,
+    /// Number of streams that have been opened for the request.
+    attempts: u8,
+    /// Whether the body waits until the recipient asks for it.
+    waits: bool,
     response: Vec<u8>,
     /// Number of response bytes charged to the peer.
     charged: usize,
-    purpose: Purpose,
-    name: Name,
     #[cfg(test)]
     is_last_byte_withheld: bool,
 }
@@ -147,27 +159,61 @@ struct OutgoingRequest {
 impl OutgoingRequest {
     /// Returns the maximum response size, including the status byte.
     fn response_max(&self) -> usize {
-        1 + self.purpose.max()
+        1 + Purpose::of(&self.flow).max()
     }
 
-    /// Returns the range of the body that remains to be written.
-    fn remaining(&self) -> Range<usize> {
+    fn size(&self) -> Size {
+        Size::of(self.body.len())
+    }
+
+    fn cost(&self) -> usize {
+        CALL_OVERHEAD + self.body.len()
+    }
+
+    fn class(&self) -> Class {
+        Class::Requests(self.flow.clone(), self.size())
+    }
+
+    /// Sends the body. If the peer has stopped the stream, its reset says why.
+    fn send_body(&mut self, stream: StreamKey, io: &mut Io<'_>) {
+        self.waits = false;
+        io.counters.request_bytes_out += self.body.len() as u64;
+
+        let mut stream = io.transport.stream(stream);
         #[cfg(test)]
         if self.is_last_byte_withheld {
-            return self.written..self.body.len() - 1;
+            _ = stream.send_part(&self.flow, self.body.clone(), 0..self.body.len() - 1);
+            return;
         }
-        self.written..self.body.len()
+        if stream.send(&self.flow, self.body.clone()).is_ok() {
+            stream.finish();
+        }
+    }
+
+    /// Releases what the request holds on its link.
+    fn close(&mut self, is_answered: bool, io: &mut Io<'_>) {
+        let (Some(stream), Some(to)) = (self.stream.take(), self.to.member()) else { return };
+        io.streams.remove(stream);
+        io.uses.end(stream.link, LinkUse::Request, io.transport);
+        io.dials.on_closed(to, &self.class());
+
+        // The response may arrive before the request is fully sent, which would leave the sending half open.
+        let mut stream = io.transport.stream(stream);
+        let is_sent = !self.waits && stream.is_flushed() && stream.stopped().is_none();
+        #[cfg(test)]
+        let is_sent = is_sent && !self.is_last_byte_withheld;
+        if !(is_answered && is_sent) {
+            stream.abandon(Reset::Dropped);
+        }
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct OutgoingRequests {
-    capacity: usize,
     next: u64,
     requests: BTreeMap<RequestId, OutgoingRequest>,
     deadlines: BTreeSet<(Mono, RequestId)>,
-    /// Total size of all request bodies, in bytes.
-    bytes: usize,
+    budgets: BySize<Budget<Option<MemberId>, Flow>>,
     /// Memory used by partially received responses.
     responses: Ledger<RequestId>,
 }
@@ -175,11 +221,10 @@ pub(crate) struct OutgoingRequests {
 impl OutgoingRequests {
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            capacity,
             next: 0,
             requests: BTreeMap::new(),
             deadlines: BTreeSet::new(),
-            bytes: 0,
+            budgets: BySize::new(|_| Budget::new(capacity)),
             responses: Ledger::default(),
         }
     }
@@ -188,28 +233,41 @@ impl OutgoingRequests {
         Some(self.deadlines.first()?.0)
     }
 
-    pub(crate) fn capacity(&self) -> usize {
-        self.capacity
+    /// Returns the size of the requests in the fuller size class.
+    pub(crate) fn queue(&self) -> Queue {
+        let depth = self.budgets.iter().map(Budget::used).max().unwrap_or(0);
+        let limit =
+            self.budgets[Size::Large].capacity().saturating_add(CALL_OVERHEAD + REQUEST_MAX);
+        Queue { name: "outgoing request bytes", depth, limit }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.requests.len()
-    }
-
-    /// Admits a request and queues it until its recipient has a link with stream credit.
+    /// Admits a request and queues it for its share of the link to its recipient.
     fn enqueue(
         &mut self,
         id: RequestId,
         to: Target,
-        (purpose, name): (Purpose, Name),
+        flow: Flow,
         body: Bytes,
         timeout: Duration,
         io: &mut Io<'_>,
     ) -> Result<(), RequestError> {
-        if self.requests.len() >= self.capacity || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
-            return Err(RequestError::Busy);
-        }
+        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
+        let request = OutgoingRequest {
+            to,
+            account: to.member(),
+            flow,
+            deadline,
+            body,
+            stream: None,
+            attempts: 0,
+            waits: false,
+            response: Vec::new(),
+            charged: 0,
+            #[cfg(test)]
+            is_last_byte_withheld: false,
+        };
 
+        let budget = &mut self.budgets[request.size()];
         match to {
             // A ping is still sent, because it serves to check the membership verdict.
             Target::Member(member) if io.view.is_gone(&member) => {
@@ -218,30 +276,15 @@ impl OutgoingRequests {
             Target::Member(member) | Target::Echo(member) if io.is_unknown(&member) => {
                 return Err(RequestError::UnknownMember);
             }
+            _ if !budget.admits(&request.account, &request.flow) => return Err(RequestError::Busy),
             Target::Member(member) | Target::Echo(member) => {
-                io.dials.wait_for_stream(member, Waiter::Request(id))
+                io.dials.wait_for_stream(member, request.class(), Waiter::Request(id))
             }
             Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
         }
 
-        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
-        self.bytes += body.len();
+        budget.take(&request.account, &request.flow, request.cost());
         self.deadlines.insert((deadline, id));
-
-        let request = OutgoingRequest {
-            to,
-            deadline,
-            body,
-            written: 0,
-            finished: false,
-            stream: None,
-            response: Vec::new(),
-            charged: 0,
-            purpose,
-            name,
-            #[cfg(test)]
-            is_last_byte_withheld: false,
-        };
         self.requests.insert(id, request);
         Ok(())
     }
@@ -255,8 +298,8 @@ impl OutgoingRequests {
         io: &mut Io<'_>,
     ) {
         let id = self.next_id();
-        let kind = (Purpose::Gossip, Name::default());
-        let queued = self.enqueue(id, Target::Member(to), kind, content, timeout, io);
+        let flow = Flow::of_type(Purpose::Gossip.stream_type());
+        let queued = self.enqueue(id, Target::Member(to), flow, content, timeout, io);
         if let Err(error) = queued {
             tracing::debug!(%to, %error, "skipping gossip");
         }
@@ -272,8 +315,8 @@ impl OutgoingRequests {
 
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
+            io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
         }
-        io.dials.wait_for_stream(to, Waiter::Request(id));
     }
 
     fn next_id(&mut self) -> RequestId {
@@ -284,48 +327,48 @@ impl OutgoingRequests {
 
     /// Opens a stream for a request. Returns `true` on success.
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
-        let Some(request) = self.requests.get(&id) else { return false };
-        let purpose = request.purpose;
-        let header = stream_type::header(purpose.stream_type(), &request.name);
-        let Some(stream) = io.open_stream(to, header, Owner::Out(id)) else { return false };
+        let Some(request) = self.requests.get_mut(&id) else { return false };
+        let header =
+            Header { flow: request.flow.clone(), len: request.body.len(), waits: request.waits };
+        let Some(stream) = io.open_stream(to, &header, Owner::Out(id)) else { return false };
 
-        io.dials.remove_waiter(&to, Waiter::Request(id));
+        io.dials.on_opened(to, &request.class(), Waiter::Request(id));
         io.uses.begin(stream.link, LinkUse::Request, io.transport);
-        if let Some(request) = self.requests.get_mut(&id) {
-            request.stream = Some(stream);
-        }
-        io.counters.requests_out += u64::from(purpose != Purpose::Echo);
+        let is_counted = request.attempts == 0 && Purpose::of(&request.flow) != Purpose::Echo;
+        io.counters.requests_out += u64::from(is_counted);
 
-        self.write(id, io);
+        request.stream = Some(stream);
+        request.attempts += 1;
+        if !request.waits {
+            request.send_body(stream, io);
+        }
         true
     }
 
-    /// Writes as much of a request as flow control allows.
-    pub(crate) fn write(&mut self, id: RequestId, io: &mut Io<'_>) {
-        let Some(request) = self.requests.get_mut(&id) else { return };
-        let Some(stream) = request.stream else { return };
-        if request.finished {
-            // Only the response is outstanding. If the peer refuses the stream, the next read
-            // reports it.
-            io.streams.mark_readable(stream);
+    /// Ends or repeats a request whose recipient has stopped reading it.
+    pub(crate) fn on_writable(&mut self, id: RequestId, io: &mut Io<'_>) {
+        let Some(stream) = self.requests.get(&id).and_then(|request| request.stream) else {
             return;
+        };
+        if let Some(reason) = io.transport.stream(stream).stopped() {
+            self.on_reset(id, reason, io);
         }
+    }
 
-        match io.transport.stream(stream).write_part(&request.body, request.remaining()) {
-            Ok(written) => {
-                request.written += written;
-                io.counters.request_bytes_out += written as u64;
-            }
-            Err(_) => {
-                self.end(id, Err(RequestError::Refused), io);
-                return;
-            }
-        }
+    fn on_reset(&mut self, id: RequestId, reason: Reset, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        let Some(to) = request.to.member() else { return };
 
-        request.finished =
-            request.written == request.body.len() && io.transport.stream(stream).is_header_sent();
-        if request.finished {
-            io.transport.stream(stream).finish();
+        match reason {
+            Reset::Busy
+                if request.attempts < REQUEST_ATTEMPTS_MAX && request.response.is_empty() =>
+            {
+                request.close(false, io);
+                request.waits = true;
+                io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
+            }
+            Reset::Busy | Reset::Refused => self.end(id, Err(RequestError::Refused), io),
+            Reset::Dropped | Reset::Code(_) => self.end(id, Err(RequestError::Lost), io),
         }
     }
 
@@ -351,22 +394,26 @@ impl OutgoingRequests {
         io: &mut Io<'_>,
     ) -> usize {
         let Some(request) = self.requests.get_mut(&id) else { return 0 };
-        match io.transport.stream(stream).read(budget, &mut request.response) {
-            Read::Bytes(read) if request.response.len() <= request.response_max() => {
-                io.counters.request_bytes_in += read as u64;
-                self.charge_response(id, io);
-                return read;
+        let (read, outcome) = io.transport.stream(stream).read_all(budget, &mut request.response);
+        io.counters.request_bytes_in += read as u64;
+
+        if request.waits && request.response.first() == Some(&REPLY_CONTINUE) {
+            request.response.remove(0);
+            request.send_body(stream, io);
+        }
+
+        match outcome {
+            _ if request.response.len() > request.response_max() => {
+                self.end(id, Err(RequestError::ResponseTooLarge), io)
             }
-            Read::Bytes(_) => self.end(id, Err(RequestError::ResponseTooLarge), io),
             Read::Finished => {
                 let response = std::mem::take(&mut request.response);
                 self.end(id, parse(response.into()), io);
             }
-            Read::Reset(Reset::Refused) => self.end(id, Err(RequestError::Refused), io),
-            Read::Reset(_) => self.end(id, Err(RequestError::Lost), io),
-            Read::Blocked => {}
+            Read::Reset(reason) => self.on_reset(id, reason, io),
+            Read::Bytes(_) | Read::Blocked => self.charge_response(id, io),
         }
-        0
+        read
     }
 
     /// Charges the buffered response bytes to the responder. Exceeding the per-peer limit drops
@@ -383,7 +430,7 @@ impl OutgoingRequests {
             self.end(id, Err(RequestError::Lost), io);
         }
         while self.responses.total() > RESPONSE_BYTES_TOTAL {
-            let Some((_, largest)) = self.responses.largest() else { return };
+            let Some((_, largest, _)) = self.responses.largest() else { return };
             self.end(largest, Err(RequestError::Lost), io);
         }
     }
@@ -409,9 +456,9 @@ impl OutgoingRequests {
         result: Result<Bytes, RequestError>,
         io: &mut Io<'_>,
     ) {
-        let Some(request) = self.requests.remove(&id) else { return };
+        let Some(mut request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
-        self.bytes -= request.body.len();
+        self.budgets[request.size()].release(&request.account, &request.flow, request.cost());
 
         let from = request.to.member();
         tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
@@ -420,22 +467,14 @@ impl OutgoingRequests {
         }
 
         match (request.stream, request.to) {
-            (Some(stream), _) => {
-                io.streams.remove(stream);
-                // The response may arrive before the request is fully sent, which would leave the
-                // sending half open.
-                if result.is_err() || !request.finished {
-                    io.transport.stream(stream).abandon(Reset::Dropped);
-                }
-                io.uses.end(stream.link, LinkUse::Request, io.transport);
-            }
+            (Some(_), _) => request.close(result.is_ok(), io),
             (None, Target::Member(to) | Target::Echo(to)) => {
-                io.dials.remove_waiter(&to, Waiter::Request(id))
+                io.dials.remove_waiter(&to, &request.class(), Waiter::Request(id))
             }
             (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
 
-        match (request.purpose, from, result) {
+        match (Purpose::of(&request.flow), from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
                 io.events.push_back(NodeEvent::Reply { id, from, result });
             }
@@ -443,11 +482,6 @@ impl OutgoingRequests {
                 io.events.push_back(NodeEvent::GossipReply { from, body })
             }
             (Purpose::Gossip, ..) => {}
-        }
-
-        // A waiting request may now fit within the per-peer limit.
-        if let Some(to) = from {
-            io.dials.set_ready(to);
         }
     }
 }

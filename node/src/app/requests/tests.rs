@@ -1,9 +1,14 @@
 //! Tests of requests between a few members, in virtual time.
 
 use crate::{
-    app::{stream_type::REPLY_BODY, *},
+    Name,
+    app::{
+        stream_type::{Header, REPLY_BODY},
+        *,
+    },
     limits::*,
-    transport::tests::world::{World, addr, authority, id, identity},
+    transport::tests::world::{RTT, World, addr, authority, id, identity},
+    types::flow::Flow,
 };
 use bytes::Bytes;
 use ifrit_core::LinkError;
@@ -11,6 +16,25 @@ use ifrit_core::MemberId;
 use std::{net::SocketAddr, time::Duration};
 
 const LONG: Duration = Duration::from_secs(30);
+/// Number of requests of one topic that are in flight to one peer.
+const IN_FLIGHT: usize = REQUESTS_PER_PEER / 2;
+
+/// Returns the first bytes of a request with a body of `len` bytes.
+fn header(stream_type: u8, len: usize) -> Vec<u8> {
+    Header { flow: Flow::of_type(stream_type), len, waits: false }.encode().into()
+}
+
+fn send_to_topic(world: &mut World, from: u8, topic: &str, len: usize) -> RequestId {
+    let topic = Name::new(topic).expect("topic is valid");
+    world.session(from).requests().send_named(id(2), topic, vec![7; len].into(), LONG * 10)
+}
+
+/// Sends a request that lacks its last byte. There must be no link yet, so that nothing has been sent.
+fn send_incomplete(world: &mut World, from: u8, len: usize) -> RequestId {
+    let request = send_request(world, from, 2, &vec![7; len], Duration::from_secs(600));
+    world.end(from).app.parts.outgoing.withhold_last_byte(request);
+    request
+}
 
 fn send_request(world: &mut World, from: u8, to: u8, body: &[u8], timeout: Duration) -> RequestId {
     world.session(from).requests().send(id(to), Bytes::copy_from_slice(body), timeout)
@@ -228,16 +252,13 @@ fn lost_link_fails_pending_requests() {
 #[test]
 fn requests_beyond_stream_credit_are_queued() {
     let mut world = World::new(2);
-    let total = REQUESTS_PER_PEER * 2;
+    let total = IN_FLIGHT * 2;
     let requests: Vec<_> =
         (0..total).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
     let mut answered = 0;
     while answered < total {
         world.until(|world| received(world, 2).len() > answered);
-        assert!(
-            received(&mut world, 2).len() - answered <= REQUESTS_PER_PEER,
-            "stream credit exceeded"
-        );
+        assert!(received(&mut world, 2).len() - answered <= IN_FLIGHT, "stream credit exceeded");
         for (token, ..) in received(&mut world, 2).split_off(answered) {
             respond(&mut world, 2, token, Ok(vec![1]));
             answered += 1;
@@ -250,29 +271,77 @@ fn requests_beyond_stream_credit_are_queued() {
 }
 
 #[test]
-fn single_peer_cannot_exhaust_memory() {
-    let mut world = World::pair();
-    let requests: Vec<_> = (0..8)
-        .map(|_| send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX - 1], LONG * 10))
+fn requests_beyond_a_share_of_the_memory_wait_at_their_sender() {
+    // One sender can hold a third of the budget at either end, so it takes several to exceed a topic's half.
+    let mut world = World::new(5);
+    let senders = [1, 3, 4, 5];
+    let requests: Vec<_> = senders
+        .into_iter()
+        .flat_map(|n| [n; 16])
+        .map(|n| (n, send_to_topic(&mut world, n, "put", REQUEST_MAX)))
         .collect();
-    for request in &requests[4..] {
-        world.until(|world| !results(world, 1, *request).is_empty());
+
+    world.run(Duration::from_secs(20));
+    let admitted = received(&mut world, 2).len();
+    assert!((16..=REQUEST_BYTES_TOTAL / REQUEST_MAX / 2).contains(&admitted), "{admitted}");
+
+    // Another topic is not affected.
+    let other = send_to_topic(&mut world, 1, "other", REQUEST_MAX);
+    world.until(|world| received(world, 2).len() > admitted);
+
+    for answered in 0..=requests.len() {
+        world.until(|world| received(world, 2).len() > answered);
+        let token = received(&mut world, 2)[answered].0;
+        respond(&mut world, 2, token, Ok(vec![1]));
     }
-    let accepted = received(&mut world, 2).len();
-    let refused = requests
-        .iter()
-        .filter(|r| results(&mut world, 1, **r) == [Err(RequestError::Refused)])
-        .count();
-    assert!(
-        accepted <= REQUEST_BYTES_PER_PEER / REQUEST_MAX && accepted + refused == 8,
-        "{accepted} {refused}"
-    );
+    for (n, request) in requests.into_iter().chain([(1, other)]) {
+        world.until(|world| !results(world, n, request).is_empty());
+        assert_eq!(results(&mut world, n, request), [Ok(vec![1])]);
+    }
+}
+
+#[test]
+fn hung_peer_exhausts_only_its_own_share_of_the_outgoing_budget() {
+    let mut world = World::new(3);
+    let is_busy = |world: &mut World, to| {
+        let request = send_request(world, 1, to, &[7; SMALL_MAX], LONG);
+        world.settle();
+        results(world, 1, request) == [Err(RequestError::Busy)]
+    };
+
+    let admitted = (0..).take_while(|_| !is_busy(&mut world, 2)).count();
+    let bytes = admitted * (CALL_OVERHEAD + SMALL_MAX);
+    assert!(bytes < Limits::default().outgoing_bytes / 2, "{admitted}");
+    assert!(!is_busy(&mut world, 3));
+}
+
+#[test]
+fn small_response_overtakes_large_ones() {
+    let mut world = World::pair();
+    for _ in 0..8 {
+        send_to_topic(&mut world, 1, "download", 1);
+    }
+    let small = send_to_topic(&mut world, 1, "heartbeat", 2);
+    world.until(|world| received(world, 2).len() == 9);
+
+    let (large, small_token): (Vec<_>, Vec<_>) =
+        received(&mut world, 2).into_iter().partition(|(_, _, body)| body.len() == 1);
+    for (token, ..) in large {
+        respond(&mut world, 2, token, Ok(vec![7; REQUEST_MAX]));
+    }
+    world.run(RTT * 10);
+
+    let before = world.now;
+    respond(&mut world, 2, small_token[0].0, Ok(vec![1]));
+    world.until(|world| !results(world, 1, small).is_empty());
+    assert!(world.now.since(before) <= RTT * 2, "{:?}", world.now.since(before));
+    assert!(world.end(2).app.parts.incoming.backlog_bytes() > 0, "downloads should be in progress");
 }
 
 #[test]
 fn stream_of_unknown_type_is_refused() {
     let mut world = World::pair();
-    let stream = world.end(1).transport.open_raw(id(2)).expect("stream credit is available");
+    let stream = world.end(1).transport.open_stream(&id(2)).expect("stream credit is available");
     assert_eq!(world.end(1).transport.stream(stream).write(&[200, 1, 2, 3]), Ok(4));
     world.until(|world| world.end(2).app.counters().streams_refused == 1);
     world.until(|world| world.end(1).transport.stream(stream).write(b"more").is_err());
@@ -288,10 +357,9 @@ fn stalled_requests_do_not_block_lanes() {
     let mut world = World::pair();
     // The peer opens as many streams as it is allowed and sends a partial request on each.
     let mut open = 0;
-    while let Some(stream) = world.end(1).transport.open_raw(id(2)) {
-        assert!(
-            world.end(1).transport.stream(stream).write(&[stream_type::REQUEST; 40_000]).is_ok()
-        );
+    while let Some(stream) = world.end(1).transport.open_stream(&id(2)) {
+        let bytes = [header(stream_type::REQUEST, 50_000), vec![7; 40_000]].concat();
+        assert!(world.end(1).transport.stream(stream).write(&bytes).is_ok());
         open += 1;
     }
     assert_eq!(open, STREAMS_IDLE);
@@ -313,7 +381,7 @@ fn stalled_requests_do_not_block_lanes() {
 #[test]
 fn unsent_requests_survive_link_loss() {
     let mut world = World::pair();
-    let total = REQUESTS_PER_PEER + 8;
+    let total = IN_FLIGHT + 8;
     let requests: Vec<_> = (0..total).map(|_| send_request(&mut world, 1, 2, b"?", LONG)).collect();
     world.until(|world| received(world, 2).len() >= 8);
     let sent = world.end(1).app.counters().requests_out as usize;
@@ -328,7 +396,7 @@ fn unsent_requests_survive_link_loss() {
 
 /// Sends more requests than a link carries at once, and returns the last one.
 fn queue_requests(world: &mut World) -> RequestId {
-    for _ in 0..REQUESTS_PER_PEER {
+    for _ in 0..IN_FLIGHT {
         send_request(world, 1, 2, b"?", LONG * 10);
     }
     send_request(world, 1, 2, b"last", LONG * 10)
@@ -416,7 +484,7 @@ fn unread_responses_do_not_starve_other_peers() {
     let mut world = World::new(8);
     fill_with_unread_responses(&mut world, 3, 8, RESPONSE_QUEUE_BYTES / REQUEST_MAX / 5);
     let incoming = &world.end(2).app.parts.incoming;
-    let responses = incoming.response_bytes() + incoming.queued_bytes();
+    let responses = incoming.backlog_bytes();
     assert!(
         responses <= RESPONSE_QUEUE_BYTES && responses > RESPONSE_QUEUE_BYTES - 2 * REQUEST_MAX,
         "{responses}"
@@ -441,12 +509,12 @@ fn incomplete_requests_do_not_starve_other_peers() {
     // Members 3 to 22 each send four requests without the last byte and keep their links open.
     for n in 3..=22 {
         for _ in 0..4 {
-            let request =
-                send_request(&mut world, n, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
-            world.end(n).app.parts.outgoing.withhold_last_byte(request);
+            send_incomplete(&mut world, n, REQUEST_MAX);
         }
     }
-    world.until(|world| world.end(2).app.buffered_bytes().0 > REQUEST_BYTES_TOTAL - REQUEST_MAX);
+    world.run(Duration::from_secs(20));
+    assert!(world.end(2).app.buffered_bytes().0 > REQUEST_BYTES_TOTAL / 3);
+
     let request = send_request(&mut world, 1, 2, &vec![1; REQUEST_MAX], LONG);
     let token = wait_for_request(&mut world, 2);
     respond(&mut world, 2, token, Ok(vec![1]));
@@ -487,9 +555,8 @@ fn incomplete_responses_are_bounded() {
 #[test]
 fn response_to_partial_request_leaves_no_stream_open() {
     let mut world = World::new(2);
-    let request = send_request(&mut world, 1, 2, &[7; 1000], LONG);
-    world.end(1).app.parts.outgoing.withhold_last_byte(request);
-    world.until(|world| world.end(2).app.buffered_bytes().0 == 999);
+    let request = send_incomplete(&mut world, 1, 1000);
+    world.until(|world| world.end(2).app.counters().request_bytes_in == 999);
     let stream = world.end(2).app.parts.incoming.streams()[0];
     assert_eq!(world.end(2).transport.stream(stream).write(&[REPLY_BODY]), Ok(1));
     world.end(2).transport.stream(stream).finish();
@@ -596,8 +663,9 @@ fn echo_is_handled_without_notifying_application() {
 fn recipient_refuses_oversized_body() {
     for (len, refused) in [(ECHO_MAX, 0), (ECHO_MAX + 1, 1)] {
         let mut world = World::pair();
-        let stream = world.end(1).transport.open_raw(id(2)).expect("stream credit is available");
-        let bytes = vec![stream_type::ECHO; 1 + len];
+        let stream =
+            world.end(1).transport.open_stream(&id(2)).expect("stream credit is available");
+        let bytes = [header(stream_type::ECHO, len), vec![7; len]].concat();
         assert_eq!(world.end(1).transport.stream(stream).write(&bytes), Ok(bytes.len()));
         world.run(Duration::from_secs(1));
         assert_eq!(world.end(2).app.counters().requests_refused, refused);
@@ -611,9 +679,10 @@ fn recipient_limits_open_requests_per_peer() {
     world.until(|world| {
         let transport = &mut world.end(1).transport;
         while opened <= REQUESTS_FROM_PEER
-            && let Some(stream) = transport.open_raw(id(2))
+            && let Some(stream) = transport.open_stream(&id(2))
         {
-            assert_eq!(transport.stream(stream).write(&[stream_type::ECHO]), Ok(1));
+            let header = Header { flow: Flow::of_type(stream_type::ECHO), len: 1, waits: true };
+            assert_eq!(transport.stream(stream).write(&header.encode()), Ok(5));
             opened += 1;
         }
         opened > REQUESTS_FROM_PEER

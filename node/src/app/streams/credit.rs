@@ -18,6 +18,7 @@ use crate::{
     },
     limits::*,
     transport::{LinkKey, Read, Reset, StreamKey},
+    types::flow::Flow,
 };
 use ifrit_core::MemberId;
 use std::collections::BTreeMap;
@@ -90,8 +91,6 @@ struct LinkCredit {
     extended_streams: u64,
     /// Grants that have not been sent yet.
     pending: BTreeMap<StreamKey, u64>,
-    /// Unwritten bytes of the grant that is being sent on `send_stream`.
-    send_buf: Vec<u8>,
     send_stream: Option<StreamKey>,
     /// The peer's credit stream. An incomplete grant is buffered in `recv_buf`.
     recv_stream: Option<StreamKey>,
@@ -110,8 +109,8 @@ impl Credit {
     /// Returns the number of bytes by which a window of the given size may grow.
     fn max_growth(&self, link: LinkKey, size: u64) -> u64 {
         let peer_extra = self.links.get(&link).map_or(0, |share| share.extra);
-        let left = (STREAM_EXTRA_WINDOW_TOTAL - self.extra) as usize;
-        let share = fair_share(STREAM_EXTRA_WINDOW_PER_PEER as usize, left, 2) as u64;
+        let left = STREAM_EXTRA_WINDOW_TOTAL - self.extra;
+        let share = STREAM_EXTRA_WINDOW_PER_PEER.min(left.div_ceil(2));
         size.min(STREAM_WINDOW_MAX - size).min(share.saturating_sub(peer_extra))
     }
 
@@ -163,35 +162,31 @@ impl Credit {
         io.uses.set_extra_window(key.link, share.extra, io.transport);
     }
 
-    /// Sends as many of a link's pending grants as flow control allows. Discards them if the peer
-    /// refuses the credit stream.
+    /// Sends a link's pending grants, unless earlier ones are still queued. Discards them if the peer has stopped
+    /// the credit stream.
     pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
-        let Some(share) = self.links.get_mut(&link) else { return };
-        loop {
-            if share.send_buf.is_empty() {
-                let Some((key, granted)) = share.pending.pop_first() else { return };
-                share.send_buf = encode(key.number(), granted);
-            }
+        let Some(share) = self.links.get_mut(&link).filter(|share| !share.pending.is_empty())
+        else {
+            return;
+        };
+        let flow = Flow::of_type(stream_type::CREDIT);
 
-            if share.send_stream.is_none() {
-                share.send_stream = io.transport.open_stream_on(link, vec![stream_type::CREDIT]);
-                if let Some(key) = share.send_stream {
-                    io.streams.insert(key, Owner::Credit(to));
-                }
+        let mut bytes = Vec::new();
+        let key = match share.send_stream {
+            Some(key) if io.transport.stream(key).is_flushed() => key,
+            Some(_) => return,
+            None => {
+                let Some(key) = io.transport.open_stream_on(link) else { return };
+                io.streams.insert(key, Owner::Credit(to));
+                bytes.push(stream_type::CREDIT);
+                *share.send_stream.insert(key)
             }
-            let Some(send_stream) = share.send_stream else { return };
+        };
 
-            match io.transport.stream(send_stream).write(&share.send_buf) {
-                Ok(0) => return,
-                Ok(written) => {
-                    share.send_buf.drain(..written);
-                }
-                Err(_) => {
-                    share.pending.clear();
-                    return;
-                }
-            }
+        for (stream, granted) in std::mem::take(&mut share.pending) {
+            bytes.extend(encode(stream.number(), granted));
         }
+        _ = io.transport.stream(key).send(&flow, bytes.into());
     }
 
     /// Accepts the peer's credit stream. Returns `None` if the link already has one.

@@ -14,7 +14,7 @@ use crate::{
         event::{NodeEvent, StreamEvent},
         io::Io,
     },
-    limits::{STREAM_BYTES_PER_PEER, STREAM_BYTES_TOTAL, STREAM_MESSAGE_MAX},
+    limits::{SMALL_MAX, STREAM_BYTES_PER_PEER, STREAM_BYTES_TOTAL, STREAM_MESSAGE_MAX},
 };
 use bytes::Bytes;
 use ifrit_core::MemberId;
@@ -127,6 +127,10 @@ impl Framing {
             return streams.check_sending(id, io).map(|()| Sent::Complete);
         };
 
+        if message.written == 0 && !streams.poll_ready(id, io) {
+            return Ok(Sent::Pending);
+        }
+
         let result = loop {
             let (part, from) = match message.written.checked_sub(PREFIX) {
                 Some(written) => (&message.body, written),
@@ -219,7 +223,8 @@ impl Framing {
         streams: &mut Messages,
         io: &mut Io<'_>,
     ) -> bool {
-        let fits = self.reserved.get(&peer).copied().unwrap_or(0) + len <= STREAM_BYTES_PER_PEER;
+        let reserved = self.reserved.get(&peer).copied().unwrap_or(0);
+        let fits = len <= SMALL_MAX || reserved + len <= STREAM_BYTES_PER_PEER;
         while fits && self.reserved_total + len > STREAM_BYTES_TOTAL {
             if !self.evict(streams, io) {
                 break;

@@ -11,14 +11,14 @@ use super::credit::{Credit, Window};
 use crate::{
     app::{
         api::{StreamError, StreamId},
-        dials::{LinkUse, Waiter},
+        dials::{Class, LinkUse, Waiter},
         event::{NodeEvent, StreamEvent},
         io::{Io, Owner},
-        stream_type,
+        stream_type::{self, Header},
     },
-    limits::*,
+    limits::{fair::Budget, *},
     transport::{Read, Reset, StreamKey},
-    types::name::Name,
+    types::{flow::Flow, name::Name},
 };
 use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono};
@@ -49,15 +49,13 @@ enum HalfState {
 #[derive(Debug)]
 struct AppStream {
     peer: MemberId,
-    name: Name,
+    flow: Flow,
     /// The side that opened the stream: [`LinkUse::LocalStream`] or [`LinkUse::RemoteStream`].
     initiator: LinkUse,
     /// The QUIC stream, or `None` while waiting for a link.
     key: Option<StreamKey>,
     sending: HalfState,
     receiving: HalfState,
-    /// Whether the application finished the stream before its type byte was written.
-    is_finish_pending: bool,
     /// Whether the last write was incomplete, so that the application is waiting for `Writable`.
     blocked: bool,
     /// Whether `Readable` has been reported and the application has not drained the stream since.
@@ -75,27 +73,39 @@ impl AppStream {
     /// Returns `true` if the stream counts towards [`Messages::unfinished`].
     fn is_unfinished(&self) -> bool {
         match self.sending {
-            HalfState::Open => self.initiator == LinkUse::RemoteStream || self.is_finish_pending,
+            HalfState::Open => self.initiator == LinkUse::RemoteStream,
             HalfState::Finishing => true,
             HalfState::Closed => false,
         }
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Messages {
     next: u64,
     streams: BTreeMap<StreamId, AppStream>,
     deadlines: BTreeSet<(Mono, StreamId)>,
-    /// Number of streams per peer, as `[locally opened, remotely opened]`.
-    per_peer: BTreeMap<MemberId, [usize; 2]>,
-    total: [usize; 2],
+    /// The numbers of streams that were opened locally, including those that wait, and by peers.
+    outgoing: Budget<MemberId, Flow>,
+    incoming: Budget<MemberId, Flow>,
     /// Streams that could not be read because the turn's budget was exhausted.
     deferred: BTreeSet<StreamId>,
     pub(crate) credit: Credit,
 }
 
 impl Messages {
+    pub(crate) fn new(outgoing_bytes: usize) -> Self {
+        Self {
+            next: 0,
+            streams: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            outgoing: Budget::new(outgoing_bytes / CALL_OVERHEAD),
+            incoming: Budget::new(STREAMS_TOTAL),
+            deferred: BTreeSet::new(),
+            credit: Credit::default(),
+        }
+    }
+
     pub(crate) fn deadline(&self) -> Option<Mono> {
         Some(self.deadlines.first()?.0)
     }
@@ -110,30 +120,27 @@ impl Messages {
         if stream.sending == HalfState::Open { Ok(()) } else { Err(StreamError::Closed) }
     }
 
-    fn is_full(&self, peer: &MemberId, initiator: LinkUse) -> bool {
-        let side = side_index(initiator);
-        let count = self.per_peer.get(peer).map_or(0, |counts| counts[side]);
-        let left = STREAMS_TOTAL - self.total[side];
-        match initiator {
-            LinkUse::RemoteStream => count >= fair_share(STREAMS_FROM_PEER, left, 2),
-            _ => count >= STREAMS_PER_PEER || left == 0,
-        }
+    fn budget(&mut self, initiator: LinkUse) -> &mut Budget<MemberId, Flow> {
+        if initiator == LinkUse::RemoteStream { &mut self.incoming } else { &mut self.outgoing }
     }
 
-    fn add(&mut self, peer: MemberId, initiator: LinkUse, key: Option<StreamKey>) -> StreamId {
-        let side = side_index(initiator);
-        self.per_peer.entry(peer).or_default()[side] += 1;
-        self.total[side] += 1;
+    fn add(
+        &mut self,
+        peer: MemberId,
+        flow: Flow,
+        initiator: LinkUse,
+        key: Option<StreamKey>,
+    ) -> StreamId {
+        self.budget(initiator).take(&peer, &flow, 1);
 
         let id = self.next_id();
         let stream = AppStream {
             peer,
-            name: Name::default(),
+            flow,
             initiator,
             key,
             sending: HalfState::Open,
             receiving: HalfState::Open,
-            is_finish_pending: false,
             blocked: false,
             is_readable_reported: false,
             deadline: None,
@@ -149,20 +156,21 @@ impl Messages {
         id
     }
 
-    fn remove(&mut self, id: StreamId) -> Option<AppStream> {
+    fn remove(&mut self, id: StreamId, io: &mut Io<'_>) -> Option<AppStream> {
         let stream = self.streams.remove(&id)?;
         self.deferred.remove(&id);
         if let Some(at) = stream.deadline {
             self.deadlines.remove(&(at, id));
         }
 
-        let side = side_index(stream.initiator);
-        self.total[side] -= 1;
-        if let Some(counts) = self.per_peer.get_mut(&stream.peer) {
-            counts[side] -= 1;
-            if *counts == [0; 2] {
-                self.per_peer.remove(&stream.peer);
+        self.budget(stream.initiator).release(&stream.peer, &stream.flow, 1);
+        let class = Class::Streams(stream.flow.clone());
+        match (stream.initiator, stream.key) {
+            (LinkUse::LocalStream, Some(_)) => io.dials.on_closed(stream.peer, &class),
+            (LinkUse::LocalStream, None) => {
+                io.dials.remove_waiter(&stream.peer, &class, Waiter::Stream(id))
             }
+            _ => {}
         }
         Some(stream)
     }
@@ -176,9 +184,10 @@ impl Messages {
         is_closed: bool,
         io: &mut Io<'_>,
     ) -> StreamId {
+        let flow = Flow { stream_type: stream_type::MESSAGES, name };
         let error = if is_closed {
             Some(StreamError::Stopped)
-        } else if self.is_full(&to, LinkUse::LocalStream) {
+        } else if !self.outgoing.admits(&to, &flow) {
             Some(StreamError::Busy)
         } else if io.is_unknown(&to) {
             Some(StreamError::UnknownMember)
@@ -194,15 +203,14 @@ impl Messages {
             return id;
         }
 
-        let id = self.add(to, LinkUse::LocalStream, None);
+        let id = self.add(to, flow.clone(), LinkUse::LocalStream, None);
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         self.deadlines.insert((deadline, id));
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.deadline = Some(deadline);
-            stream.name = name;
         }
 
-        io.dials.wait_for_stream(to, Waiter::Stream(id));
+        io.dials.wait_for_stream(to, Class::Streams(flow), Waiter::Stream(id));
         id
     }
 
@@ -210,10 +218,10 @@ impl Messages {
     /// there is no stream credit.
     pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let Some(stream) = self.streams.get(&id) else { return false };
-        let header = stream_type::header(stream_type::MESSAGES, &stream.name);
-        let Some(key) = io.open_stream(to, header, Owner::Messages(id)) else { return false };
+        let header = Header::of(stream.flow.clone());
+        let Some(key) = io.open_stream(to, &header, Owner::Messages(id)) else { return false };
 
-        io.dials.remove_waiter(&to, Waiter::Stream(id));
+        io.dials.on_opened(to, &Class::Streams(header.flow), Waiter::Stream(id));
         io.uses.begin(key.link, LinkUse::LocalStream, io.transport);
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.key = Some(key);
@@ -230,8 +238,7 @@ impl Messages {
 
     /// Removes an outgoing stream that failed to open, and reports the error.
     pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
-        if let Some(stream) = self.remove(id) {
-            io.dials.remove_waiter(&stream.peer, Waiter::Stream(id));
+        if self.remove(id, io).is_some() {
             let failed = StreamEvent::Connected { id, result: Err(error) };
             io.events.push_back(NodeEvent::Stream(failed));
         }
@@ -242,14 +249,17 @@ impl Messages {
         &mut self,
         key: StreamKey,
         from: MemberId,
-        name: Name,
+        flow: Flow,
         io: &mut Io<'_>,
     ) -> Option<Owner> {
-        if self.is_full(&from, LinkUse::RemoteStream) || !io.view.admits(&from) {
+        let has_capacity = self.incoming.admits(&from, &flow)
+            && self.incoming.held_by_group(&from) < STREAMS_FROM_PEER;
+        if !has_capacity || !io.view.admits(&from) {
             return None;
         }
 
-        let id = self.add(from, LinkUse::RemoteStream, Some(key));
+        let name = flow.name.clone();
+        let id = self.add(from, flow, LinkUse::RemoteStream, Some(key));
         io.uses.begin(key.link, LinkUse::RemoteStream, io.transport);
 
         tracing::trace!(?id, %from, "accepted stream");
@@ -324,7 +334,19 @@ impl Messages {
         }
     }
 
-    /// Writes as much of `message` as flow control allows, starting at offset `from`.
+    /// Returns `true` if a stream may start another message. Otherwise, `Writable` follows. Only one message is
+    /// queued in the transport, however much credit the peer grants.
+    pub(crate) fn poll_ready(&mut self, id: StreamId, io: &mut Io<'_>) -> bool {
+        let Some(stream) = self.streams.get_mut(&id) else { return true };
+        let Some(key) = stream.key else { return true };
+
+        // After a stop, the write reports the error.
+        let mut quic = io.transport.stream(key);
+        stream.blocked = !quic.is_flushed() && quic.stopped().is_none();
+        !stream.blocked
+    }
+
+    /// Sends as much of `message` as the stream's credit allows, starting at offset `from`.
     pub(crate) fn write(
         &mut self,
         id: StreamId,
@@ -334,15 +356,16 @@ impl Messages {
     ) -> Result<usize, StreamError> {
         let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
-        if stream.sending != HalfState::Open || stream.is_finish_pending {
+        if stream.sending != HalfState::Open {
             return Err(StreamError::Closed);
         }
 
         let left = message.len().saturating_sub(from);
         let begin = message.len() - left;
-        let part = begin..begin + stream.window.send_capacity(left);
-        match io.transport.stream(key).write_part(message, part) {
-            Ok(written) => {
+        let written = stream.window.send_capacity(left);
+        let part = begin..begin + written;
+        match io.transport.stream(key).send_part(&stream.flow, message.clone(), part) {
+            Ok(()) => {
                 stream.window.on_written(written);
                 io.counters.stream_bytes_out += written as u64;
                 stream.blocked = written < left;
@@ -378,13 +401,8 @@ impl Messages {
             return Err(cause.into());
         }
 
-        // The peer cannot dispatch the stream without its type byte, so send that byte before
-        // finishing.
-        stream.is_finish_pending = !io.transport.stream(key).is_header_sent();
-        if !stream.is_finish_pending {
-            stream.sending = HalfState::Finishing;
-            io.transport.stream(key).finish();
-        }
+        stream.sending = HalfState::Finishing;
+        io.transport.stream(key).finish();
         Ok(())
     }
 
@@ -435,7 +453,7 @@ impl Messages {
         }
 
         if let Some(cause) = io.transport.stream(key).stopped() {
-            if stream.sending == HalfState::Finishing || stream.is_finish_pending {
+            if stream.sending == HalfState::Finishing {
                 let failed = StreamEvent::Delivered { id, result: Err(cause.into()) };
                 io.events.push_back(NodeEvent::Stream(failed));
                 self.on_stopped(id, io);
@@ -447,13 +465,7 @@ impl Messages {
             return;
         }
 
-        // An empty write sends what remains of the header.
-        let _ = io.transport.stream(key).write(&[]);
-        if stream.is_finish_pending && io.transport.stream(key).is_header_sent() {
-            stream.is_finish_pending = false;
-            stream.sending = HalfState::Finishing;
-            io.transport.stream(key).finish();
-        } else if stream.blocked {
+        if stream.blocked {
             stream.blocked = false;
             io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
         }
@@ -488,7 +500,7 @@ impl Messages {
             return;
         }
 
-        let Some(stream) = self.remove(id) else { return };
+        let Some(stream) = self.remove(id, io) else { return };
         if let Some(key) = stream.key {
             io.streams.remove(key);
             self.credit.release(key, &stream.window, io);
@@ -499,7 +511,7 @@ impl Messages {
     /// Handles the loss of a stream's link. The QUIC stream has already been removed from the
     /// stream table.
     pub(crate) fn on_lost(&mut self, id: StreamId, cause: StreamError, io: &mut Io<'_>) {
-        if self.remove(id).is_some() {
+        if self.remove(id, io).is_some() {
             io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: cause }));
         }
     }
@@ -547,20 +559,15 @@ impl Messages {
 
     #[cfg(test)]
     pub(crate) fn count(&self) -> [usize; 2] {
-        assert_eq!(self.total[0] + self.total[1], self.streams.len());
-        assert_eq!(self.per_peer.values().flatten().sum::<usize>(), self.streams.len());
-        self.total
+        let counts = [self.outgoing.used(), self.incoming.used()];
+        assert_eq!(counts[0] + counts[1], self.streams.len());
+        counts
     }
 
     #[cfg(test)]
     pub(crate) fn window(&mut self, id: StreamId) -> Option<&mut Window> {
         self.streams.get_mut(&id).map(|stream| &mut stream.window)
     }
-}
-
-/// Returns the index of the side that opened a stream in the stream counts of [`Messages`].
-fn side_index(initiator: LinkUse) -> usize {
-    usize::from(initiator == LinkUse::RemoteStream)
 }
 
 /// Returns the error for a stream that no longer exists. The cause may be in an event that the
@@ -581,7 +588,7 @@ fn close_reason(id: StreamId, io: &Io<'_>) -> StreamError {
 impl From<Reset> for StreamError {
     fn from(cause: Reset) -> Self {
         match cause {
-            Reset::Refused => Self::Refused,
+            Reset::Refused | Reset::Busy => Self::Refused,
             Reset::Dropped => Self::Lost,
             Reset::Code(code) => Self::Reset { code },
         }

@@ -503,14 +503,17 @@ fn eight_idle_members_stay_within_budget_and_detect_crash() {
 
 #[test]
 fn queues_report_configured_limits() {
+    use crate::limits::{CALL_OVERHEAD, REQUEST_MAX};
+
     let world = World::new();
     let mut config = world.config(identity(&world.authority, 1), 1, &[]);
-    config.limits.requests = 7;
+    config.limits.outgoing_bytes = 7;
     config.limits.broadcast_bytes = 5 << 20;
     let queues =
         Node::new(config, world.origin, world.at()).expect("the configuration is valid").queues();
     let limit = |name| queues.iter().find(|queue| queue.name == name).map(|queue| queue.limit);
-    assert_eq!(limit("outgoing requests"), Some(7));
+    // The last request that is admitted may exceed the budget.
+    assert_eq!(limit("outgoing request bytes"), Some(7 + CALL_OVERHEAD + REQUEST_MAX));
     assert_eq!(limit("stored broadcast bytes"), Some(5 << 20));
 }
 

@@ -99,7 +99,7 @@ fn idle_streams_are_bounded_by_stream_credit() {
         world.run(Duration::from_millis(1));
     }
     let stored = world.end(2).app.stream_count();
-    assert!(stored <= REQUESTS_PER_PEER, "{stored}");
+    assert!(stored <= REQUESTS_PER_PEER / 2, "{stored}");
     assert_links_work(&mut world);
 }
 

@@ -9,17 +9,11 @@ mod stress;
 pub(crate) mod wire;
 pub(crate) mod world;
 
-use super::{StreamKey, Transport};
+use super::Transport;
 use ifrit_core::MemberId;
 use quinn_proto::Dir;
 
 impl Transport {
-    /// Opens a stream without sending its type.
-    pub(crate) fn open_raw(&mut self, to: MemberId) -> Option<StreamKey> {
-        let key = self.link_to(&to)?;
-        Some(StreamKey::new(key, self.connections.by_key(key)?.quic().streams().open(Dir::Bi)?))
-    }
-
     /// Returns the number of open streams initiated by `member`.
     pub(crate) fn remote_streams(&mut self, member: &MemberId) -> u64 {
         let link = self.link_to(member).and_then(|key| self.connections.by_key(key));

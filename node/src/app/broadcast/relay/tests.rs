@@ -21,7 +21,8 @@ fn ring(members: u8) -> World {
 
 /// Opens a relay stream to member 1, bypassing the local relay.
 fn open_relay(end: &mut End) -> Option<StreamKey> {
-    let key = end.transport.open_stream(&id(1), vec![stream_type::RELAY])?;
+    let key = end.transport.open_stream(&id(1))?;
+    end.transport.stream(key).write(&[stream_type::RELAY]).ok()?;
     end.app.streams.insert(key, Owner::Relay(id(1)));
     Some(key)
 }
@@ -250,7 +251,7 @@ fn extra_streams_trigger_at_most_two_resyncs_per_delta() {
     let (mut opened, mut open) = (0, Vec::new());
     while world.now.since(before) < delta {
         let links = &mut world.end(2).transport;
-        if let Some(key) = links.open_raw(id(1)) {
+        if let Some(key) = links.open_stream(&id(1)) {
             opened += 1;
             open.push(key);
             let hello = [&[stream_type::RELAY][..], &RelayFrame::Again.encode()].concat();

@@ -191,7 +191,7 @@ fn closed_link_leaves_no_credit_state() {
 fn partial_and_unknown_stream_grants_are_ignored() {
     let mut world = World::pair();
     let stream = open_and_accept(&mut world);
-    let key = world.end(2).transport.open_raw(id(1)).expect("stream credit is available");
+    let key = world.end(2).transport.open_stream(&id(1)).expect("stream credit is available");
     let grants = [
         [stream_type::CREDIT].as_slice(),
         &u64::MAX.to_be_bytes(),
@@ -203,7 +203,7 @@ fn partial_and_unknown_stream_grants_are_ignored() {
     assert_eq!(world.end(2).transport.stream(key).write(&grants), Ok(grants.len()));
     world.run(LONG / 100);
     // A second credit stream is refused.
-    let second = world.end(2).transport.open_raw(id(1)).expect("stream credit is available");
+    let second = world.end(2).transport.open_stream(&id(1)).expect("stream credit is available");
     assert_eq!(world.end(2).transport.stream(second).write(&[stream_type::CREDIT]), Ok(1));
     world.until(|world| world.end(1).app.counters().streams_refused == 1);
     transfer(&mut world, stream, 10_000);

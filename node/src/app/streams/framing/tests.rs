@@ -6,6 +6,8 @@ use std::time::Duration;
 
 /// Number of maximum-size messages that exhaust one peer's quota.
 const PER_PEER: usize = STREAM_BYTES_PER_PEER / STREAM_MESSAGE_MAX;
+/// Size of the smallest message that needs a share of that quota.
+const LARGE: usize = SMALL_MAX + 1;
 
 /// The application of member 1, which reads every stream until it is blocked.
 #[derive(Default)]
@@ -91,14 +93,14 @@ fn stop(world: &mut World, id: StreamId) {
 }
 
 /// Opens `count` streams to member 1. On each, announces a message of `len` bytes and sends its
-/// first 1000 bytes.
+/// first [`LARGE`] bytes.
 fn start_messages(world: &mut World, from: u8, count: usize, len: usize) {
     let open =
         |_| world.call(from, |node, now| node.open_stream(now, id(1), Duration::from_secs(30)));
     let streams: Vec<_> = (0..count).map(open).collect();
     world.run(Duration::from_secs(1));
     for stream in streams {
-        let start = [&(len as u32).to_be_bytes()[..], &[7; 1000]].concat().into();
+        let start = [&(len as u32).to_be_bytes()[..], &vec![7; len.min(LARGE)]].concat().into();
         assert_eq!(
             world.call(from, |node, now| node.stream(now, stream).send_raw(start)),
             Ok(Sent::Complete)
@@ -117,14 +119,21 @@ fn saturated(members: u8) -> (World, Reader) {
 #[test]
 fn incomplete_messages_block_only_their_sender() {
     let (mut world, mut reader) = saturated(3);
-    start_messages(&mut world, 2, 16, 1000);
-    start_messages(&mut world, 3, 2, 1000);
+    start_messages(&mut world, 2, 16, LARGE);
+    start_messages(&mut world, 3, 2, LARGE);
     reader.until(&mut world, |reader, _| reader.count(3) == 2);
     assert_eq!((reader.count(2), waiting(framing(&world)).len()), (0, 16));
     let first = reserving(&world)[0];
     stop(&mut world, first);
     reader.until(&mut world, |reader, _| reader.count(2) == 16);
     assert!(framing(&world).waiting.is_empty());
+}
+
+#[test]
+fn small_messages_do_not_wait_for_large_ones() {
+    let (mut world, mut reader) = saturated(2);
+    start_messages(&mut world, 2, 16, SMALL_MAX);
+    reader.until(&mut world, |reader, _| reader.count(2) == 16);
 }
 
 #[test]
@@ -136,7 +145,7 @@ fn released_memory_skips_stopped_and_unread_streams() {
     for id in &queued[..10] {
         stop(&mut world, *id);
     }
-    start_messages(&mut world, 2, 20, 1000);
+    start_messages(&mut world, 2, 20, LARGE);
     reader.until(&mut world, |_, framing| waiting(framing).len() == 30);
     reader.ignored.extend(&queued[10..]);
     let first = reserving(&world)[0];
@@ -153,7 +162,7 @@ fn exceeding_global_limit_evicts_one_partial_message() {
     reader.until(&mut world, |_, framing| framing.reserved_total == STREAM_BYTES_TOTAL);
     // The eviction is reported even if the application is not reading that stream.
     reader.ignored.extend(reserving(&world));
-    start_messages(&mut world, 10, 1, 1000);
+    start_messages(&mut world, 10, 1, LARGE);
     reader.until(&mut world, |reader, _| reader.count(10) == 1 && !reader.evicted.is_empty());
     assert_eq!(reader.evicted.len(), 1);
 }
@@ -161,7 +170,7 @@ fn exceeding_global_limit_evicts_one_partial_message() {
 #[test]
 fn lost_link_releases_reserved_memory() {
     let (mut world, mut reader) = saturated(2);
-    start_messages(&mut world, 2, 4, 1000);
+    start_messages(&mut world, 2, 4, LARGE);
     reader.until(&mut world, |_, framing| waiting(framing).len() == 4);
     world.call(2, |node, now| node.stop(now));
     reader.until(&mut world, |_, framing| framing.incoming.is_empty());
@@ -198,7 +207,7 @@ fn late_read_of_woken_stream_does_not_cancel_other_wakeups() {
     stop(&mut world, first);
     start_messages(&mut world, 2, 2, STREAM_MESSAGE_MAX / 2);
     reader.until(&mut world, |_, framing| framing.reserved_total == STREAM_BYTES_PER_PEER);
-    start_messages(&mut world, 2, 1, 1000);
+    start_messages(&mut world, 2, 1, LARGE);
     reader.until(&mut world, |_, framing| waiting(framing).len() == 1);
     let half = *reserving(&world).last().unwrap();
     world.call(1, |node, now| {

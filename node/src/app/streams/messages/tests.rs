@@ -6,6 +6,8 @@ use ifrit_core::Lane;
 use ifrit_core::LinkError;
 
 const LONG: Duration = Duration::from_secs(30);
+/// Number of streams of one topic that are open to one peer.
+const OPEN_MAX: usize = STREAMS_PER_PEER / 2;
 
 fn open(world: &mut World, from: u8, to: u8) -> StreamId {
     world.session(from).open_stream(id(to), Name::default(), LONG)
@@ -116,10 +118,12 @@ fn write_blocked_by_shared_send_window_resumes() {
     let mut world = World::new(2);
     let streams: Vec<_> = (0..5).map(|_| open_and_accept(&mut world, 1, 2).0).collect();
     // Together the writes exceed the link's send window, but none exceeds its stream's window.
-    let written: Vec<_> =
-        streams.iter().map(|stream| write(&mut world, 1, *stream, &[7; 60_000])).collect();
-    assert!(written[..4].iter().all(|written| *written == Ok(60_000)), "{written:?}");
-    assert!(written[4].is_ok_and(|written| 0 < written && written < 60_000), "{written:?}");
+    for stream in &streams {
+        assert_eq!(write(&mut world, 1, *stream, &[7; 60_000]), Ok(60_000));
+    }
+    let mut is_ready = |id| world.session(1).with(|parts, io| parts.messages.poll_ready(id, io));
+    assert!(is_ready(streams[3]) && !is_ready(streams[4]));
+
     // The streams are never read, so the writer must be woken without a grant.
     world.until(|world| {
         has_event(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: streams[4] }))
@@ -292,14 +296,12 @@ fn requests_still_work_when_stream_quota_is_exhausted() {
     let mut world = World::new(4);
     let mut streams = Vec::new();
     for n in 2..=4 {
-        for _ in 0..STREAMS_PER_PEER {
+        for _ in 0..OPEN_MAX {
             streams.push((n, open(&mut world, 1, n)));
         }
-        let excess = open(&mut world, 1, n);
-        world.settle();
-        assert_eq!(connect_result(&mut world, 1, excess), Some(Err(StreamError::Busy)));
     }
-    world.until(|world| (2..=4).all(|n| incoming(world, n).len() == STREAMS_PER_PEER));
+    let excess = open(&mut world, 1, 2);
+    world.until(|world| (2..=4).all(|n| incoming(world, n).len() == OPEN_MAX));
     for (_, stream) in &streams {
         assert_eq!(connect_result(&mut world, 1, *stream), Some(Ok(())));
         assert_eq!(write(&mut world, 1, *stream, &[7; 100]), Ok(100));
@@ -317,12 +319,12 @@ fn requests_still_work_when_stream_quota_is_exhausted() {
     world.until(|world| {
         world.end(2).app_events.iter().any(|event| matches!(event, NodeEvent::Request { .. }))
     });
-    for (_, stream) in streams {
-        reset(&mut world, 1, stream, 0);
-        stop(&mut world, 1, stream, 0);
-    }
-    // Closing a stream frees a slot for a new one.
-    open_and_accept(&mut world, 1, 2);
+
+    // Closing a stream frees a slot for the one that waits.
+    assert_eq!(connect_result(&mut world, 1, excess), None);
+    reset(&mut world, 1, streams[0].1, 0);
+    stop(&mut world, 1, streams[0].1, 0);
+    world.until(|world| connect_result(world, 1, excess) == Some(Ok(())));
 }
 
 #[test]
@@ -420,7 +422,7 @@ fn calls_return_close_reason_before_event_is_polled() {
 fn stream_flood_does_not_starve_other_peers() {
     let mut world = World::new(7);
     for n in 2..=6 {
-        for _ in 0..STREAMS_PER_PEER {
+        for _ in 0..OPEN_MAX {
             open(&mut world, n, 1);
         }
     }

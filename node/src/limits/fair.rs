@@ -1,0 +1,276 @@
+//! Fair sharing: of a budget, and of the turns at a resource.
+//!
+//! A party may take more of a budget only while it holds less than remains free. This is the dynamic threshold
+//! of Choudhury and Hahne (1998). It needs no knowledge of how many parties there are, and a party that never
+//! releases anything leaves capacity for all others.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+
+/// The last eighth of a budget is reserved for parties that hold nothing.
+const RESERVE_DIVISOR: usize = 8;
+/// Number of flows in a row that [`RoundRobin::next_admitted`] may pass over. Peers choose the number of flows,
+/// so a full scan would let them choose the cost of each request.
+const SCAN_MAX: usize = 64;
+
+/// Returns `true` if a party that holds `held` may take more of a budget of which `used` is taken. On its
+/// own, a party gets half.
+pub(crate) fn has_share(held: usize, used: usize, capacity: usize) -> bool {
+    let free = capacity.saturating_sub(used);
+    let threshold = if held == 0 { 0 } else { held.max(capacity / RESERVE_DIVISOR) };
+    threshold < free
+}
+
+/// Amounts by key, and their sum.
+#[derive(Debug)]
+pub(crate) struct Usage<K> {
+    amounts: BTreeMap<K, usize>,
+    total: usize,
+}
+
+impl<K> Default for Usage<K> {
+    fn default() -> Self {
+        Self { amounts: BTreeMap::new(), total: 0 }
+    }
+}
+
+impl<K: Ord + Clone> Usage<K> {
+    pub(crate) fn total(&self) -> usize {
+        self.total
+    }
+
+    pub(crate) fn of(&self, key: &K) -> usize {
+        self.amounts.get(key).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn add(&mut self, key: &K, amount: usize) {
+        self.total += amount;
+        match self.amounts.get_mut(key) {
+            Some(held) => *held += amount,
+            None => _ = self.amounts.insert(key.clone(), amount),
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &K, amount: usize) {
+        let Some(held) = self.amounts.get_mut(key) else { return };
+        self.total -= amount;
+        *held -= amount;
+        if *held == 0 {
+            self.amounts.remove(key);
+        }
+    }
+}
+
+/// A budget that groups share, and within each group its flows.
+///
+/// The group is what tends to be slow as a whole: the peer for outgoing calls, and the topic for incoming
+/// ones. A group gets at most half of the budget, and a single flow a third. Beyond that, each flow can have one
+/// item until the budget is full, which that item may exceed.
+#[derive(Debug)]
+pub struct Budget<G, F> {
+    capacity: usize,
+    used: usize,
+    groups: BTreeMap<G, Usage<F>>,
+}
+
+impl<G: Ord + Clone, F: Ord + Clone> Budget<G, F> {
+    /// Creates a budget of which nothing is used.
+    pub fn new(capacity: usize) -> Self {
+        Self { capacity, used: 0, groups: BTreeMap::new() }
+    }
+
+    /// Returns the amount that all flows hold together.
+    pub fn used(&self) -> usize {
+        self.used
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    /// Returns `true` if no flow may take more.
+    pub fn is_full(&self) -> bool {
+        self.used >= self.capacity
+    }
+
+    /// Returns the amount that a flow holds.
+    pub(crate) fn held(&self, group: &G, flow: &F) -> usize {
+        self.groups.get(group).map_or(0, |usage| usage.of(flow))
+    }
+
+    /// Returns the amount that all flows of a group hold.
+    pub(crate) fn held_by_group(&self, group: &G) -> usize {
+        self.groups.get(group).map_or(0, Usage::total)
+    }
+
+    /// Returns `true` if the flow may take another item.
+    pub fn admits(&self, group: &G, flow: &F) -> bool {
+        let held = match self.held(group, flow) {
+            0 => 0,
+            held => held + self.held_by_group(group),
+        };
+        has_share(held, self.used, self.capacity)
+    }
+
+    /// Charges `amount`, which must not be 0, to a flow.
+    pub fn take(&mut self, group: &G, flow: &F, amount: usize) {
+        self.used += amount;
+        match self.groups.get_mut(group) {
+            Some(usage) => usage.add(flow, amount),
+            None => self.groups.entry(group.clone()).or_default().add(flow, amount),
+        }
+    }
+
+    /// Returns an amount that the flow has taken.
+    pub fn release(&mut self, group: &G, flow: &F, amount: usize) {
+        let Some(usage) = self.groups.get_mut(group) else { return };
+        self.used -= amount;
+        usage.remove(flow, amount);
+        if usage.total() == 0 {
+            self.groups.remove(group);
+        }
+    }
+}
+
+/// A queue in which flows take turns. Within a flow, the lowest item is first.
+#[derive(Debug)]
+pub struct RoundRobin<F, T> {
+    flows: BTreeMap<F, FlowQueue<T>>,
+    /// The flows that have items, in the order of their turns.
+    turns: BTreeMap<u64, F>,
+    next_turn: u64,
+}
+
+#[derive(Debug)]
+struct FlowQueue<T> {
+    turn: u64,
+    items: BTreeSet<T>,
+}
+
+impl<F, T> Default for RoundRobin<F, T> {
+    fn default() -> Self {
+        Self { flows: BTreeMap::new(), turns: BTreeMap::new(), next_turn: 0 }
+    }
+}
+
+impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
+    /// Returns `true` if there is no item.
+    pub fn is_empty(&self) -> bool {
+        self.flows.is_empty()
+    }
+
+    /// Adds an item. A flow that had none gets the last turn.
+    pub fn push(&mut self, flow: F, item: T) {
+        let queue = match self.flows.entry(flow) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                self.next_turn += 1;
+                self.turns.insert(self.next_turn, entry.key().clone());
+                entry.insert(FlowQueue { turn: self.next_turn, items: BTreeSet::new() })
+            }
+        };
+        queue.items.insert(item);
+    }
+
+    /// Removes an item, if it is queued.
+    pub fn remove(&mut self, flow: &F, item: T) {
+        let Some(queue) = self.flows.get_mut(flow) else { return };
+        queue.items.remove(&item);
+        if queue.items.is_empty() {
+            self.turns.remove(&queue.turn);
+            self.flows.remove(flow);
+        }
+    }
+
+    /// Returns the first item of a flow.
+    pub fn first_of(&self, flow: &F) -> Option<T> {
+        self.flows.get(flow)?.items.first().copied()
+    }
+
+    /// Returns each flow with its first item, in the order of their turns.
+    pub fn heads(&self) -> impl Iterator<Item = (&F, T)> {
+        self.turns.values().filter_map(|flow| Some((flow, self.first_of(flow)?)))
+    }
+
+    /// Gives a flow the last turn.
+    pub fn end_turn(&mut self, flow: &F) {
+        let Some(queue) = self.flows.get_mut(flow) else { return };
+        let Some(flow) = self.turns.remove(&queue.turn) else { return };
+
+        self.next_turn += 1;
+        queue.turn = self.next_turn;
+        self.turns.insert(queue.turn, flow);
+    }
+
+    /// Removes and returns the first item of the next flow that `admits` accepts. That flow, and those that are
+    /// passed over, end their turns.
+    pub fn next_admitted(&mut self, admits: impl Fn(&F) -> bool) -> Option<(F, T)> {
+        for _ in 0..self.flows.len().min(SCAN_MAX) {
+            let (flow, item) = self.heads().next().map(|(flow, item)| (flow.clone(), item))?;
+            self.end_turn(&flow);
+
+            if admits(&flow) {
+                self.remove(&flow, item);
+                return Some((flow, item));
+            }
+        }
+        None
+    }
+
+    /// Returns all items.
+    pub(crate) fn into_items(self) -> impl Iterator<Item = T> {
+        self.flows.into_values().flat_map(|queue| queue.items)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes single items for as long as the flow is admitted, and returns their number.
+    fn fill(budget: &mut Budget<u32, u32>, group: u32, flow: u32) -> usize {
+        while budget.admits(&group, &flow) {
+            budget.take(&group, &flow, 1);
+        }
+        budget.held(&group, &flow)
+    }
+
+    #[test]
+    fn flow_gets_a_third_and_group_gets_half() {
+        let mut budget = Budget::new(3000);
+        assert_eq!(fill(&mut budget, 0, 0), 1000);
+
+        let group: usize = (0..10).map(|flow| fill(&mut budget, 0, flow)).sum();
+        assert!((1490..1510).contains(&group), "{group}");
+        assert!(fill(&mut budget, 1, 0) >= 490);
+    }
+
+    #[test]
+    fn flows_that_never_release_leave_capacity_for_others() {
+        let mut budget = Budget::new(8000);
+        for group in 0..1000 {
+            assert!(fill(&mut budget, group, 0) > 0, "group {group}");
+        }
+    }
+
+    #[test]
+    fn released_budget_keeps_no_state() {
+        let mut budget = Budget::new(1);
+        budget.take(&1, &2, 5);
+        assert!(!budget.admits(&3, &4));
+
+        budget.release(&1, &2, 5);
+        assert!(budget.groups.is_empty() && budget.admits(&3, &4));
+    }
+
+    #[test]
+    fn flows_take_turns_and_refused_flows_keep_their_items() {
+        let mut queue = RoundRobin::default();
+        for (flow, item) in [('a', 1), ('a', 2), ('a', 3), ('b', 4), ('c', 5), ('b', 6)] {
+            queue.push(flow, item);
+        }
+
+        let served = std::iter::from_fn(|| queue.next_admitted(|flow| *flow != 'c'));
+        assert_eq!(Vec::from_iter(served.map(|(_, item)| item)), [1, 4, 2, 6, 3]);
+        assert_eq!(Vec::from_iter(queue.into_items()), [5]);
+    }
+}
