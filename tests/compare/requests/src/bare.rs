@@ -1,8 +1,12 @@
 //! Plain quinn, with one bidirectional stream per request. MTU discovery is disabled and the flow
 //! control windows match those of Ifrit's links.
 
-use crate::{Contender, MESSAGE, certs};
+use crate::{
+    certs::{self, Certs},
+    workloads::{self, BODY_MAX, Contender, MESSAGE},
+};
 use anyhow::Result;
+use bytes::Bytes;
 use ifrit_tokio::ifrit_node::internals::{
     LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX,
 };
@@ -19,19 +23,12 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
 };
-use tokio::sync::OnceCell;
 
-/// Maximum request size; far larger than any request in this benchmark.
-const REQUEST_LIMIT: usize = 1024 * 1024;
 /// First byte of a bulk stream. Requests start with a different byte.
 const BULK: u8 = 1;
 
 #[derive(Clone)]
-pub struct Bare {
-    endpoint: Endpoint,
-    server: SocketAddr,
-    link: Arc<OnceCell<Connection>>,
-}
+pub struct Bare(Connection);
 
 fn transport() -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
@@ -44,8 +41,7 @@ fn transport() -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-pub fn start() -> Result<Bare> {
-    let certs = certs::make()?;
+fn configs(certs: &Certs) -> Result<(ServerConfig, ClientConfig)> {
     let root = CertificateDer::from_pem_slice(certs.root.as_bytes())?;
     let chain = vec![CertificateDer::from_pem_slice(certs.certificate.as_bytes())?];
     let key = PrivateKeyDer::from_pem_slice(certs.key.as_bytes())?;
@@ -69,21 +65,30 @@ pub fn start() -> Result<Bare> {
     server.transport_config(transport());
     let mut client = ClientConfig::new(Arc::new(QuicClientConfig::try_from(client)?));
     client.transport_config(transport());
-    let acceptor = Endpoint::server(server, (Ipv4Addr::LOCALHOST, 0).into())?;
-    let mut endpoint = Endpoint::client((Ipv4Addr::LOCALHOST, 0).into())?;
-    endpoint.set_default_client_config(client);
-    let server = acceptor.local_addr()?;
+    Ok((server, client))
+}
+
+pub async fn connect(server: SocketAddr, certs: &Certs) -> Result<Bare> {
+    let (_, config) = configs(certs)?;
+    let endpoint = Endpoint::client((Ipv4Addr::LOCALHOST, 0).into())?;
+    Ok(Bare(endpoint.connect_with(config, server, certs::NAME)?.await?))
+}
+
+pub fn serve(certs: &Certs) -> Result<SocketAddr> {
+    let (config, _) = configs(certs)?;
+    let acceptor = Endpoint::server(config, (Ipv4Addr::LOCALHOST, 0).into())?;
+    let addr = acceptor.local_addr()?;
     tokio::spawn(async move {
         while let Some(incoming) = acceptor.accept().await {
             if let Ok(link) = incoming.await {
-                tokio::spawn(serve(link));
+                tokio::spawn(accept(link));
             }
         }
     });
-    Ok(Bare { endpoint, server, link: Arc::default() })
+    Ok(addr)
 }
 
-async fn serve(link: Connection) {
+async fn accept(link: Connection) {
     while let Ok((out, into)) = link.accept_bi().await {
         tokio::spawn(respond(out, into));
     }
@@ -99,33 +104,23 @@ async fn respond(mut out: SendStream, mut into: RecvStream) -> Result<()> {
         }
         out.write_all(&total.to_be_bytes()).await?;
     } else {
-        let body = into.read_to_end(REQUEST_LIMIT).await?;
-        out.write_all(&body).await?;
+        let body = into.read_to_end(BODY_MAX).await?;
+        out.write_chunk(workloads::respond(body.into())).await?;
     }
     Ok(out.finish()?)
 }
 
-impl Bare {
-    async fn link(&self) -> Result<&Connection> {
-        self.link
-            .get_or_try_init(|| async {
-                Ok(self.endpoint.connect(self.server, certs::NAME)?.await?)
-            })
-            .await
-    }
-}
-
 impl Contender for Bare {
-    async fn request(&self, body: &[u8]) -> Result<usize> {
-        let (mut out, mut into) = self.link().await?.open_bi().await?;
+    async fn request(&self, body: Bytes) -> Result<usize> {
+        let (mut out, mut into) = self.0.open_bi().await?;
         out.write_all(&[0]).await?;
-        out.write_all(body).await?;
+        out.write_chunk(body).await?;
         out.finish()?;
-        Ok(into.read_to_end(REQUEST_LIMIT).await?.len())
+        Ok(into.read_to_end(BODY_MAX).await?.len())
     }
 
     async fn send(&self, total: usize) -> Result<()> {
-        let (mut out, mut into) = self.link().await?.open_bi().await?;
+        let (mut out, mut into) = self.0.open_bi().await?;
         out.write_all(&[BULK]).await?;
         let message = vec![7; MESSAGE];
         for _ in 0..total / MESSAGE {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use std::env::var;
 
 /// Host name of both endpoints.
 pub const NAME: &str = "localhost";
@@ -11,6 +12,17 @@ pub struct Certs {
     pub root: String,
     pub certificate: String,
     pub key: String,
+}
+
+impl Certs {
+    /// Returns the environment that passes these to a server process.
+    pub fn to_env(&self) -> [(&str, &str); 3] {
+        [("ROOT", &self.root), ("CERTIFICATE", &self.certificate), ("KEY", &self.key)]
+    }
+
+    pub fn from_env() -> Result<Self> {
+        Ok(Self { root: var("ROOT")?, certificate: var("CERTIFICATE")?, key: var("KEY")? })
+    }
 }
 
 pub fn make() -> Result<Certs> {

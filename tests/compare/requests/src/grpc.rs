@@ -1,9 +1,12 @@
 //! tonic: gRPC over HTTP/2 with mutual TLS 1.3.
 
-use crate::{Contender, MESSAGE, certs};
+use crate::{
+    certs::{self, Certs},
+    workloads::{self, Contender, MESSAGE},
+};
 use anyhow::Result;
 use bytes::{Buf, BufMut, Bytes};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use tokio::net::TcpListener;
 use tokio_stream::{StreamExt, wrappers::TcpListenerStream};
 use tonic::{
@@ -67,7 +70,7 @@ struct Echo;
 #[tonic::async_trait]
 impl peer_server::Peer for Echo {
     async fn ask(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Status> {
-        Ok(Response::new(request.into_inner()))
+        Ok(Response::new(workloads::respond(request.into_inner())))
     }
 
     async fn send(&self, request: Request<Streaming<Bytes>>) -> Result<Response<Bytes>, Status> {
@@ -82,16 +85,29 @@ impl peer_server::Peer for Echo {
 #[derive(Clone)]
 pub struct Grpc(peer_client::PeerClient<Channel>);
 
-pub async fn start() -> Result<Grpc> {
-    let certs = certs::make()?;
-    let (root, identity) =
-        (Certificate::from_pem(certs.root), Identity::from_pem(certs.certificate, certs.key));
+fn tls(certs: &Certs) -> (Certificate, Identity) {
+    (Certificate::from_pem(&certs.root), Identity::from_pem(&certs.certificate, &certs.key))
+}
+
+pub async fn serve(certs: &Certs) -> Result<SocketAddr> {
+    let (root, identity) = tls(certs);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let addr = listener.local_addr()?;
-    let server = ServerTlsConfig::new().identity(identity.clone()).client_ca_root(root.clone());
+    let server = ServerTlsConfig::new().identity(identity).client_ca_root(root);
     let server =
         Server::builder().tls_config(server)?.add_service(peer_server::PeerServer::new(Echo));
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+
+    // This is tonic's default, but only for listeners of its own.
+    let incoming = TcpListenerStream::new(listener).map(|socket| {
+        let socket = socket?;
+        socket.set_nodelay(true).map(|()| socket)
+    });
+    tokio::spawn(server.serve_with_incoming(incoming));
+    Ok(addr)
+}
+
+pub async fn connect(addr: SocketAddr, certs: &Certs) -> Result<Grpc> {
+    let (root, identity) = tls(certs);
     let client =
         ClientTlsConfig::new().identity(identity).ca_certificate(root).domain_name(certs::NAME);
     let channel =
@@ -100,8 +116,8 @@ pub async fn start() -> Result<Grpc> {
 }
 
 impl Contender for Grpc {
-    async fn request(&self, body: &[u8]) -> Result<usize> {
-        let reply = self.0.clone().ask(Request::new(Bytes::copy_from_slice(body))).await?;
+    async fn request(&self, body: Bytes) -> Result<usize> {
+        let reply = self.0.clone().ask(Request::new(body)).await?;
         Ok(reply.into_inner().len())
     }
 

@@ -1,129 +1,140 @@
-//! Compares two members on one machine with plain quinn (using the same windows) and with tonic
-//! over mutual TLS (the Go library's stack). Rounds are interleaved so that machine noise affects
-//! all of them equally. Results are medians. `cargo run --release --manifest-path
-//! tests/compare/Cargo.toml --bin requests`
+//! Compares Ifrit with plain quinn (using the same windows) and with tonic over mutual TLS (the Go library's
+//! stack). Each server is a separate process on this machine. Rounds are interleaved so that machine noise
+//! affects all stacks equally, and results are medians.
+//!
+//! ```sh
+//! cargo run --release --manifest-path tests/compare/Cargo.toml --bin requests -- [ROUNDS [STACK]...]
+//! ```
 
 mod bare;
 mod certs;
 mod grpc;
 mod ours;
+mod workloads;
 
-use anyhow::Result;
+use anyhow::{Context, Result, bail};
+use certs::Certs;
 use comfy_table::Table;
 use std::{
-    future::Future,
-    time::{Duration, Instant},
+    env,
+    io::{self, BufRead, BufReader, Read},
+    net::SocketAddr,
+    process::{Child, Command, Stdio},
 };
+use workloads::{ROWS, round};
 
-/// Number of rounds per workload and contender.
+const STACKS: [&str; 4] = ["ifrit", "single-runtime", "quinn", "tonic"];
+/// Default number of rounds, after one that warms up.
 const ROUNDS: usize = 7;
-/// Duration of a round of requests.
-const SPAN: Duration = Duration::from_millis(1500);
-/// Size of a request and of its response, in bytes.
-const BODY: usize = 64;
-/// Number of bytes streamed per round.
-const BULK: usize = 64 * 1024 * 1024;
-/// Size of a stream message in bytes.
-const MESSAGE: usize = 64 * 1024;
-/// Numbers of in-flight requests to measure.
-const CONCURRENCY: [usize; 3] = [1, 16, 64];
+/// The first argument of a server process. The second is its stack.
+const SERVE: &str = "--serve";
 
-/// A stack under test: two mutually authenticated endpoints on the loopback interface.
-trait Contender: Clone + Send + Sync + 'static {
-    /// Sends a request of [`BODY`] bytes and returns the length of the response.
-    fn request(&self, body: &[u8]) -> impl Future<Output = Result<usize>> + Send;
-    /// Sends `total` bytes in messages of [`MESSAGE`] bytes, and waits for the peer to confirm
-    /// receipt.
-    fn send(&self, total: usize) -> impl Future<Output = Result<()>> + Send;
+/// The client of a stack under test.
+enum Stack {
+    Ours(ours::Ours),
+    Bare(bare::Bare),
+    Grpc(grpc::Grpc),
 }
 
-/// Measures round trips per second.
-async fn requests(contender: &impl Contender, concurrency: usize) -> Result<f64> {
-    let (began, end) = (Instant::now(), Instant::now() + SPAN);
-    let mut tasks = Vec::new();
-    for _ in 0..concurrency {
-        let contender = contender.clone();
-        tasks.push(tokio::spawn(async move {
-            let (body, mut count) = ([7; BODY], 0_u32);
-            while Instant::now() < end {
-                anyhow::ensure!(
-                    contender.request(&body).await? == BODY,
-                    "unexpected response length"
-                );
-                count += 1;
-            }
-            Ok(count)
-        }));
+impl Stack {
+    async fn connect(name: &str, server: SocketAddr, certs: &Certs) -> Result<Self> {
+        Ok(match name {
+            "ifrit" | "single-runtime" => Self::Ours(ours::connect(server, name == "ifrit").await?),
+            "quinn" => Self::Bare(bare::connect(server, certs).await?),
+            _ => Self::Grpc(grpc::connect(server, certs).await?),
+        })
     }
-    let mut total = 0;
-    for task in tasks {
-        total += task.await??;
+
+    async fn round(&self) -> Result<[f64; ROWS.len()]> {
+        match self {
+            Self::Ours(client) => round(client).await,
+            Self::Bare(client) => round(client).await,
+            Self::Grpc(client) => round(client).await,
+        }
     }
-    Ok(f64::from(total) / began.elapsed().as_secs_f64())
 }
 
-/// Measures stream throughput in MB/s.
-async fn bulk(contender: &impl Contender) -> Result<f64> {
-    let began = Instant::now();
-    contender.send(BULK).await?;
-    Ok(BULK as f64 / 1e6 / began.elapsed().as_secs_f64())
+/// Prints the address of a new server, and runs it until the parent process closes standard input.
+async fn serve(name: &str) -> Result<()> {
+    let certs = Certs::from_env()?;
+    let (addr, _member) = match name {
+        "ifrit" | "single-runtime" => {
+            let member = ours::serve(name == "ifrit").await?;
+            (member.local_addr(), Some(member))
+        }
+        "quinn" => (bare::serve(&certs)?, None),
+        _ => (grpc::serve(&certs).await?, None),
+    };
+    println!("{addr}");
+
+    tokio::task::spawn_blocking(|| io::stdin().read_to_end(&mut Vec::new())).await??;
+    Ok(())
 }
 
-fn median(mut samples: Vec<f64>) -> f64 {
+fn spawn_server(name: &str, certs: &Certs) -> Result<(Child, SocketAddr)> {
+    let mut command = Command::new(env::current_exe()?);
+    command.args([SERVE, name]).envs(certs.to_env()).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut server = command.spawn()?;
+
+    let mut line = String::new();
+    BufReader::new(server.stdout.as_mut().context("no output")?).read_line(&mut line)?;
+    Ok((server, line.trim().parse().context("the server has failed to start")?))
+}
+
+/// Formats the median of one row, and its range.
+fn summary(rounds: &[[f64; ROWS.len()]], row: usize) -> String {
+    let mut samples = Vec::from_iter(rounds.iter().map(|round| round[row]));
     samples.sort_by(f64::total_cmp);
-    samples[samples.len() / 2]
+    format!(
+        "{:.0} ({:.0} to {:.0})",
+        samples[samples.len() / 2],
+        samples[0],
+        samples[samples.len() - 1]
+    )
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let (ours, shared) = (ours::start(true).await?, ours::start(false).await?);
-    let (bare, grpc) = (bare::start()?, grpc::start().await?);
-    let mut table = Table::new();
-    table.set_header([
-        "workload",
-        "ifrit",
-        "single runtime",
-        "quinn",
-        "tonic",
-        "ifrit / quinn",
-        "single runtime / quinn",
-        "ifrit / tonic",
-    ]);
-    let mut row = |work: String, samples: [Vec<f64>; 4]| {
-        let [ours, shared, bare, grpc] = samples.map(median);
-        let words = [ours, shared, bare, grpc].map(|sample| format!("{sample:.0}"));
-        let ratios = [ours / bare, shared / bare, ours / grpc].map(|ratio| format!("{ratio:.2}"));
-        table.add_row([work].into_iter().chain(words).chain(ratios));
+    let args = Vec::from_iter(env::args().skip(1));
+    let args = Vec::from_iter(args.iter().map(String::as_str));
+    let (rounds, names) = match args[..] {
+        [SERVE, name] => return serve(name).await,
+        [] => (ROUNDS, &STACKS[..]),
+        [rounds] => (rounds.parse()?, &STACKS[..]),
+        [rounds, ref names @ ..] => (rounds.parse()?, names),
     };
-    for concurrency in CONCURRENCY {
-        let mut samples = [const { Vec::new() }; 4];
-        for round in 0..=ROUNDS {
-            let round_samples = [
-                requests(&ours, concurrency).await?,
-                requests(&shared, concurrency).await?,
-                requests(&bare, concurrency).await?,
-                requests(&grpc, concurrency).await?,
-            ];
-            // The first round is a warm-up.
-            if round > 0 {
-                for (all, sample) in samples.iter_mut().zip(round_samples) {
-                    all.push(sample);
-                }
-            }
-        }
-        row(format!("requests/s of {BODY} B, {concurrency} concurrent"), samples);
+    if rounds == 0 || !names.iter().all(|name| STACKS.contains(name)) {
+        bail!("usage: requests [ROUNDS [STACK]...], where the stacks are {STACKS:?}");
     }
-    let mut samples = [const { Vec::new() }; 4];
-    for round in 0..=ROUNDS {
-        let round_samples =
-            [bulk(&ours).await?, bulk(&shared).await?, bulk(&bare).await?, bulk(&grpc).await?];
-        if round > 0 {
-            for (all, sample) in samples.iter_mut().zip(round_samples) {
-                all.push(sample);
-            }
+
+    let certs = certs::make()?;
+    let mut servers = Vec::new();
+    let mut stacks = Vec::new();
+    for name in names {
+        let (server, addr) = spawn_server(name, &certs)?;
+        servers.push(server);
+
+        let stack = Stack::connect(name, addr, &certs).await?;
+        stack.round().await?;
+        stacks.push((stack, Vec::new()));
+    }
+
+    for _ in 0..rounds {
+        for (stack, samples) in &mut stacks {
+            samples.push(stack.round().await?);
         }
     }
-    row(format!("MB/s of a stream, {} kB messages", MESSAGE / 1024), samples);
-    println!("{table}\nmedians of {ROUNDS} interleaved rounds each");
+
+    let mut table = Table::new();
+    table.set_header(["workload"].iter().chain(names));
+    for (row, label) in ROWS.into_iter().enumerate() {
+        let cells = stacks.iter().map(|(_, samples)| summary(samples, row));
+        table.add_row([label.to_owned()].into_iter().chain(cells));
+    }
+    println!("{table}\nmedians and ranges of {rounds} interleaved rounds");
+
+    for mut server in servers {
+        server.wait()?;
+    }
     Ok(())
 }

@@ -1,60 +1,55 @@
 //! Two Ifrit members, started as an application would start them.
 
-use crate::{Contender, MESSAGE};
+use crate::workloads::{self, Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
 use ifrit_tokio::{
-    Client, Context, Handlers, Identity, MemberId, MessageStream, builder,
+    Builder, Client, Context, Handlers, Identity, MemberId, MessageStream, builder,
     ifrit_node::{
         ifrit_core::{
             NetworkId, Wall,
-            crypto::Signer,
+            crypto::{P256Signer, Signer},
             params::{NetworkSpec, Preset},
         },
         pki::{Authority, generate_key},
     },
 };
-use std::time::{Duration, SystemTime};
+use std::{net::SocketAddr, time::Duration};
 
-const HOUR: Duration = Duration::from_secs(3600);
+/// The certificates are valid from 2026 on, for this long.
+const VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
+const SERVER: MemberId = MemberId([1; 32]);
 
 #[derive(Clone)]
-pub struct Ours {
-    client: Client,
-    /// Keeps the server running.
-    _server: Client,
-    to: MemberId,
+pub struct Ours(Client);
+
+/// Configures a member. With `is_isolated`, the default, its event loop has its own thread.
+fn member(id: MemberId, is_isolated: bool) -> Result<Builder> {
+    // Both processes derive the same CA.
+    let key = P256Signer::from_scalar(&[1; 32]).expect("the scalar is in range");
+    let spec =
+        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
+    let begin = Wall(1_767_225_600_000);
+    let ca = Authority::create(key, NetworkId([1; 32]), &spec, begin, begin + VALIDITY)?;
+
+    let key = generate_key();
+    let certificate =
+        ca.issue(&key.public_key(), id, begin, begin + VALIDITY, u64::from(id.0[0]) + 1);
+    let identity = Identity::new(ca.root().der(), &certificate, key)?;
+    Ok(builder().identity(identity).bind("127.0.0.1:0".parse()?).single_runtime(!is_isolated))
 }
 
-/// With `is_isolated`, the default, each member's event loop has its own thread.
-pub async fn start(is_isolated: bool) -> Result<Ours> {
-    let builder = || builder().single_runtime(!is_isolated);
+pub async fn serve(is_isolated: bool) -> Result<Client> {
+    let handlers = Handlers::new()
+        .on_request(|_, body| async { Ok(workloads::respond(body)) })
+        .on_stream(count_bytes);
+    Ok(member(SERVER, is_isolated)?.handlers(handlers).start().await?)
+}
 
-    let begin = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
-    let wish =
-        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
-    let network = NetworkId(generate_key().scalar());
-    let ca = Authority::create(generate_key(), network, &wish, begin, begin + HOUR)?;
-    let identity = |serial| {
-        let key = generate_key();
-        let certificate = ca.issue(
-            &key.public_key(),
-            MemberId(generate_key().scalar()),
-            begin,
-            begin + HOUR,
-            serial,
-        );
-        Identity::new(ca.root().der(), &certificate, key)
-    };
-    let server = builder()
-        .identity(identity(2)?)
-        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) }).on_stream(count_bytes));
-    let server = server.start().await?;
-    let client = builder().identity(identity(3)?).seed_addr(server.local_addr()).start().await?;
-    client.wait_for(|view| view.joined() && view.live() == 2).await?;
-    server.wait_for(|view| view.joined() && view.live() == 2).await?;
-    let to = server.id();
-    Ok(Ours { client, _server: server, to })
+pub async fn connect(server: SocketAddr, is_isolated: bool) -> Result<Ours> {
+    let client = member(MemberId([2; 32]), is_isolated)?.seed_addr(server).start().await?;
+    client.joined().await?;
+    Ok(Ours(client))
 }
 
 /// Reads the stream to the end and replies with the byte count.
@@ -69,12 +64,12 @@ async fn count_bytes(_: Context, mut stream: MessageStream) {
 }
 
 impl Contender for Ours {
-    async fn request(&self, body: &[u8]) -> Result<usize> {
-        Ok(self.client.request(self.to, Bytes::copy_from_slice(body)).await?.len())
+    async fn request(&self, body: Bytes) -> Result<usize> {
+        Ok(self.0.request(SERVER, body).await?.len())
     }
 
     async fn send(&self, total: usize) -> Result<()> {
-        let mut stream = self.client.open_stream(self.to).await?;
+        let mut stream = self.0.open_stream(SERVER).await?;
         let message = Bytes::from(vec![7; MESSAGE]);
         for _ in 0..total / MESSAGE {
             stream.send(message.clone()).await?;

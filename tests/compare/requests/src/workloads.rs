@@ -1,0 +1,101 @@
+//! What each stack has to do.
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+
+/// The results of [`round`].
+pub const ROWS: [&str; 7] = [
+    "requests/s of 64 B, 1 concurrent",
+    "requests/s of 64 B, 16 concurrent",
+    "requests/s of 64 B, 64 concurrent",
+    "MB/s of a stream, 64 KiB messages",
+    "MB/s of 8 concurrent downloads of 1 MiB",
+    "median of small requests beside them, in µs",
+    "99th percentile of those, in µs",
+];
+
+/// Duration of a workload of requests.
+const SPAN: Duration = Duration::from_millis(1000);
+/// A small request, which the server echoes.
+const SMALL: Bytes = Bytes::from_static(&[7; 64]);
+/// The request for a download.
+const DOWNLOAD: Bytes = Bytes::from_static(b"download");
+/// The largest request or response, and the size of a download.
+pub const BODY_MAX: usize = 1024 * 1024;
+/// Number of bytes streamed per round.
+const BULK: usize = 64 * 1024 * 1024;
+/// Size of a stream message in bytes.
+pub const MESSAGE: usize = 64 * 1024;
+
+/// The client of a stack, which has authenticated its server and is authenticated by it.
+pub trait Contender: Clone + Send + Sync + 'static {
+    /// Sends a request, and returns the length of the response.
+    fn request(&self, body: Bytes) -> impl Future<Output = Result<usize>> + Send;
+    /// Sends `total` bytes in messages of [`MESSAGE`] bytes, and waits for the peer to confirm
+    /// receipt.
+    fn send(&self, total: usize) -> impl Future<Output = Result<()>> + Send;
+}
+
+/// Returns the response to a request.
+pub fn respond(body: Bytes) -> Bytes {
+    static FILE: [u8; BODY_MAX] = [7; BODY_MAX];
+    if body == DOWNLOAD { Bytes::from_static(&FILE) } else { body }
+}
+
+/// Runs each workload once.
+pub async fn round(client: &impl Contender) -> Result<[f64; ROWS.len()]> {
+    let one = requests(client, SMALL, 1).await?;
+    let some = requests(client, SMALL, 16).await?;
+    let many = requests(client, SMALL, 64).await?;
+
+    let began = Instant::now();
+    client.send(BULK).await?;
+    let stream = BULK as f64 / 1e6 / began.elapsed().as_secs_f64();
+
+    let (downloads, mut latencies) =
+        tokio::try_join!(requests(client, DOWNLOAD, 8), latencies(client))?;
+    latencies.sort();
+    let percentile = |n: usize| latencies[latencies.len() * n / 100].as_secs_f64() * 1e6;
+
+    Ok([one, some, many, stream, downloads * BODY_MAX as f64 / 1e6, percentile(50), percentile(99)])
+}
+
+/// Measures round trips per second.
+async fn requests(client: &impl Contender, body: Bytes, concurrency: usize) -> Result<f64> {
+    let began = Instant::now();
+    let expected = respond(body.clone()).len();
+
+    let mut loops = JoinSet::new();
+    for _ in 0..concurrency {
+        let client = client.clone();
+        let body = body.clone();
+        loops.spawn(async move {
+            let mut count = 0_u32;
+            while began.elapsed() < SPAN {
+                ensure!(client.request(body.clone()).await? == expected, "wrong response length");
+                count += 1;
+            }
+            Ok(count)
+        });
+    }
+
+    let total = loops.join_all().await.into_iter().sum::<Result<u32>>()?;
+    Ok(f64::from(total) / began.elapsed().as_secs_f64())
+}
+
+/// Starts a small request every 2 ms, whether or not the earlier ones have completed, and times each.
+async fn latencies(client: &impl Contender) -> Result<Vec<Duration>> {
+    let began = Instant::now();
+    let mut ticks = tokio::time::interval(Duration::from_millis(2));
+
+    let mut calls = JoinSet::new();
+    while began.elapsed() < SPAN {
+        ticks.tick().await;
+        let client = client.clone();
+        let sent = Instant::now();
+        calls.spawn(async move { client.request(SMALL).await.map(|_| sent.elapsed()) });
+    }
+    calls.join_all().await.into_iter().collect()
+}
