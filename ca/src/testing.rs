@@ -166,7 +166,8 @@ impl Network {
     /// If cancelled, everything that was started stops in the background.
     pub async fn stop(self) {
         // Ignore errors: some members may already have been stopped.
-        join_all(self.members.iter().map(|member| member.stop_with(Duration::ZERO))).await;
+        join_all(self.members.iter().map(|member| member.stop().drain_timeout(Duration::ZERO)))
+            .await;
         self.ca.stop().await;
     }
 }

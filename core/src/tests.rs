@@ -85,6 +85,7 @@ impl Records {
             id: ME,
             epoch: EPOCH,
             leaving: false,
+            draining: false,
             rebuttal: true,
             mask,
             addrs: addrs.into(),

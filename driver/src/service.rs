@@ -425,6 +425,7 @@ impl Candidate {
             values.get(passing_key(name, port).as_str()).is_some_and(|value| !value.is_empty());
         let health = match otherwise {
             _ if !member.state.is_live() => Health::Down,
+            _ if member.is_draining => Health::Maintenance,
             Some(health @ (Health::Maintenance | Health::Pending)) => health,
             _ if is_passing => Health::Passing,
             _ => Health::Critical,
@@ -518,6 +519,7 @@ mod tests {
 
     fn member(roles: &[&str]) -> Member {
         Member {
+            is_draining: false,
             id: MemberId([1; 32]),
             state: State::Live,
             name: None,

@@ -82,7 +82,7 @@ fn load<R: Runtime>(runtime: &R, from: &Client, to: MemberId) {
 
 /// The load never ends, so draining would only measure its time limit.
 async fn stop_immediately(member: &Client) {
-    let result = member.stop_with(Duration::ZERO).await;
+    let result = member.stop().drain_timeout(Duration::ZERO).await;
     assert!(matches!(result, Ok(()) | Err(ShutdownError::Unfinished(_))), "{result:?}");
 }
 

@@ -14,7 +14,7 @@ NETWORK = bytes([3] * 32)
 RINGS = 23
 
 DOMAINS = {1: "note", 2: "accusation", 3: "revocations", 4: "broadcast", 5: "application", 6: "values", 7: "probe", 8: "answer"}
-FLAGS = {1: "leaving", 4: "answers", 8: "will"}
+FLAGS = {1: "leaving", 2: "draining", 4: "answers", 8: "will"}
 CAUSES = {0: "other", 1: "signal", 2: "exit", 3: "out-of-memory"}
 FRAMES = {
     1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-request", 6: "walk-response", 7: "redirect", 8: "clock",

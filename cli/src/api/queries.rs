@@ -377,6 +377,7 @@ mod tests {
     #[test]
     fn of_members_with_one_name_the_live_ones_are_meant_and_never_revoked_ones() {
         let member = |n, state| MemberView {
+            is_draining: false,
             grant: Default::default(),
             id: MemberId([n; 32]),
             state,

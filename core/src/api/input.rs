@@ -225,6 +225,11 @@ pub enum Command {
     /// Asks the neighbours whether they have this member's values. Before leaving, repeat it until
     /// [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is `false`.
     ConfirmValues,
+    /// Announces that this member is about to leave, by signing a note with the `draining` flag. It stays live,
+    /// and applications stop giving it new work. Keep serving until
+    /// [`View::drain_known_at`](crate::view::View::drain_known_at), finish the work, and then
+    /// [leave](Command::Leave). Only a restart clears the flag.
+    Drain,
     /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
     /// higher than this build's version, the member also sends frames and fields that no current
     /// build recognises.
@@ -291,5 +296,6 @@ mod tests {
         let encode = |command| postcard::to_allocvec(&command).unwrap();
         assert_eq!(encode(Command::SetValues(Vec::new())), [7, 0]);
         assert_eq!(encode(Command::ConfirmValues), [8]);
+        assert_eq!(encode(Command::Drain), [9]);
     }
 }

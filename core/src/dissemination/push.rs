@@ -64,12 +64,12 @@ impl Push<'_> {
         self.announcements.add_later(accusation.accused, self.members.delta(), now);
     }
 
-    /// Pushes a note. The local member's final note goes to all connected peers, because no later
-    /// note will follow.
+    /// Pushes a note. If the local member is departing, its own goes to all connected peers, because those
+    /// are the ones that use it.
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
         let frame = frames::note(self.members, ix, now);
         let note = &self.members.peer(ix).note;
-        let to = if note.leaving() && note.id() == self.me {
+        let to = if (note.draining() || note.leaving()) && note.id() == self.me {
             self.out.peers().copied().collect()
         } else {
             self.targets(note.hash(), from)

@@ -246,7 +246,9 @@ impl Subject {
             }
 
             let is_updated = previous.is_some_and(|previous| {
-                previous.addrs() != note.addrs() || previous.tags() != note.tags()
+                previous.addrs() != note.addrs()
+                    || previous.tags() != note.tags()
+                    || previous.draining() != note.draining()
             });
             if is_updated {
                 shared.notify(Notification::Updated { member, epoch });

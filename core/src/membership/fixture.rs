@@ -71,6 +71,7 @@ pub(crate) fn note_fields(network: &NetworkParams, member: u8, epoch: u64) -> no
         id: id(member),
         epoch,
         leaving: false,
+        draining: false,
         rebuttal: false,
         mask: Mask::all(network.rings),
         addrs: Vec::new(),

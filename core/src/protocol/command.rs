@@ -89,6 +89,7 @@ impl Protocol {
             Command::SetRevocations(list) => self.trust.validate_revocations(list).map(|_| ()),
             Command::SetRoot(bundle) => self.trust.validate_root(bundle).map(|_| ()),
             Command::Leave
+            | Command::Drain
             | Command::ConfirmValues
             | Command::SetTags(_)
             | Command::SetAddrs(_)
@@ -98,7 +99,7 @@ impl Protocol {
         }
     }
 
-    /// Reports a change to the local member's tags or addresses. The view shows it immediately,
+    /// Reports a change to the local member's note. The view shows it immediately,
     /// although the note that carries it may be rate-limited (R12).
     fn report_update(&mut self) {
         self.out.notify(Notification::Updated { member: self.me, epoch: self.own.epoch() });
@@ -109,6 +110,11 @@ impl Protocol {
             Command::Leave => {
                 self.own.leave(now.mono);
                 self.dialer.stop();
+            }
+            Command::Drain if self.own.is_draining() => {}
+            Command::Drain => {
+                self.report_update();
+                self.own.drain(now.mono);
             }
             Command::SetTags(tags) => {
                 let (_, old_tags) = self.own.contents();

@@ -97,6 +97,8 @@ pub struct MemberView {
     pub id: MemberId,
     /// The member's current state.
     pub state: State,
+    /// Whether the member has announced that it is about to leave.
+    pub is_draining: bool,
     /// Reason why the member's process terminated, if its host reported one (R25).
     pub cause: Option<Cause>,
     /// Time at which the member entered this state, on the local clock.
@@ -331,6 +333,16 @@ impl View<'_> {
     /// changes (R21), or zero if nothing is delayed.
     pub fn values_delay(&self) -> Duration {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
+    }
+
+    /// Returns the time by which the other members have learned of [`Command::Drain`](crate::Command::Drain),
+    /// or `None` if its note has not been signed yet.
+    ///
+    /// That is Δ/2 after signing, when the next note may follow (R12). It is an estimate: nobody confirms the note.
+    pub fn drain_known_at(&self) -> Option<Mono> {
+        let has_peers = self.is_ready() && self.live() > 1;
+        let spread = if has_peers { self.0.membership.delta() / 2 } else { Duration::ZERO };
+        Some(self.0.own.drain_signed()? + spread)
     }
 
     /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R21),
@@ -590,11 +602,11 @@ impl View<'_> {
         let peer = members.peer(ix);
 
         // The local member's own changes show at once, even if their note is not signed yet.
-        let (addrs, tags) = if ix == self.0.my_ix {
+        let (addrs, tags, is_draining) = if ix == self.0.my_ix {
             let (addrs, tags) = self.0.own.contents();
-            (addrs.to_vec(), tags)
+            (addrs.to_vec(), tags, self.0.own.is_draining())
         } else {
-            (peer.note.addrs(), peer.note.tags())
+            (peer.note.addrs(), peer.note.tags(), peer.note.draining())
         };
 
         let state = self.state(ix);
@@ -604,6 +616,7 @@ impl View<'_> {
         MemberView {
             id: peer.note.id(),
             state,
+            is_draining,
             cause: peer.note.cause(),
             since: since.unwrap_or_else(|| members.status_since(ix)).min(self.0.now.mono),
             epoch: peer.note.epoch(),
@@ -619,6 +632,7 @@ impl View<'_> {
         MemberView {
             id,
             state: State::Revoked,
+            is_draining: false,
             cause: None,
             since: self.0.membership.revoked_since(&id).unwrap_or_default(),
             epoch: 0,

@@ -41,6 +41,9 @@ pub(crate) struct LocalNote {
     me: MemberId,
     addrs: Vec<SocketAddr>,
     tags: Vec<u8>,
+    is_draining: bool,
+    /// Time at which the first note with the `draining` flag was signed.
+    drain_signed: Option<Mono>,
     is_leaving: bool,
     /// Whether the final note has been signed, because this member left or was revoked.
     has_ended: bool,
@@ -86,6 +89,8 @@ impl LocalNote {
             me,
             addrs,
             tags,
+            is_draining: false,
+            drain_signed: None,
             is_leaving: false,
             has_ended: false,
             epochs: Epochs::new(ceiling, now),
@@ -119,6 +124,14 @@ impl LocalNote {
         self.is_leaving
     }
 
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining && !self.is_leaving
+    }
+
+    pub(crate) fn drain_signed(&self) -> Option<Mono> {
+        self.drain_signed
+    }
+
     // ---- note contents ----
 
     pub(crate) fn set_addrs(&mut self, addrs: Vec<SocketAddr>, now: Mono) {
@@ -128,6 +141,11 @@ impl LocalNote {
 
     pub(crate) fn set_tags(&mut self, tags: Vec<u8>, now: Mono) {
         self.tags = tags;
+        self.renew(now);
+    }
+
+    pub(crate) fn drain(&mut self, now: Mono) {
+        self.is_draining = true;
         self.renew(now);
     }
 
@@ -338,6 +356,9 @@ impl LocalNote {
 
         self.notes.take(1, members.params().note_limit(), now.mono);
         self.last_signed = Some(now.mono);
+        if self.is_draining {
+            self.drain_signed.get_or_insert(now.mono);
+        }
         self.renew_at = now.mono + renewal_delay(members.params(), rng);
 
         Draft { fields: self.fields(is_rebuttal), reservation, previous }
@@ -355,6 +376,7 @@ impl LocalNote {
             id: self.me,
             epoch: self.epoch(),
             leaving: self.is_leaving,
+            draining: self.is_draining(),
             rebuttal: is_rebuttal,
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),

@@ -268,6 +268,7 @@ impl<'a> Decoder<'a> {
         let meaning = match note.cause() {
             Some(cause) => format!(" ({cause})"),
             None if note.leaving() => " (leaving)".into(),
+            None if note.draining() => " (draining)".into(),
             None if note.is_rebuttal() => " (rebuttal)".into(),
             None => String::new(),
         };
@@ -302,7 +303,11 @@ fn describe_command(command: &Command) -> String {
         Command::SetValues(values) => {
             format!("SetValues: {:?}", Vec::from_iter(values.iter().map(|value| &value.key)))
         }
-        Command::Leave | Command::SetAddrs(_) | Command::SetSeeds(_) | Command::ConfirmValues => {
+        Command::Leave
+        | Command::Drain
+        | Command::SetAddrs(_)
+        | Command::SetSeeds(_)
+        | Command::ConfirmValues => {
             format!("{command:?}")
         }
         #[cfg(all(feature = "testing", debug_assertions))]

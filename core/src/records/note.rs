@@ -13,9 +13,10 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 const FLAG_LEAVING: u8 = 1;
+const FLAG_DRAINING: u8 = 2;
 const FLAG_REBUTTAL: u8 = 4;
 const FLAG_WILL: u8 = 8;
-const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_REBUTTAL | FLAG_WILL;
+const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DRAINING | FLAG_REBUTTAL | FLAG_WILL;
 
 /// Field number of the cause in a will.
 const FIELD_CAUSE: u8 = 1;
@@ -35,6 +36,8 @@ pub struct NoteFields {
     pub epoch: u64,
     /// Whether the owner is leaving, and therefore no longer live in any view.
     pub leaving: bool,
+    /// Whether the owner is about to leave. It is still live, but should be given no new work.
+    pub draining: bool,
     /// Whether the note is a rebuttal. Rebuttals are pushed in full (R7).
     pub rebuttal: bool,
     /// The rings on which the owner may be accused.
@@ -100,7 +103,9 @@ impl NoteFields {
 
     fn flags(&self) -> u8 {
         let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
-        flag(self.leaving, FLAG_LEAVING) | flag(self.rebuttal, FLAG_REBUTTAL)
+        flag(self.leaving, FLAG_LEAVING)
+            | flag(self.draining, FLAG_DRAINING)
+            | flag(self.rebuttal, FLAG_REBUTTAL)
     }
 }
 
@@ -234,10 +239,15 @@ impl Note {
         self.flags() & FLAG_LEAVING != 0
     }
 
-    /// Returns `true` if the note changes whether its owner is live, in which case it is pushed
+    /// Returns `true` if the owner is draining.
+    pub fn draining(&self) -> bool {
+        self.flags() & FLAG_DRAINING != 0
+    }
+
+    /// Returns `true` if the note changes whether its owner can be used, in which case it is pushed
     /// rather than announced (R7).
     pub(crate) fn is_urgent(&self) -> bool {
-        self.is_rebuttal() || self.leaving()
+        self.is_rebuttal() || self.draining() || self.leaving()
     }
 
     /// Returns `true` if the note is a rebuttal.
@@ -358,6 +368,7 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
         id,
         epoch,
         leaving: has_flag(FLAG_LEAVING),
+        draining: has_flag(FLAG_DRAINING),
         rebuttal: has_flag(FLAG_REBUTTAL),
         mask,
         addrs,
@@ -420,6 +431,7 @@ mod tests {
             id: MemberId([1; 32]),
             epoch: 5,
             leaving: false,
+            draining: false,
             rebuttal: false,
             mask: Mask::all(RINGS),
             addrs: addrs.clone(),
@@ -440,6 +452,7 @@ mod tests {
             id: MemberId([1; 32]),
             epoch: 5,
             leaving: false,
+            draining: false,
             rebuttal: true,
             mask: Mask::all(RINGS),
             addrs: Vec::new(),

@@ -1,7 +1,10 @@
 //! The context passed to handlers: the sender of a message and a handle to the local member.
 
 use super::{CONDITION_PERIOD, Client, Shared, Stopped};
-use crate::driver::inbox::{Call, Peer};
+use crate::driver::{
+    inbox::{Call, Peer},
+    signal::{Signal, signal},
+};
 use async_channel::WeakSender;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, certificate::Grant};
@@ -16,6 +19,7 @@ use std::{
 pub struct WeakClient {
     shared: Weak<Shared>,
     calls: WeakSender<Call>,
+    stopping: Signal,
 }
 
 impl WeakClient {
@@ -27,6 +31,11 @@ impl WeakClient {
         let shared = self.shared.upgrade().ok_or(Stopped)?;
         let calls = self.calls.upgrade().ok_or(Stopped)?;
         Ok(Client { shared, calls })
+    }
+
+    /// See [`Client::stopping`].
+    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.stopping.wait()
     }
 
     /// Like [`Client::query`], but does not keep the member running while it waits for the result.
@@ -61,7 +70,11 @@ impl WeakClient {
 impl Client {
     /// Creates a [`WeakClient`], for tasks that should not keep the member running.
     pub fn downgrade(&self) -> WeakClient {
-        WeakClient { shared: Arc::downgrade(&self.shared), calls: self.calls.downgrade() }
+        WeakClient {
+            shared: Arc::downgrade(&self.shared),
+            calls: self.calls.downgrade(),
+            stopping: self.shared.member.stopping.clone(),
+        }
     }
 }
 
@@ -107,10 +120,29 @@ impl Context {
     /// running. Store a [`WeakClient`] instead.
     ///
     /// # Errors
-    /// Fails if the member is stopping. The `?` operator converts the error into the handler's
+    /// Fails if the application has dropped its last client. The `?` operator converts the error into the handler's
     /// [`Failure`](ifrit_node::Failure).
     pub fn client(&self) -> Result<Client, Stopped> {
         self.client.upgrade()
+    }
+
+    /// Completes when the member begins to [stop](Client::stopping). A handler that runs for long should then
+    /// finish its work, because the shutdown waits for it.
+    ///
+    /// ```
+    /// # use ifrit_driver::{Context, Failure, MessageStream};
+    /// # use futures_util::StreamExt;
+    /// async fn echo(context: Context, stream: MessageStream) -> Result<(), Failure> {
+    ///     let (mut sender, receiver) = stream.split();
+    ///     let mut messages = std::pin::pin!(receiver.take_until(context.stopping()));
+    ///     while let Some(message) = messages.next().await {
+    ///         sender.send(message?).await?;
+    ///     }
+    ///     Ok(sender.finish().await?)
+    /// }
+    /// ```
+    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.client.stopping()
     }
 }
 
@@ -126,8 +158,11 @@ impl ClientSlot {
 
     /// Returns the client, or one that cannot be upgraded if the slot is empty.
     pub(super) fn client(&self) -> WeakClient {
-        let dangling =
-            || WeakClient { shared: Weak::new(), calls: async_channel::bounded(1).0.downgrade() };
+        let dangling = || WeakClient {
+            shared: Weak::new(),
+            calls: async_channel::bounded(1).0.downgrade(),
+            stopping: signal().1,
+        };
         self.0.get().cloned().unwrap_or_else(dangling)
     }
 

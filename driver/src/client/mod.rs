@@ -34,6 +34,7 @@ pub use self::{
     named::Named,
     owners::Among,
     services::{LookupError, ServiceWatch, Services},
+    shutdown::Shutdown,
     stream::{MessageStream, StreamReceiver, StreamSender},
     values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
     watch::{Change, Live, Watch},
@@ -72,6 +73,7 @@ use crate::{
     driver::{
         events::Publisher,
         inbox::{Call, Ticket},
+        signal::Signal,
     },
     internals::dialable,
     store::Warning,
@@ -141,6 +143,8 @@ struct LocalMember {
     signer: AppSigner,
     /// Set when a request cancellation could not be sent because the queue was full.
     has_cancelled_calls: Arc<AtomicBool>,
+    stopping: Signal,
+    closed: Signal,
 }
 
 /// A member's current state, the evidence for it, and the member's history.
@@ -295,12 +299,15 @@ impl Client {
         self.downgrade().wait(condition).await
     }
 
-    /// Returns all other live members, sorted by id. To track changes, use [`Client::watch`].
+    /// Returns the other live members, except those that are [draining](Member::is_draining), sorted by id. To
+    /// track changes, use [`Client::watch`].
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn peers(&self) -> Result<Vec<Member>, Stopped> {
-        self.query(watch::live_members).await
+        let mut peers = self.query(watch::live_members).await?;
+        peers.retain(|peer| !peer.is_draining);
+        Ok(peers)
     }
 
     /// Returns all known members in any [`State`], including this member, sorted by id. Runs in
@@ -417,8 +424,7 @@ impl Client {
     ///
     /// Both sides are authenticated by their certificates. The request is delivered at most once.
     /// After an error, [`RequestError::may_have_run`] says whether the peer may have processed it.
-    /// The request fails as soon as the peer is down, and with [`RequestError::Cancelled`] if this
-    /// member stops. A request addressed to this member is passed to the local handler.
+    /// The request fails as soon as the peer is down. A request addressed to this member is passed to the local handler.
     ///
     /// ```no_run
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -533,7 +539,7 @@ impl Client {
         let (reply, response) = oneshot::channel();
         self.call(Call::Request { ticket, to, name, body, timeout, reply })
             .await
-            .map_err(|_| RequestError::Cancelled)?;
+            .map_err(|_| RequestError::Stopped)?;
 
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
         let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };

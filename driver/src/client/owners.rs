@@ -10,11 +10,13 @@ use super::{Client, Live, Stopped};
 use ifrit_core::MemberId;
 use ifrit_node::{Member, Node};
 use sha2::{Digest, Sha256};
-use std::{collections::BinaryHeap, fmt, sync::Arc};
+use std::{borrow::Borrow, collections::BinaryHeap, fmt, sync::Arc};
 
 impl Client {
     /// Returns the live member that owns `key`, which may be this member. Returns `None` if this
     /// member is not [ready](Client::readiness) or no member is live.
+    ///
+    /// A member that is [draining](Member::is_draining) owns no keys, unless all members are.
     ///
     /// Views may differ briefly while a member joins or leaves. The recipient of a request for a
     /// key can detect this with [`Client::owns`]. Ownership is not a lock: during a partition, each
@@ -130,7 +132,7 @@ impl Among {
             let view = node.view();
             let ranked = rank(key, view.live_members().filter(|_| view.is_ready()));
             let members = ranked.filter_map(|id| view.member(&id)).map(Member::new);
-            members.filter(|member| filter(member)).take(count).collect()
+            first_owners(members.filter(|member| filter(member)), count)
         };
         self.client.query(owners).await
     }
@@ -178,12 +180,31 @@ impl Live {
         filter: impl Fn(&Member) -> bool,
     ) -> Vec<&Member> {
         let me_if_live = self.me.state.is_live().then_some(&self.me);
-        let live = self.members.values().chain(me_if_live);
+        let live = self.members.values().chain(self.draining.values()).chain(me_if_live);
         let candidates = live.filter(|member| self.is_ready && filter(member));
 
-        let ranked = rank(hash(key.as_ref()), candidates.map(|member| member.id)).take(count);
-        ranked.map(|id| self.members.get(&id).unwrap_or(&self.me)).collect()
+        let ranked = rank(hash(key.as_ref()), candidates.map(|member| member.id));
+        let find =
+            |id| self.members.get(&id).or_else(|| self.draining.get(&id)).unwrap_or(&self.me);
+        first_owners(ranked.map(find), count)
     }
+}
+
+/// Returns the first `count` of the ranked members that are not draining, or of all if there is no such member.
+fn first_owners<M: Borrow<Member>>(ranked: impl Iterator<Item = M>, count: usize) -> Vec<M> {
+    let mut serving = Vec::new();
+    let mut draining = Vec::new();
+
+    for member in ranked {
+        if serving.len() == count {
+            break;
+        }
+        let owners = if member.borrow().is_draining { &mut draining } else { &mut serving };
+        owners.push(member);
+    }
+
+    draining.truncate(count);
+    if serving.is_empty() { draining } else { serving }
 }
 
 fn hash(key: &[u8]) -> u64 {

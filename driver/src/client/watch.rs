@@ -21,16 +21,18 @@ use std::{
 /// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Live {
-    /// All other live members. The map is shared with the [`Watch`], which clones it only if a
+    /// The other live members, except those that are [draining](Member::is_draining). The map is shared with the [`Watch`], which clones it only if a
     /// snapshot is still in use when the next change occurs.
     pub members: Arc<BTreeMap<MemberId, Member>>,
     /// The local member. It owns no keys while its state is not live.
     pub me: Member,
     /// Whether the local member is [ready](Client::readiness).
     pub is_ready: bool,
-    /// Changes to `members` since the previous snapshot, in order. Empty if only `me` or `is_ready`
+    /// Changes to `members` since the previous snapshot, in order. Empty if only something else
     /// has changed. The first snapshot reports every member as added.
     pub changes: Vec<Change>,
+    /// The other members that are draining, which own the keys if nobody else can.
+    pub(super) draining: BTreeMap<MemberId, Member>,
 }
 
 /// A change to the set of live members.
@@ -43,7 +45,7 @@ pub enum Change {
     /// A live member has restarted, so its sessions are gone. Its addresses and tags may have
     /// changed.
     Restarted(Member),
-    /// A member is no longer live. Its state gives the reason.
+    /// A member is [draining](Member::is_draining), or its state is no longer live.
     Removed(Member),
 }
 
@@ -59,6 +61,7 @@ pub struct Watch {
     client: WeakClient,
     events: Subscription<Event>,
     members: Arc<BTreeMap<MemberId, Member>>,
+    draining: BTreeMap<MemberId, Member>,
     changes: Vec<Change>,
     /// Pending query that reloads all members after the join, or after events were missed.
     refresh: Option<BoxFuture<'static, Result<Reloaded, Stopped>>>,
@@ -99,19 +102,19 @@ impl Client {
         };
         let (events, members, me, is_ready) = self.query(snapshot).await?;
 
-        let members: BTreeMap<_, _> =
-            members.into_iter().map(|member| (member.id, member)).collect();
-        let changes = members.values().cloned().map(Change::Added).collect();
-        Ok(Watch {
+        let mut watch = Watch {
             me,
             is_ready,
             client: self.downgrade(),
             events,
-            members: Arc::new(members),
-            changes,
+            members: Arc::default(),
+            draining: BTreeMap::new(),
+            changes: Vec::new(),
             refresh: None,
             is_due: true,
-        })
+        };
+        watch.replace(members);
+        Ok(watch)
     }
 }
 
@@ -196,6 +199,7 @@ impl Watch {
             me: self.me.clone(),
             is_ready: self.is_ready,
             changes: std::mem::take(&mut self.changes),
+            draining: self.draining.clone(),
         }
     }
 
@@ -209,8 +213,15 @@ impl Watch {
             return;
         }
 
+        let was_draining = self.draining.remove(&member.id).is_some();
+        let is_draining = member.is_draining && member.state.is_live();
+        if is_draining {
+            self.draining.insert(member.id, member.clone());
+        }
+        self.is_due |= was_draining != is_draining;
+
         let known = self.members.get(&member.id);
-        let change = match (known, member.state.is_live()) {
+        let change = match (known, member.state.is_live() && !is_draining) {
             (None, false) => return,
             (Some(known), true) if known == member => return,
             (None, true) => Change::Added(member.clone()),
@@ -235,7 +246,8 @@ impl Watch {
     fn replace(&mut self, members: Vec<Member>) {
         let is_gone =
             |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
-        let gone: Vec<Member> = self.members.values().filter(is_gone).cloned().collect();
+        let known = self.members.values().chain(self.draining.values());
+        let gone: Vec<Member> = known.filter(is_gone).cloned().collect();
         for mut member in gone {
             member.state = State::Expired; // removed from the view
             self.apply(&member);

@@ -61,7 +61,7 @@ pub(crate) enum Call {
     Observe(Observer),
     /// Drains the member for at most `timeout`, shuts it down, and reports what was cut off.
     Shutdown {
-        mode: Shutdown,
+        mode: ShutdownMode,
         timeout: Duration,
         done: oneshot::Sender<ShutdownOutcome>,
     },
@@ -169,7 +169,7 @@ pub(crate) enum Release {
 
 /// How to shut down a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shutdown {
+pub(crate) enum ShutdownMode {
     Leave,
     Stop,
     Abort,

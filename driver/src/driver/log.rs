@@ -234,6 +234,7 @@ mod tests {
 
     fn member(n: u8) -> Member {
         Member {
+            is_draining: false,
             id: MemberId([n; 32]),
             state: State::Left,
             name: None,

@@ -27,6 +27,7 @@ pub(crate) mod registry;
 mod run_queue;
 mod runtime;
 mod send_failures;
+pub(crate) mod signal;
 pub(crate) mod socket;
 mod streams;
 pub(crate) mod tasks;
@@ -49,8 +50,8 @@ use self::{
     events::Publisher,
     handler::{HandlerPool, Job},
     inbox::{
-        AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, ShutdownOutcome,
-        TaskResult,
+        AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, ShutdownMode,
+        ShutdownOutcome, TaskResult,
     },
     lendable::Lendable,
     log::EventLog,
@@ -58,6 +59,7 @@ use self::{
     persister::Persister,
     registry::Registry,
     run_queue::RunQueue,
+    signal::Trigger,
     socket::{BufferedSocket, Path},
     streams::StreamMux,
     tasks::{Lookups, Spawner, Tasks},
@@ -77,7 +79,7 @@ use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
     Broadcast, CODE_NO_HANDLER, CaRequest, CaResponse, Event, Failure, Input, Name, Node,
-    NodeEvent, Output, Problem, Unfinished,
+    NodeEvent, Output, Problem, RequestError, StreamError, Unfinished,
 };
 use std::{
     pin::Pin,
@@ -154,6 +156,8 @@ pub(crate) struct Driver<R: Runtime> {
     alarm: Alarm,
     node_state: NodeState,
     phase: Phase,
+    /// Fires when the member begins to refuse new work.
+    stopping: Trigger,
     shutdown_waiters: Vec<oneshot::Sender<ShutdownOutcome>>,
     outcome: ShutdownOutcome,
 }
@@ -174,13 +178,20 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) limits: Limits,
     pub(crate) has_cancelled_calls: Arc<AtomicBool>,
     pub(crate) trace: Option<TraceWriter>,
+    pub(crate) stopping: Trigger,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
+    /// The member has announced that it is draining, and serves until that has spread, or at most until `limit`.
+    /// `deadline` is that of the next phase.
+    Announcing {
+        limit: Mono,
+        deadline: Mono,
+    },
     /// Unfinished work has until this deadline to complete. The member then leaves or stops.
-    Draining(Mono, Shutdown),
+    Draining(Mono, ShutdownMode),
     /// The departure note has until this deadline to be sent.
     Leaving(Mono),
     /// The links are closed. Pending socket and disk writes have until this deadline to complete.
@@ -246,6 +257,7 @@ impl<R: Runtime> Driver<R> {
             alarm: Alarm::default(),
             node_state: NodeState::Waiting(Some(Mono(0))),
             phase: Phase::Running,
+            stopping: config.stopping,
             shutdown_waiters: Vec::new(),
         }
     }
@@ -254,8 +266,8 @@ impl<R: Runtime> Driver<R> {
         self.tasks.results.clone()
     }
 
-    /// Runs the event loop until a client stops it or the last client is dropped.
-    pub(crate) async fn run(mut self) {
+    /// Runs the event loop until a client stops it or the last client is dropped. Then fires `closed`.
+    pub(crate) async fn run(mut self, closed: Trigger) {
         self.run_message_handler(self.now());
 
         let mut reason = WakeReason::Ready;
@@ -295,6 +307,7 @@ impl<R: Runtime> Driver<R> {
             tail.write(&runtime, STOP_TIMEOUT).await;
         }
 
+        closed.fire();
         for done in shutdown_waiters {
             _ = done.send(outcome);
         }
@@ -372,7 +385,7 @@ impl<R: Runtime> Driver<R> {
             WakeReason::Call(Some(call)) => self.on_call(now, call),
             // Do not interrupt a graceful leave.
             WakeReason::Call(None) if self.phase == Phase::Running => {
-                self.begin_shutdown(now, Shutdown::Stop, DRAIN_TIMEOUT)
+                self.begin_shutdown(now, ShutdownMode::Stop, DRAIN_TIMEOUT)
             }
             WakeReason::Call(None) | WakeReason::Ready | WakeReason::SocketError => {}
         }
@@ -639,7 +652,9 @@ impl<R: Runtime> Driver<R> {
                 }
                 self.run_message_handler(now);
             }
-            TaskResult::RuntimeGone => self.begin_shutdown(now, Shutdown::Abort, Duration::ZERO),
+            TaskResult::RuntimeGone => {
+                self.begin_shutdown(now, ShutdownMode::Abort, Duration::ZERO)
+            }
         }
     }
 
@@ -654,6 +669,14 @@ impl<R: Runtime> Driver<R> {
             // The caller was dropped, and its cancellation may have been lost because the queue was
             // full.
             Call::Request { reply, .. } if reply.is_canceled() => {}
+            Call::Request { reply, .. } if self.is_winding_down() => {
+                _ = reply.send(Err(RequestError::Stopped))
+            }
+            Call::OpenStream { reply, .. } if self.is_winding_down() => {
+                _ = reply.send(Err(StreamError::Stopped))
+            }
+            // Dropping the reply channel reports that the member has stopped.
+            Call::Send(..) | Call::Broadcast(..) if self.is_winding_down() => {}
             Call::Request { ticket, to, name, body, timeout, reply } => {
                 let id = self.node.requests(now).send_named(to, name, body, timeout);
                 self.requests.add(id, ticket, reply);
@@ -704,50 +727,98 @@ impl<R: Runtime> Driver<R> {
 
     /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase;
     /// other requests can only shorten the deadline for draining.
-    fn begin_shutdown(&mut self, now: Now, mode: Shutdown, timeout: Duration) {
+    fn begin_shutdown(&mut self, now: Now, mode: ShutdownMode, timeout: Duration) {
         let deadline = now.mono + timeout;
         match (mode, self.phase) {
-            (Shutdown::Abort, phase) => {
-                if let Phase::Draining(..) = phase {
+            (ShutdownMode::Abort, phase) => {
+                if let Phase::Announcing { .. } | Phase::Draining(..) = phase {
                     self.outcome.cut_off = self.unfinished();
                 }
+                self.stopping.fire();
                 self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT);
             }
-            (_, Phase::Running) => {
-                self.node.drain(now);
-                self.phase = Phase::Draining(deadline, mode);
+            (ShutdownMode::Leave, Phase::Running) => {
+                self.phase = Phase::Announcing { limit: now.mono + timeout / 2, deadline };
             }
-            (Shutdown::Stop, Phase::Draining(current_deadline, _)) => {
-                self.phase = Phase::Draining(current_deadline.min(deadline), Shutdown::Stop)
+            (ShutdownMode::Leave, Phase::Announcing { limit, deadline: current_deadline }) => {
+                self.phase = Phase::Announcing {
+                    limit: limit.min(now.mono + timeout / 2),
+                    deadline: current_deadline.min(deadline),
+                }
             }
-            (Shutdown::Leave, Phase::Draining(current_deadline, current_mode)) => {
+            (ShutdownMode::Stop, Phase::Running) => self.begin_draining(now, deadline, mode),
+            (ShutdownMode::Stop, Phase::Announcing { deadline: current_deadline, .. }) => {
+                self.begin_draining(now, current_deadline.min(deadline), mode)
+            }
+            (ShutdownMode::Stop, Phase::Draining(current_deadline, _)) => {
+                self.phase = Phase::Draining(current_deadline.min(deadline), ShutdownMode::Stop)
+            }
+            (ShutdownMode::Leave, Phase::Draining(current_deadline, current_mode)) => {
                 self.phase = Phase::Draining(current_deadline.min(deadline), current_mode)
             }
-            (Shutdown::Stop, Phase::Leaving(_)) => self.close(now),
-            (Shutdown::Leave | Shutdown::Stop, _) => {}
+            (ShutdownMode::Stop, Phase::Leaving(_)) => self.close(now),
+            (ShutdownMode::Leave | ShutdownMode::Stop, _) => {}
         }
+    }
+
+    /// Announces the departure, and begins to drain once the announcement has spread or `limit` has passed.
+    fn finish_announcing(&mut self, now: Now, limit: Mono, deadline: Mono) {
+        let view = self.node.view();
+        let is_announced = view.member(&view.me()).is_some_and(|me| me.is_draining);
+        let mut is_over = now.mono >= view.drain_known_at().map_or(limit, |at| at.min(limit));
+
+        if !is_announced && !is_over {
+            // After back-pressure, the next turn tries again. A revoked member has nothing to announce.
+            is_over = self.node.handle(now, Input::Command(Command::Drain)) == Err(Refused::Left);
+            self.node_state = NodeState::Busy;
+        }
+        if is_over {
+            self.begin_draining(now, deadline, ShutdownMode::Leave);
+        }
+    }
+
+    fn begin_draining(&mut self, now: Now, deadline: Mono, mode: ShutdownMode) {
+        self.node.drain(now);
+        self.stopping.fire();
+        self.phase = Phase::Draining(deadline, mode);
+        self.node_state = NodeState::Busy;
+    }
+
+    /// Returns `true` if only the application's own calls remain to be drained. New ones then fail; otherwise
+    /// a task that keeps calling would keep the member running until the deadline.
+    fn is_winding_down(&self) -> bool {
+        match self.phase {
+            Phase::Running | Phase::Announcing { .. } => false,
+            Phase::Draining(..) => self.running_handlers() + self.node.unfinished().streams == 0,
+            Phase::Leaving(_) | Phase::Stopping(_) | Phase::Aborted(_) => true,
+        }
+    }
+
+    fn running_handlers(&self) -> usize {
+        self.handlers.len() + self.mux.handlers() + self.registry.backlog()
     }
 
     /// Returns the work that draining waits for. Values count only if the member is leaving.
     fn unfinished(&self) -> Unfinished {
-        let handlers = self.handlers.len() + self.mux.handlers() + self.registry.backlog();
-        let is_leaving = matches!(self.phase, Phase::Draining(_, Shutdown::Leave));
+        let is_leaving = matches!(self.phase, Phase::Draining(_, ShutdownMode::Leave));
 
         let mut unfinished = self.node.unfinished();
-        unfinished.handlers = handlers;
+        unfinished.handlers = self.running_handlers();
+        unfinished.outgoing_requests = self.requests.len();
+        unfinished.broadcasts += self.pending_broadcasts.len();
         unfinished.values &= is_leaving;
         unfinished
     }
 
     /// Leaves or stops, once all work is complete or `deadline` has passed.
-    fn finish_draining(&mut self, now: Now, deadline: Mono, mode: Shutdown) {
+    fn finish_draining(&mut self, now: Now, deadline: Mono, mode: ShutdownMode) {
         let unfinished = self.unfinished();
         let has_work = self.node_state == NodeState::Busy || !unfinished.is_empty();
         if has_work && now.mono < deadline {
             return;
         }
 
-        if mode == Shutdown::Stop {
+        if mode == ShutdownMode::Stop {
             self.close(now);
         } else {
             let result = self.node.handle(now, Input::Command(Command::Leave));
@@ -775,6 +846,10 @@ impl<R: Runtime> Driver<R> {
     fn advance(&mut self, now: Now) -> bool {
         match self.phase {
             Phase::Running => false,
+            Phase::Announcing { limit, deadline } => {
+                self.finish_announcing(now, limit, deadline);
+                false
+            }
             Phase::Draining(deadline, mode) => {
                 self.finish_draining(now, deadline, mode);
                 false
@@ -804,6 +879,9 @@ impl<R: Runtime> Driver<R> {
         let limit = match self.phase {
             Phase::Running => None,
             Phase::Aborted(limit) => return Some(limit),
+            Phase::Announcing { limit, .. } => {
+                Some(self.node.view().drain_known_at().map_or(limit, |at| at.min(limit)))
+            }
             Phase::Draining(limit, _) | Phase::Leaving(limit) | Phase::Stopping(limit) => {
                 Some(limit)
             }

@@ -106,6 +106,7 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
 
     let (calls, receiver) = async_channel::bounded(64);
     let config = DriverConfig {
+        stopping: signal::signal().0,
         node_slot: None,
         udp: BufferedSocket::new(socket),
         runtime,
@@ -125,7 +126,7 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
 }
 
 /// Shuts down a member, and returns the elapsed time and Δ.
-fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
+fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     let dir = tempfile::tempdir().expect("create temp dir");
     let (driver, calls) = driver(FullSocket, Some(Store::open(dir.path()).expect("open store")));
     let runtime = driver.tasks.runtime.clone();
@@ -147,7 +148,7 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
     for call in [request, Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }] {
         assert!(calls.try_send(call).is_ok());
     }
-    let run = driver.run();
+    let run = driver.run(signal::signal().0);
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
     assert!(matches!(ended.try_recv(), Ok(Some(outcome)) if outcome.cut_off.is_empty()));
@@ -156,19 +157,19 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
 
 #[test]
 fn stop_times_out_when_disk_and_socket_stall() {
-    let (elapsed, _) = measure_shutdown(Shutdown::Stop);
+    let (elapsed, _) = measure_shutdown(ShutdownMode::Stop);
     assert_eq!(elapsed, STOP_TIMEOUT);
 }
 
 #[test]
 fn abort_waits_only_for_in_flight_save() {
-    let (elapsed, _) = measure_shutdown(Shutdown::Abort);
+    let (elapsed, _) = measure_shutdown(ShutdownMode::Abort);
     assert!(elapsed <= STOP_TIMEOUT, "{elapsed:?}");
 }
 
 #[test]
 fn leave_times_out_when_note_cannot_be_sent() {
-    let (elapsed, delta) = measure_shutdown(Shutdown::Leave);
+    let (elapsed, delta) = measure_shutdown(ShutdownMode::Leave);
     assert!(elapsed <= delta + LEAVE_MARGIN + STOP_TIMEOUT, "{elapsed:?}");
 }
 

@@ -255,6 +255,10 @@ impl PendingBroadcasts {
         self.queued.insert(self.next, QueuedBroadcast { name, body, done });
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.queued.len()
+    }
+
     /// Returns the time at which to call [`PendingBroadcasts::send`].
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.due

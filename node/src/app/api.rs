@@ -215,6 +215,9 @@ pub enum RequestError {
     /// node stopped.
     #[error("the request was cancelled; the handler may have run")]
     Cancelled,
+    /// The local member has stopped, or is about to.
+    #[error("this member has stopped; the request was not sent")]
+    Stopped,
 }
 
 impl RequestError {
@@ -226,7 +229,8 @@ impl RequestError {
             | Self::Refused
             | Self::TooLarge { .. }
             | Self::UnknownMember
-            | Self::Busy => false,
+            | Self::Busy
+            | Self::Stopped => false,
             Self::Remote(failure) => !matches!(failure.code, CODE_NO_HANDLER | CODE_BUSY),
             Self::Lost | Self::Timeout | Self::ResponseTooLarge | Self::Cancelled => true,
         }
@@ -246,6 +250,8 @@ pub struct Unfinished {
     pub messages: usize,
     /// Incoming requests whose response has not been delivered.
     pub requests: usize,
+    /// Own requests without a response. Counted only by the `Client`.
+    pub outgoing_requests: usize,
     /// Incoming streams that this member has not finished, and finished streams whose data has not
     /// been delivered.
     pub streams: usize,
@@ -268,6 +274,7 @@ impl fmt::Display for Unfinished {
             ("unconfirmed value updates", self.values.into()),
             ("unconfirmed messages", self.messages),
             ("unanswered requests", self.requests),
+            ("own requests without a response", self.outgoing_requests),
             ("unfinished streams", self.streams),
             ("unfinished handlers", self.handlers),
         ];

@@ -650,9 +650,12 @@ impl Node {
     /// Prepares to leave or stop without losing work. The node refuses new requests, streams and
     /// messages, delivers no more broadcasts, and hands its own broadcasts and values over to its neighbours.
     ///
-    /// Keep running it until [`Node::unfinished`] is empty or your deadline has passed. Then either
-    /// call [`Node::stop`], or first send [`Command::Leave`](ifrit_core::Command::Leave) and wait
-    /// for [`Node::has_left`].
+    /// An orderly departure has four steps. To stop without leaving, omit the first and the third.
+    ///
+    /// 1. Send [`Command::Drain`](ifrit_core::Command::Drain), and serve until [`View::drain_known_at`].
+    /// 2. Call this method, and run the node until [`Node::unfinished`] is empty or your deadline has passed.
+    /// 3. Send [`Command::Leave`](ifrit_core::Command::Leave), and wait for [`Node::has_left`].
+    /// 4. Call [`Node::stop`].
     pub fn drain(&mut self, now: Now) {
         // The inbox is closed first, because `set_inbox` has no effect once `confirm_at` is set.
         self.set_inbox(now, Inbox::Closed);

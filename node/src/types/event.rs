@@ -134,7 +134,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A live member, possibly the local one, has changed its addresses or tags.
+    /// A live member, possibly the local one, has changed its addresses or tags, or has begun to
+    /// [drain](Member::is_draining).
     Updated {
         /// The member.
         member: Member,
@@ -640,6 +641,7 @@ impl fmt::Display for Event {
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),
             Self::Revoked { member } => write!(f, "the CA has revoked {}", name(member)),
+            Self::Updated { member } if member.is_draining => write!(f, "{} is draining", name(member)),
             Self::Updated { member } => {
                 write!(f, "{} has changed its addresses or tags", name(member))
             }

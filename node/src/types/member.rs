@@ -23,6 +23,10 @@ pub struct Member {
     pub id: MemberId,
     /// The member's liveness state.
     pub state: State,
+    /// Whether the member has announced that it is about to leave. It is still live, but owns no keys and should
+    /// be given no new work.
+    #[serde(default, rename = "draining", skip_serializing_if = "std::ops::Not::not")]
+    pub is_draining: bool,
     /// The name in the member's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -68,6 +72,7 @@ impl Member {
         Self {
             id,
             state,
+            is_draining: false,
             name: None,
             declared_name: None,
             roles: BTreeSet::new(),
@@ -80,11 +85,12 @@ impl Member {
 
     /// Decodes a member of a view.
     pub fn new(member: MemberView) -> Self {
-        let MemberView { id, state, addrs, epoch, run, grant, tags, .. } = member;
+        let MemberView { id, state, is_draining, addrs, epoch, run, grant, tags, .. } = member;
         let Tags { name: declared_name, tags } = Tags::decode(&tags).unwrap_or_default();
         Self {
             id,
             state,
+            is_draining,
             name: grant.name,
             declared_name,
             roles: grant.roles,
@@ -120,6 +126,9 @@ impl fmt::Display for Member {
         }
 
         write!(f, " is {}", self.state)?;
+        if self.is_draining {
+            f.write_str(" and draining")?;
+        }
         if let Some(addr) = self.addrs.first() {
             write!(f, " at {addr}")?;
         }

@@ -21,6 +21,7 @@ pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
         id: own.id,
         epoch: own.epoch,
         leaving: false,
+        draining: false,
         rebuttal: false,
         mask: own.mask,
         addrs: own.addrs,

@@ -478,6 +478,7 @@ fn expired_lease() -> Result<(), String> {
         id: world.id(GONE),
         epoch: world.wall().0 - ago,
         leaving: false,
+        draining: false,
         rebuttal: false,
         mask: Mask::all(7),
         addrs: Vec::new(),

@@ -26,6 +26,7 @@ pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
         id,
         epoch: WALL_START.0,
         leaving: false,
+        draining: false,
         rebuttal: false,
         mask: Mask::all(pki.params().rings),
         addrs: vec!["10.1.2.3:7000".parse().expect("valid address")],

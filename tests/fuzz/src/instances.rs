@@ -11,6 +11,7 @@ pub(crate) fn run(bytes: &[u8]) {
     let Some((choice, lines)) = bytes.split_first() else { return };
     let roles = ["web", "cache", "routes", "*"].into_iter().enumerate();
     let member = Member {
+        is_draining: false,
         id: MemberId([1; 32]),
         state: State::Live,
         name: None,

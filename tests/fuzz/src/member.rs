@@ -273,6 +273,7 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
         id: owner.id,
         epoch: run.epochs[of],
         leaving: flags & 1 == 1,
+        draining: flags & 0x80 != 0,
         rebuttal: flags & 4 == 4,
         mask,
         addrs,
@@ -449,6 +450,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
                 4 => Command::SetRoot(WORLD.next.root().bundle()),
                 5 => Command::SetRevocations(choices.bytes(200).to_vec()),
                 6 if number > 250 => Command::Leave,
+                6 if number > 240 => Command::Drain,
                 _ => return,
             }));
         }

@@ -42,6 +42,7 @@ fn check_note(bytes: &[u8]) {
         id: note.id(),
         epoch: note.epoch(),
         leaving: note.leaving(),
+        draining: note.draining(),
         rebuttal: note.is_rebuttal(),
         mask: note.mask(),
         addrs: note.addrs(),

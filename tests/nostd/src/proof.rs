@@ -51,6 +51,7 @@ fn notes(signer: &mut P256Signer) -> Proof {
         id: MemberId([1; 32]),
         epoch: 9,
         leaving: false,
+        draining: false,
         rebuttal: true,
         mask: Mask::all(network.rings),
         addrs: vec![addr],

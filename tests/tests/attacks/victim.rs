@@ -248,6 +248,7 @@ fn note(ca: &Authority, of: &mut TestPeer, epoch: u64) -> Note {
         id: of.id,
         epoch,
         leaving: false,
+        draining: false,
         rebuttal: false,
         mask: Mask::all(params.rings),
         addrs: vec!["10.0.0.1:7000".parse().expect("address is valid")],

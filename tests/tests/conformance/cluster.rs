@@ -134,7 +134,7 @@ impl Cluster {
 
     /// Stops all members without waiting for handlers that never return.
     pub(crate) async fn stop_without_draining<D: Driver>(self) {
-        let stops = self.members.iter().map(|member| member.stop_with(Duration::ZERO));
+        let stops = self.members.iter().map(|member| member.stop().drain_timeout(Duration::ZERO));
         for result in D::within("stop", join_all(stops)).await {
             assert_ne!(result, Err(Stopped.into()));
         }

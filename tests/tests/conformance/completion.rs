@@ -59,7 +59,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
             {}
             drop(release);
         };
-        join(server.leave_with(Duration::from_secs(60)), release_when_draining).await.0
+        join(server.leave().drain_timeout(Duration::from_secs(60)), release_when_draining).await.0
     };
     let request = slow.request_with(id, "", Duration::from_secs(60));
     let (response, left) = D::within("leave", join(request, leave)).await;
@@ -71,7 +71,7 @@ pub(crate) async fn handler_that_leaves_runs_to_its_end_and_responds<D: Driver>(
     let mut cluster = Cluster::joined::<D>(2).await;
     let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
     let handlers = Handlers::new().on_request(|context, _| async move {
-        let left = context.client()?.leave_with(Duration::from_secs(60)).await;
+        let left = context.client()?.leave().drain_timeout(Duration::from_secs(60)).await;
         Ok(format!("{left:?}"))
     });
     server.register(handlers).await.expect("name is free");
@@ -93,7 +93,7 @@ pub(crate) async fn stop_reports_work_that_was_cut_off<D: Driver>() {
     server.register(handlers).await.expect("name is free");
     let stop = async {
         has_started.recv().await.expect("handler starts");
-        server.stop_with(Duration::from_millis(50)).await
+        server.stop().drain_timeout(Duration::from_millis(50)).await
     };
     let (response, stopped) = D::within("stop", join(client.request(server.id(), ""), stop)).await;
     assert!(response.is_err_and(|error| error.may_have_run()));

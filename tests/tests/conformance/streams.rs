@@ -490,7 +490,7 @@ pub(crate) async fn streams_end_when_either_member_stops<D: Driver>() {
     send::<D>(&mut stream, b"hello").await;
     let acceptor = cluster.members.pop().expect("cluster has two members");
     // This handler never returns. Stopping closes the links, so the peer notices immediately.
-    _ = D::within("stop", acceptor.stop_with(Duration::ZERO)).await;
+    _ = D::within("stop", acceptor.stop().drain_timeout(Duration::ZERO)).await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Lost));
     let mut restarted = cluster
         .builder::<D>(1)

@@ -12,6 +12,7 @@ use crate::{
         Driver, DriverConfig, Runtime, Socket,
         events::Publisher,
         registry::Registry,
+        signal::signal,
         socket::BufferedSocket,
         tasks::{Spawner, in_span},
         thread::{self, Prepared},
@@ -151,6 +152,8 @@ impl<R: Runtime> Builder<R> {
 
         let (calls, received) = async_channel::bounded(CALLS_MAX);
         let has_cancelled_calls = Arc::<AtomicBool>::default();
+        let (on_stopping, stopping) = signal();
+        let (on_closed, closed) = signal();
         let driver = Driver::new(DriverConfig {
             runtime: runtime.clone(),
             udp: BufferedSocket::new(socket),
@@ -166,6 +169,7 @@ impl<R: Runtime> Builder<R> {
             limits,
             has_cancelled_calls: has_cancelled_calls.clone(),
             trace,
+            stopping: on_stopping,
         });
 
         let member = LocalMember {
@@ -179,6 +183,8 @@ impl<R: Runtime> Builder<R> {
             address: address.clone(),
             signer,
             has_cancelled_calls,
+            stopping,
+            closed,
         };
         let client = Client::new(member, calls);
         for slot in slots {
@@ -193,7 +199,7 @@ impl<R: Runtime> Builder<R> {
         Ok(Prepared {
             output: client,
             results: driver.results(),
-            event_loop: Box::pin(driver.run()),
+            event_loop: Box::pin(driver.run(on_closed)),
         })
     }
 }

@@ -99,7 +99,7 @@ impl Requests<'_> {
         tracing::trace!(?id, ?to, len = body.len(), "sending request");
 
         let queued = if parts.is_closed {
-            Err(RequestError::Cancelled)
+            Err(RequestError::Stopped)
         } else if body.len() > purpose.max() {
             Err(RequestError::TooLarge { limit: purpose.max() })
         } else if to.member() == Some(io.transport.me()) {

@@ -73,6 +73,7 @@ impl Sybil {
                 id,
                 epoch: ctx.now.wall.0,
                 leaving: false,
+                draining: false,
                 rebuttal: true,
                 mask: Mask::all(ctx.params.rings),
                 addrs: Vec::new(),

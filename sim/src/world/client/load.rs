@@ -8,11 +8,14 @@ use crate::{
     world::loads::{Call, CallError, Flow},
 };
 use core::{fmt::Display, time::Duration};
-use futures_util::{FutureExt, future::Either};
+use futures_util::{
+    FutureExt,
+    future::{Either, select},
+};
 use ifrit_core::{MemberId, Mono};
 use ifrit_driver::{
-    Builder, Bytes, Client, Handlers, Live, Member, MessageStream, Named, RequestError, Runtime,
-    StreamError, Watch,
+    Builder, Bytes, Client, Context, Handlers, Live, Member, MessageStream, Named, RequestError,
+    Runtime, StreamError, Watch,
 };
 use ifrit_node::REQUEST_MAX;
 use std::{pin::pin, sync::Arc};
@@ -37,7 +40,9 @@ pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
         let for_streams = builder.runtime();
         let handlers = Handlers::named(topic(number))
             .on_request(move |_, body| respond(for_requests.clone(), body).map(Ok))
-            .on_stream(move |_, stream| serve(for_streams.clone(), stream).map(drop));
+            .on_stream(move |context, stream| {
+                serve(for_streams.clone(), context, stream).map(drop)
+            });
         builder = builder.handlers(handlers);
     }
     builder
@@ -51,9 +56,19 @@ async fn respond(time: Virtual, body: Bytes) -> Bytes {
     Bytes::from_static(&ZEROS[..len as usize])
 }
 
-async fn serve(time: Virtual, mut stream: MessageStream) -> Result<(), StreamError> {
-    while let Some(body) = stream.recv().await? {
+/// Responds to each message. After the first response, it ends the stream as soon as its member stops.
+async fn serve(
+    time: Virtual,
+    context: Context,
+    mut stream: MessageStream,
+) -> Result<(), StreamError> {
+    let mut next = stream.recv().await?;
+    while let Some(body) = next {
         stream.send(respond(time.clone(), body).await).await?;
+        next = match select(pin!(stream.recv()), pin!(context.stopping())).await {
+            Either::Left((message, _)) => message?,
+            Either::Right(_) => None,
+        };
     }
     stream.finish().await
 }
@@ -202,7 +217,7 @@ async fn exchange(
 
 /// Drops `future` unless it completes within `limit`.
 async fn within<T>(time: Virtual, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    match futures_util::future::select(pin!(future), pin!(time.sleep(limit))).await {
+    match select(pin!(future), pin!(time.sleep(limit))).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
     }

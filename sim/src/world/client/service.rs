@@ -192,6 +192,6 @@ impl ClientProcess {
 
     /// Closes the links in the next step, without waiting for unfinished work.
     pub(in crate::world) fn stop(&self) {
-        self.spawn(|client| async move { _ = client.stop_with(Duration::ZERO).await });
+        self.spawn(|client| async move { _ = client.stop().drain_timeout(Duration::ZERO).await });
     }
 }
