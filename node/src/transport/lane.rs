@@ -24,7 +24,7 @@ pub(super) fn lane_of(opener: u8) -> Option<Lane> {
 }
 
 /// Returns the stream priority of a lane. Earlier lanes rank higher. Application messages share
-/// priority 0 with requests and streams.
+/// priority 0 with small requests.
 fn priority(lane: Lane) -> i32 {
     Lane::App as i32 - lane as i32
 }

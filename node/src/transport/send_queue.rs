@@ -68,6 +68,11 @@ impl Write {
         id: StreamId,
         max: usize,
     ) -> Result<usize, WriteError> {
+        // A link in slow start needs several round trips to send a full window. Large writes do not starve,
+        // because they fill the window while they wait.
+        let priority = if self.size == Size::Small { 0 } else { -1 };
+        conn.send_stream(id).set_priority(priority).map_err(|_| WriteError::ClosedStream)?;
+
         let part = self.part.start..self.part.start + self.part.len().min(max);
         let written = if part.start > self.message.len() / 2 {
             conn.send_stream(id).write(&self.message[part])?
