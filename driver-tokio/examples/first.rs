@@ -8,8 +8,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let handlers = Handlers::new()
         .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) });
-    let started = builder().data_dir(dir).invite(invite).handlers(handlers).start().await;
-    let me = started.map_err(|error| error.to_string())?; // the message suggests a fix
+    let me = builder().data_dir(dir).invite(invite).handlers(handlers).start().await?;
 
     let mut events = me.events();
     println!("waiting for peers");

@@ -14,7 +14,7 @@ use ifrit_driver::{
     store::Store,
 };
 use ifrit_node::{
-    CODE_NO_HANDLER, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
+    Code, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
     ifrit_core::{Mono, Notification},
 };
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
@@ -162,8 +162,8 @@ impl Host {
 
             // This program accepts no streams. It must close them, or the peer keeps waiting.
             NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
-                self.node.stream(now, id).stop(CODE_NO_HANDLER);
-                self.node.stream(now, id).reset(CODE_NO_HANDLER);
+                self.node.stream(now, id).stop(Code::NoHandler);
+                self.node.stream(now, id).reset(Code::NoHandler);
             }
             other => println!("{other:?}"),
         }

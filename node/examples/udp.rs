@@ -12,7 +12,7 @@
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
 
 use ifrit_node::{
-    CODE_NO_HANDLER, Event, Input, Member, Node, NodeConfig, NodeEvent, Output, StreamEvent,
+    Code, Event, Input, Member, Node, NodeConfig, NodeEvent, Output, StreamEvent,
     ifrit_core::{
         MemberId, Mono, NetworkId, Now, certificate::Grant, crypto::Signer, params::NetworkSpec,
         view::State,
@@ -183,8 +183,8 @@ impl Host {
 
             // This program accepts no streams. It must close them, or the peer keeps waiting.
             NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
-                self.node.stream(now, id).stop(CODE_NO_HANDLER);
-                self.node.stream(now, id).reset(CODE_NO_HANDLER);
+                self.node.stream(now, id).stop(Code::NoHandler);
+                self.node.stream(now, id).reset(Code::NoHandler);
             }
             _ => {}
         }

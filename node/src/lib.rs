@@ -61,10 +61,9 @@ mod types;
 
 pub use self::{
     app::{
-        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
-        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received,
-        RequestError, RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent,
-        StreamId, Target, Unfinished, Verdict,
+        Broadcast, BroadcastError, Failure, NodeEvent, Received, RequestError, RequestId,
+        RequestToken, Requests, Sent, Stream, StreamError, StreamEvent, StreamId, Target,
+        Unfinished, Verdict,
     },
     diagnostics::{
         history::{History, Transition},
@@ -79,6 +78,7 @@ pub use self::{
     transport::TlsConfigs,
     types::{
         addr::Contact,
+        code::Code,
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},

@@ -56,7 +56,7 @@ impl App {
         let failure = |error, text| {
             self.warn("request", &error);
             // The details describe this host, so they stay in its log.
-            Failure::new(StatusCode::BAD_GATEWAY.as_u16().into(), text)
+            Failure::new(u32::from(StatusCode::BAD_GATEWAY.as_u16()), text)
         };
 
         let stream = self
@@ -66,7 +66,7 @@ impl App {
         match self.post(stream, headers, body).await {
             Ok((status, body)) if status.is_success() => Ok(body),
             Ok((status, body)) => {
-                Err(Failure::new(status.as_u16().into(), String::from_utf8_lossy(&body)))
+                Err(Failure::new(u32::from(status.as_u16()), String::from_utf8_lossy(&body)))
             }
             Err(error) => {
                 Err(failure(error, "the agent got no valid response from its application"))

@@ -16,7 +16,7 @@ use ifrit_core::{
     view::{MemberView, State, View},
 };
 use ifrit_node::{Member, Node};
-use ifrit_tokio::{CODE_NO_HANDLER, Catalog, Client, ClientError, MemberReport, RequestError};
+use ifrit_tokio::{Catalog, Client, ClientError, Code, Failure, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 
 /// The longest timeout of `ifrit ping`.
@@ -186,7 +186,7 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
                 "{member} refused the request: it does not see this agent as live, or gets too many requests from it"
             ),
         ),
-        RequestError::Remote(failure) if failure.code == CODE_NO_HANDLER => (
+        RequestError::Remote(failure) if failure.code == Code::NoHandler => (
             StatusCode::BAD_GATEWAY,
             format!(
                 "{member} has no application to handle requests: if it is an agent, start it with --app URL"
@@ -195,9 +195,9 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
         other => (StatusCode::BAD_GATEWAY, format!("{member}: {other}")),
     };
 
-    // The library's own codes, from `CODE_NO_HANDLER` up, are described in the message.
+    // The library's own codes are described in the message.
     let code = match &error {
-        RequestError::Remote(failure) => Some(failure.code).filter(|code| *code < CODE_NO_HANDLER),
+        RequestError::Remote(Failure { code: Code::Application(code), .. }) => Some(*code),
         _ => None,
     };
 

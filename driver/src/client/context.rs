@@ -8,7 +8,7 @@ use crate::driver::{
 use async_channel::WeakSender;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, certificate::Grant};
-use ifrit_node::{CODE_FORBIDDEN, Failure, Node};
+use ifrit_node::{Code, Failure, Node};
 use std::{
     fmt,
     sync::{Arc, OnceLock, Weak},
@@ -106,10 +106,10 @@ impl Context {
     /// ```
     ///
     /// # Errors
-    /// Returns a [`Failure`] with [`CODE_FORBIDDEN`] if the sender lacks the role.
+    /// Returns a [`Failure`] with [`Code::Forbidden`] if the sender lacks the role.
     pub fn require_role(&self, role: &str) -> Result<(), Failure> {
         if !self.grant.has_role(role) {
-            return Err(Failure::new(CODE_FORBIDDEN, format!("the role {role} is required")));
+            return Err(Failure::new(Code::Forbidden, format!("the role {role} is required")));
         }
         Ok(())
     }

@@ -12,12 +12,14 @@ use std::{io, net::SocketAddr, path::PathBuf};
 
 /// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or
 /// `leave` was called or its runtime shut down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the member has stopped: start a new one")]
 pub struct Stopped;
 
+ifrit_core::debug_as_display!(Stopped);
+
 /// Error returned by [`Client::joined`](super::Client::joined).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
     /// No member responded with its view in time.
@@ -46,8 +48,10 @@ pub enum JoinError {
     Stopped(#[from] Stopped),
 }
 
+ifrit_core::debug_as_display!(JoinError);
+
 /// Error returned when a command fails. A failed command has no effect.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// A name or tag is invalid.
@@ -64,8 +68,10 @@ pub enum ClientError {
     Refused(#[from] Refused),
 }
 
+ifrit_core::debug_as_display!(ClientError);
+
 /// Error returned by [`Client::send`](super::Client::send).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
     /// The recipient did not confirm the message.
@@ -82,9 +88,11 @@ pub enum MessageError {
     Stopped(#[from] Stopped),
 }
 
+ifrit_core::debug_as_display!(MessageError);
+
 /// Error returned by [`Client::leave`](super::Client::leave) and
 /// [`Client::stop`](super::Client::stop). In either case, the member is no longer running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutdownError {
     /// This work was still unfinished at the deadline.
@@ -101,9 +109,11 @@ pub enum ShutdownError {
     Stopped(#[from] Stopped),
 }
 
+ifrit_core::debug_as_display!(ShutdownError);
+
 /// Error returned when a member fails to start. Nothing is left running, and the socket and the
 /// data directory are released.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// Neither an identity nor a data directory was configured.
@@ -172,6 +182,8 @@ pub enum StartError {
     #[error("the async runtime is not running: call start() from within the runtime")]
     NoRuntime,
 }
+
+ifrit_core::debug_as_display!(StartError);
 
 impl From<EnrolError> for StartError {
     fn from(error: EnrolError) -> Self {

@@ -4,7 +4,7 @@ use super::{Broadcast, Bytes, Client, Context, MessageStream, WeakClient, contex
 use crate::driver::inbox::{AsyncFn, Call, HandlerError, HandlerResult, Message, Registration};
 use futures_channel::oneshot;
 use futures_util::FutureExt;
-use ifrit_node::{CODE_BUSY, CODE_ERROR, CODE_NO_HANDLER, Failure, Name, NameTooLong};
+use ifrit_node::{Code, Failure, Name, NameTooLong};
 use std::{fmt, future::Future, sync::Arc};
 
 /// A group of handlers for one name. Pass it to [`Builder::handlers`](super::Builder::handlers), or
@@ -47,9 +47,9 @@ impl Handlers {
     /// [`Limits::handlers`](super::Limits::handlers) handlers are running. If the caller cancels
     /// the request, times out or goes down, the handler's future is dropped; spawn a task for work
     /// that must run to completion. Responses wait for a slow caller, up to
-    /// 320 MiB in total. [`CODE_BUSY`] and
-    /// [`CODE_NO_HANDLER`] mean that no handler ran, so a handler that returns them yields
-    /// [`CODE_ERROR`].
+    /// 320 MiB in total. [`Code::Busy`] and
+    /// [`Code::NoHandler`] mean that no handler ran, so a handler that returns them yields
+    /// [`Code::Error`].
     ///
     /// ```
     /// use ifrit_driver::{Bytes, Context, Failure, Handlers};
@@ -81,7 +81,7 @@ impl Handlers {
     /// Each call runs in its own task, with no time limit. **When the handler returns, or otherwise
     /// drops the stream, everything it has sent is delivered and the stream is finished.** Call
     /// [`MessageStream::reset`] to report a failure instead. If the handler panics, the peer
-    /// receives [`CODE_PANIC`](super::CODE_PANIC). At most
+    /// receives [`Code::Panic`](super::Code::Panic). At most
     /// [`STREAMS_FROM_PEER`](ifrit_node::STREAMS_FROM_PEER) handlers run concurrently per peer.
     pub fn on_stream<F, Fut>(mut self, handler: F) -> Self
     where
@@ -213,8 +213,8 @@ impl fmt::Debug for Handlers {
 /// Replaces the codes that tell a caller that no handler ran, which a handler may have received
 /// from a request of its own.
 fn handler_failure(mut failure: Failure) -> Failure {
-    if matches!(failure.code, CODE_BUSY | CODE_NO_HANDLER) {
-        failure.code = CODE_ERROR;
+    if matches!(u32::from(failure.code).into(), Code::Busy | Code::NoHandler) {
+        failure.code = Code::Error;
     }
     failure
 }

@@ -59,10 +59,9 @@ pub use ifrit_core::{
     view::{Explanation, Readiness, State, View},
 };
 pub use ifrit_node::{
-    Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
-    CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, DownReason, Event, Evidence,
-    Failure, Member, Name, NameTooLong, OpenProblem, Problem, RequestError, StreamError, Summary,
-    TagError, Tags, Unfinished, Verdict,
+    Broadcast, BroadcastError, Code, DownReason, Event, Evidence, Failure, Member, Name,
+    NameTooLong, OpenProblem, Problem, RequestError, StreamError, Summary, TagError, Tags,
+    Unfinished, Verdict,
     pki::{Identity, PlatformToken},
 };
 

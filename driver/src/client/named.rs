@@ -16,7 +16,7 @@ use std::time::Duration;
 /// for one name. Created by [`Client::named`]. It keeps the member running.
 ///
 /// A request to a member without a handler for the name fails with
-/// [`CODE_NO_HANDLER`](super::CODE_NO_HANDLER), and so does the first receive on a stream. Members
+/// [`Code::NoHandler`](super::Code::NoHandler), and so does the first receive on a stream. Members
 /// relay all broadcasts, and ignore those for names that they do not use.
 #[derive(Clone, Debug)]
 pub struct Named {

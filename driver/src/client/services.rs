@@ -56,7 +56,7 @@ impl Client {
 pub struct Services<'a>(&'a Client);
 
 /// Error returned by [`Services::lookup`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LookupError {
     /// The member is not ready or does not have all values, so instances may be missing.
@@ -66,6 +66,8 @@ pub enum LookupError {
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
+
+ifrit_core::debug_as_display!(LookupError);
 
 impl Services<'_> {
     /// Offers an instance, replacing this member's instance of the same name and port. Call it again whenever

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use futures_channel::oneshot;
 use futures_util::{FutureExt, Sink, stream::Stream};
 use ifrit_core::MemberId;
-use ifrit_node::{STREAM_MESSAGE_MAX, StreamError};
+use ifrit_node::{Code, STREAM_MESSAGE_MAX, StreamError};
 use std::{
     collections::VecDeque,
     fmt,
@@ -26,7 +26,7 @@ pub(crate) const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and
 /// affects nothing else. An idle stream stays open as long as its link, possibly for hours, but
 /// does not keep the member running. If the opener drops the stream before it has finished, the
-/// peer receives [`StreamError::Reset`] with [`CODE_DROPPED`](super::CODE_DROPPED). A stream that a
+/// peer receives [`StreamError::Reset`] with [`Code::Dropped`](super::Code::Dropped). A stream that a
 /// handler drops is finished instead. A stream fails as soon as its peer is down.
 ///
 /// ```
@@ -129,9 +129,9 @@ impl MessageStream {
         self.receiver.recv().await
     }
 
-    /// Resets both directions. The peer receives [`StreamError::Reset`] with `code`. Codes
-    /// 0xffff_ff00 and above are reserved for this library.
-    pub fn reset(self, code: u32) {
+    /// Resets both directions. The peer receives [`StreamError::Reset`] with `code`.
+    pub fn reset(self, code: impl Into<Code>) {
+        let code = code.into();
         self.sender.reset(code);
         self.receiver.stop(code);
     }
@@ -188,8 +188,8 @@ impl StreamSender {
 
     /// Resets the sending direction. The peer receives [`StreamError::Reset`] with `code` and may
     /// miss previously sent messages.
-    pub fn reset(self, code: u32) {
-        self.half.abandon(code);
+    pub fn reset(self, code: impl Into<Code>) {
+        self.half.abandon(code.into());
     }
 
     /// Starts sending a message. The previous call must have completed.
@@ -266,8 +266,8 @@ impl StreamReceiver {
 
     /// Stops receiving. The peer's next [`StreamSender::send`] fails with [`StreamError::Reset`]
     /// and `code`.
-    pub fn stop(self, code: u32) {
-        self.half.abandon(code);
+    pub fn stop(self, code: impl Into<Code>) {
+        self.half.abandon(code.into());
     }
 
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {

@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::MemberId;
 use ifrit_node::{
-    CODE_PANIC, CODE_TIMEOUT, Failure, Name,
+    Code, Failure, Name,
     internals::{Budget, RoundRobin},
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -104,7 +104,7 @@ impl HandlerPool {
         let runtime = tasks.runtime.clone();
         let limit = self.timeout;
         // The panic message is not sent, because the caller is remote.
-        let panicked = || Err(Failure::new(CODE_PANIC, "the handler panicked"));
+        let panicked = || Err(Failure::new(Code::Panic, "the handler panicked"));
         // The handler's future may also panic when it is dropped.
         let report = Report::new(tasks, TaskResult::Responded { id, response: Some(panicked()) });
 
@@ -117,7 +117,7 @@ impl HandlerPool {
                 select_biased! {
                     () = cancelled => None,
                     response = handling => Some(response.unwrap_or_else(panicked)),
-                    () = timeout => Some(Err(Failure::new(CODE_TIMEOUT, "the handler timed out"))),
+                    () = timeout => Some(Err(Failure::new(Code::Timeout, "the handler timed out"))),
                 }
             };
             report.replace(Some(TaskResult::Responded { id, response }));
@@ -203,7 +203,7 @@ mod tests {
         let inside = call_now(Arc::new(|_| async { panic!("inside the future") }.boxed()));
         let before = call_now(Arc::new(|_| panic!("before returning the future")));
         for response in [inside, before] {
-            assert_eq!(response.unwrap_err().code, CODE_PANIC);
+            assert_eq!(response.unwrap_err().code, Code::Panic);
         }
     }
 
@@ -211,7 +211,7 @@ mod tests {
     fn task_that_is_dropped_still_reports() {
         // This runtime polls a task once, and then drops it.
         let response = call_now(stuck(0, "", 0).handler);
-        assert_eq!(response.unwrap_err().code, CODE_PANIC);
+        assert_eq!(response.unwrap_err().code, Code::Panic);
     }
 
     #[test]

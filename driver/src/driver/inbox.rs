@@ -7,8 +7,8 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
 use ifrit_node::{
-    Broadcast, BroadcastError, CODE_DROPPED, CODE_PANIC, CaResponse, Event, Failure, Name,
-    NameTooLong, Node, RequestError, RequestToken, Save, StreamError, StreamId, Target, Unfinished,
+    Broadcast, BroadcastError, CaResponse, Code, Event, Failure, Name, NameTooLong, Node,
+    RequestError, RequestToken, Save, StreamError, StreamId, Target, Unfinished,
 };
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -98,7 +98,7 @@ pub(crate) enum Registration {
 }
 
 /// Error returned when handlers cannot be registered. None of them has been registered.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandlerError {
     /// There is already a handler of this kind for this name.
@@ -121,6 +121,8 @@ pub enum HandlerError {
     #[error("the member has stopped: start a new one")]
     Stopped,
 }
+
+ifrit_core::debug_as_display!(HandlerError);
 
 /// What a shutdown has achieved.
 #[derive(Clone, Copy, Debug, Default)]
@@ -162,7 +164,7 @@ pub(crate) enum Release {
     /// The half has already ended.
     Closed,
     /// Abort it, and send this error code to the peer.
-    Abort(u32),
+    Abort(Code),
     /// A handler has returned: finish sending, and abort receiving only if another message arrives.
     Finish,
 }
@@ -243,7 +245,7 @@ pub(crate) struct StreamHalf {
     /// Whether the half is still usable.
     is_open: bool,
     /// Error code to send to the peer, if the application set one.
-    code: Option<u32>,
+    code: Option<Code>,
     /// Whether dropping the half finishes the stream, as it does for a stream that the peer opened.
     finishes_on_drop: bool,
 }
@@ -286,7 +288,7 @@ impl StreamHalf {
     }
 
     /// Releases the half and sends `code` to the peer.
-    pub(crate) fn abandon(mut self, code: u32) {
+    pub(crate) fn abandon(mut self, code: Code) {
         self.code = Some(code);
     }
 
@@ -305,9 +307,9 @@ impl Drop for StreamHalf {
         let release = match self.code {
             _ if !self.is_open => Release::Closed,
             Some(code) => Release::Abort(code),
-            None if std::thread::panicking() => Release::Abort(CODE_PANIC),
+            None if std::thread::panicking() => Release::Abort(Code::Panic),
             None if self.finishes_on_drop => Release::Finish,
-            None => Release::Abort(CODE_DROPPED),
+            None => Release::Abort(Code::Dropped),
         };
         self.call(StreamCall::Release(self.side, release));
     }

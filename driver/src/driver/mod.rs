@@ -78,8 +78,8 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
-    Broadcast, CODE_NO_HANDLER, CaRequest, CaResponse, Event, Failure, Input, Name, Node,
-    NodeEvent, Output, Problem, RequestError, StreamError, Unfinished,
+    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Name, Node, NodeEvent, Output,
+    Problem, RequestError, StreamError, Unfinished,
 };
 use std::{
     pin::Pin,
@@ -582,7 +582,7 @@ impl<R: Runtime> Driver<R> {
     ) {
         let Some(handler) = handler else {
             let text = format!("no handler is registered for {}", name.unwrap_or_default());
-            self.respond(now, id, Err(Failure::new(CODE_NO_HANDLER, text)));
+            self.respond(now, id, Err(Failure::new(Code::NoHandler, text)));
             return;
         };
 

@@ -16,8 +16,7 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Now};
 use ifrit_node::{
-    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, Name, Node, Received, Sent, Stream, StreamError,
-    StreamEvent, StreamId,
+    Code, Name, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId,
     internals::{Budget, STREAMS_TOTAL},
 };
 use std::{
@@ -78,7 +77,7 @@ impl Waiters {
             let received = stream.recv();
             self.is_discarding = received == Ok(Received::Blocked);
             if let Ok(Received::Message(_)) = received {
-                stream.stop(CODE_DROPPED);
+                stream.stop(Code::Dropped);
             }
         }
 
@@ -211,7 +210,7 @@ impl StreamMux {
                 waiters.receive = Some(reply);
                 waiters.poll_receive(stream);
             }
-            StreamCall::Abort => stream.reset(CODE_DROPPED),
+            StreamCall::Abort => stream.reset(Code::Dropped),
             StreamCall::Release(side, release) => {
                 waiters.release(stream, side, release);
                 self.wind_down(now, node, id);
@@ -311,11 +310,11 @@ impl StreamMux {
         id: StreamId,
         peer: Peer,
         name: Name,
-    ) -> Result<(), u32> {
+    ) -> Result<(), Code> {
         let from = peer.id;
-        let handler = handler.cloned().ok_or(CODE_NO_HANDLER)?;
+        let handler = handler.cloned().ok_or(Code::NoHandler)?;
         if !self.running.admits(&from, &name) {
-            return Err(CODE_BUSY);
+            return Err(Code::Busy);
         }
         self.running.take(&from, &name, 1);
 

@@ -7,7 +7,7 @@ use std::{io, path::PathBuf, time::Duration};
 
 /// An enrolment error. The generated key remains in the directory, so if the response was lost,
 /// retrying with the same invite yields the same certificate.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum EnrolError {
     /// The invite could not be parsed.
@@ -120,6 +120,8 @@ pub enum EnrolError {
     #[error(transparent)]
     Store(#[from] StoreError),
 }
+
+ifrit_core::debug_as_display!(EnrolError);
 
 impl EnrolError {
     /// Returns `true` if the error is transient, so that retrying the same call may succeed.

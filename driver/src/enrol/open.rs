@@ -19,7 +19,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 
 /// An error that occurred while joining an open network. Nothing is modified, unless noted
 /// otherwise.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The input is not a PEM-encoded certificate.
@@ -38,6 +38,8 @@ pub enum OpenError {
     #[error(transparent)]
     Store(#[from] StoreError),
 }
+
+ifrit_core::debug_as_display!(OpenError);
 
 /// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and
 /// its PEM encoding. The network stops working when the root expires, after [`ROOT_VALIDITY`].

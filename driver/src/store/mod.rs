@@ -179,7 +179,7 @@ fn loss_consequence(path: &Path) -> &'static str {
 }
 
 /// Error accessing the data directory. Unless noted otherwise, nothing was changed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
     /// The directory is in use by another process.
@@ -224,6 +224,8 @@ pub enum StoreError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
+
+ifrit_core::debug_as_display!(StoreError);
 
 fn lock_holder(pid: Option<u32>) -> String {
     match pid {

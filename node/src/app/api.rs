@@ -1,8 +1,11 @@
 //! Identifiers, errors and results for application requests, streams and broadcasts.
 
-use crate::{limits::REQUEST_MAX, types::tags::escaped};
+use crate::{
+    limits::REQUEST_MAX,
+    types::{code::Code, tags::escaped},
+};
 use ifrit_core::LinkError;
-use std::{error::Error, fmt, io, time::Duration};
+use std::{fmt, io, time::Duration};
 
 /// Identifies an outgoing request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,7 +21,7 @@ pub struct RequestToken(#[doc(hidden)] pub u64);
 pub struct StreamId(pub(crate) u64);
 
 /// The reason that a message stream, or one half of it, has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
     /// The peer is not live in the local view, or no link to it could be established.
@@ -32,10 +35,10 @@ pub enum StreamError {
     #[error("the member refused the stream")]
     Refused,
     /// The peer reset the stream.
-    #[error("stream reset by peer: {}", Code(*code))]
+    #[error("stream reset by peer: {code}")]
     Reset {
         /// Error code sent by the peer.
-        code: u32,
+        code: Code,
     },
     /// A message exceeds the size limit.
     #[error("message exceeds {limit} bytes")]
@@ -65,6 +68,8 @@ pub enum StreamError {
     Stopped,
 }
 
+ifrit_core::debug_as_display!(StreamError);
+
 /// The original [`StreamError`] is available through [`io::Error::get_ref`].
 impl From<StreamError> for io::Error {
     fn from(error: StreamError) -> Self {
@@ -85,97 +90,61 @@ impl From<StreamError> for io::Error {
     }
 }
 
-/// An error returned by a request handler and sent to the requester.
+/// An error that a handler returns, and that is sent to its caller.
 ///
-/// Any error converts into a `Failure` with `?`. The code is then [`CODE_ERROR`], and the text is
-/// the error's message without its sources. Do not propagate errors whose message other members
-/// must not see. This type does not itself implement [`std::error::Error`].
+/// Anything that implements `Display` converts into a `Failure` with `?`, including `Box<dyn Error>` and
+/// `anyhow::Error`. The code is then [`Code::Error`], and the text is the error's message. Do not propagate errors
+/// whose message other members must not see. That conversion is why this type implements neither `Display` nor
+/// `Error` itself; its `Debug` output is the message.
 ///
 /// ```
 /// use ifrit_node::Failure;
+///
+/// fn number(body: &[u8]) -> Result<u32, Box<dyn std::error::Error + Send + Sync>> {
+///     Ok(std::str::from_utf8(body)?.parse()?)
+/// }
 ///
 /// fn parse(body: &[u8]) -> Result<u32, Failure> {
 ///     if body.is_empty() {
 ///         return Err(Failure::new(400, "missing number"));
 ///     }
-///     Ok(std::str::from_utf8(body)?.parse()?)
+///     Ok(number(body)?)
 /// }
 /// assert_eq!(parse(b"x").unwrap_err().text, "invalid digit found in string");
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Failure {
-    /// Application-defined error code.
-    pub code: u32,
+    /// The kind of failure.
+    pub code: Code,
     /// Human-readable message, truncated to 1024 bytes.
     pub text: String,
 }
 
-/// The member has no handler. Used as the [`Failure::code`] for requests and the
-/// [`Reset`](StreamError::Reset) code for streams.
-pub const CODE_NO_HANDLER: u32 = 0xffff_ff00;
-/// The member is handling too many requests or streams. Used as the [`Failure::code`] or the
-/// [`Reset`](StreamError::Reset) code, respectively.
-pub const CODE_BUSY: u32 = 0xffff_ff01;
-/// The handler panicked. Used as a [`Failure::code`] and as a [`Reset`](StreamError::Reset) code.
-pub const CODE_PANIC: u32 = 0xffff_ff02;
-/// The [`Failure::code`] used when the handler exceeds
-/// the recipient's timeout, which is 30 s by default in the drivers.
-pub const CODE_TIMEOUT: u32 = 0xffff_ff03;
-/// The [`Reset`](StreamError::Reset) code used when the other end is dropped before it has
-/// finished.
-pub const CODE_DROPPED: u32 = 0xffff_ff04;
-/// The [`Reset`](StreamError::Reset) code used when a message exceeds
-/// [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX).
-pub const CODE_TOO_LARGE: u32 = 0xffff_ff05;
-/// The [`Failure::code`] of an error that a handler propagated with `?`.
-pub const CODE_ERROR: u32 = 0xffff_ff06;
-/// [`Failure::code`] used when the caller's certificate lacks a required role.
-pub const CODE_FORBIDDEN: u32 = 0xffff_ff07;
-
-/// Displays the library's error codes as words, and the application's as numbers.
-struct Code(u32);
-
-impl fmt::Display for Code {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.0 {
-            CODE_NO_HANDLER => "no handler",
-            CODE_BUSY => "too busy",
-            CODE_PANIC => "handler panicked",
-            CODE_TIMEOUT => "handler timed out",
-            CODE_DROPPED => "dropped before it was finished",
-            CODE_TOO_LARGE => "message too large",
-            CODE_FORBIDDEN => "forbidden",
-            CODE_ERROR => "handler error",
-            code => return write!(f, "code {code}"),
-        })
-    }
-}
-
 impl Failure {
-    /// Creates a failure with an application-defined code, which must be below `0xffff_ff00`, and a
-    /// human-readable message.
-    pub fn new(code: u32, text: impl Into<String>) -> Self {
-        Self { code, text: text.into() }
+    /// Creates a failure. `code` is usually a number that the application defines.
+    pub fn new(code: impl Into<Code>, text: impl Into<String>) -> Self {
+        Self { code: code.into(), text: text.into() }
     }
 }
 
 /// Escapes terminal control characters and invisible characters, since the text comes from another
 /// member.
-impl fmt::Display for Failure {
+impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", escaped(&self.text), Code(self.code))
+        write!(f, "{} ({})", escaped(&self.text), self.code)
     }
 }
 
-impl<E: Error> From<E> for Failure {
+impl<E: fmt::Display> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self::new(CODE_ERROR, error.to_string())
+        Self::new(Code::Error, error.to_string())
     }
 }
 
 /// The reason that a request failed. [`RequestError::may_have_run`] says whether it is safe to
 /// repeat.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// The peer is down or has left, or no link to it could be established.
@@ -191,9 +160,9 @@ pub enum RequestError {
     /// The peer refused the request, because it is stopping or does not list the local member.
     #[error("the member refused the request; the handler did not run")]
     Refused,
-    /// The peer's handler returned an error. With [`CODE_NO_HANDLER`] or [`CODE_BUSY`], no handler
+    /// The peer's handler returned an error. With [`Code::NoHandler`] or [`Code::Busy`], no handler
     /// was started.
-    #[error("{}: {}", if self.may_have_run() { "the member's handler failed" } else { "the handler did not run" }, .0)]
+    #[error("{}: {:?}", if self.may_have_run() { "the member's handler failed" } else { "the handler did not run" }, .0)]
     Remote(Failure),
     /// The request body exceeds [`REQUEST_MAX`].
     #[error("body exceeds {limit} bytes; the request was not sent")]
@@ -220,6 +189,8 @@ pub enum RequestError {
     Stopped,
 }
 
+ifrit_core::debug_as_display!(RequestError);
+
 impl RequestError {
     /// Returns `false` if the peer's handler certainly did not run, so that even a request that is
     /// not idempotent can be repeated. This relies on the peer being correct.
@@ -231,7 +202,7 @@ impl RequestError {
             | Self::UnknownMember
             | Self::Busy
             | Self::Stopped => false,
-            Self::Remote(failure) => !matches!(failure.code, CODE_NO_HANDLER | CODE_BUSY),
+            Self::Remote(failure) => !matches!(failure.code, Code::NoHandler | Code::Busy),
             Self::Lost | Self::Timeout | Self::ResponseTooLarge | Self::Cancelled => true,
         }
     }
@@ -286,7 +257,7 @@ impl fmt::Display for Unfinished {
 }
 
 /// The reason that a broadcast was not sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
     /// The broadcast exceeds the size limit.
@@ -312,3 +283,5 @@ pub enum BroadcastError {
     #[error("this member has stopped")]
     Stopped,
 }
+
+ifrit_core::debug_as_display!(BroadcastError);

@@ -28,9 +28,8 @@ mod tests;
 
 pub use self::{
     api::{
-        BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN, CODE_NO_HANDLER,
-        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, RequestId, RequestToken,
-        StreamError, StreamId, Unfinished,
+        BroadcastError, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
+        Unfinished,
     },
     event::{Broadcast, NodeEvent, StreamEvent},
     requests::{Requests, Target},

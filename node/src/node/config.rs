@@ -72,7 +72,7 @@ impl NodeConfig {
 }
 
 /// An error that occurred while creating a [`Node`](crate::Node).
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// The core rejected the configuration.
@@ -85,3 +85,5 @@ pub enum NodeError {
     #[error("too many seeds: at most {SEEDS_MAX} are allowed")]
     TooManySeeds,
 }
+
+ifrit_core::debug_as_display!(NodeError);

@@ -25,7 +25,7 @@ pub struct Identity {
 
 /// An error loading or validating an identity. Every message names the offending file or suggests a
 /// fix.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
     /// No identity exists yet.
@@ -80,6 +80,8 @@ pub enum IdentityError {
         ahead: Duration,
     },
 }
+
+ifrit_core::debug_as_display!(IdentityError);
 
 impl Identity {
     /// Creates an identity from DER-encoded certificates and a key. `root` is a

@@ -1,6 +1,7 @@
 //! Plain data types shared by all layers.
 
 pub(crate) mod addr;
+pub(crate) mod code;
 pub(crate) mod event;
 pub(crate) mod flow;
 pub(crate) mod member;

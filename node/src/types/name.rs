@@ -18,9 +18,11 @@ use std::{fmt, sync::Arc};
 pub struct Name(Arc<str>);
 
 /// Error returned when a [`Name`] exceeds [`NAME_MAX`] bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("name exceeds {NAME_MAX} bytes")]
 pub struct NameTooLong;
+
+ifrit_core::debug_as_display!(NameTooLong);
 
 impl Name {
     /// Creates a name.

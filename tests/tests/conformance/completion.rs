@@ -55,7 +55,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
         let release_when_draining = async {
             // Until the server drains, this request fails for lack of a handler.
             while matches!(client.request(id, "").await, Err(RequestError::Remote(failure))
-                if failure.code == ifrit_node::CODE_NO_HANDLER)
+                if failure.code == ifrit_node::Code::NoHandler)
             {}
             drop(release);
         };
@@ -234,7 +234,7 @@ pub(crate) async fn leave_that_is_overtaken_by_stop_fails<D: Driver>() {
 
 pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driver>() {
     let mut cluster = Cluster::new();
-    let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(ifrit_node::CODE_BUSY, "forwarded")) };
+    let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(ifrit_node::Code::Busy, "forwarded")) };
     let member =
         cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(proxy))).await;
     assert!(member.request(member.id(), "").await.is_err_and(|error| error.may_have_run()));

@@ -7,8 +7,8 @@ use crate::{
 use async_channel::bounded;
 use futures_util::StreamExt;
 use ifrit_driver::{
-    Broadcast, Bytes, CODE_NO_HANDLER, Event, HandlerError, Handlers, RequestError, StartError,
-    State, StreamError,
+    Broadcast, Bytes, Code, Event, HandlerError, Handlers, RequestError, StartError, State,
+    StreamError,
 };
 use std::{net::UdpSocket, time::Duration};
 
@@ -36,12 +36,12 @@ pub(crate) async fn requests_and_streams_reach_the_named_handler<D: Driver>() {
         }
         let unknown = client.named("unknown").expect("name is valid");
         let error = unknown.request(server.id(), "").await.expect_err("name is unknown");
-        assert!(matches!(&error, RequestError::Remote(failure) if failure.code == CODE_NO_HANDLER));
+        assert!(matches!(&error, RequestError::Remote(failure) if failure.code == Code::NoHandler));
         assert!(!error.may_have_run());
         let mut stream = unknown.open_stream(server.id()).await.expect("stream opens");
         assert_eq!(
             D::within("reset", stream.recv()).await,
-            Err(StreamError::Reset { code: CODE_NO_HANDLER })
+            Err(StreamError::Reset { code: Code::NoHandler })
         );
     }
     cluster.stop::<D>().await;

@@ -6,7 +6,7 @@ use crate::{
     streams::{hold_open, open, pair},
 };
 use futures_util::{FutureExt, SinkExt, StreamExt, TryStreamExt, future::join, stream::iter};
-use ifrit_driver::{CODE_NO_HANDLER, MessageStream};
+use ifrit_driver::{Code, MessageStream};
 use ifrit_node::{STREAM_MESSAGE_MAX, StreamError};
 use smol::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use std::{io, pin::pin};
@@ -53,7 +53,7 @@ pub(crate) async fn messages_pass_through_stream_and_sink<D: Driver>() {
     // The peer has no stream handler. The `Stream` ends after yielding the error.
     let mut refused = open::<D>(&cluster.members[1], opener.id()).await;
     let error = D::within("end of stream", refused.next()).await;
-    assert_eq!(error, Some(Err(StreamError::Reset { code: CODE_NO_HANDLER })));
+    assert_eq!(error, Some(Err(StreamError::Reset { code: Code::NoHandler })));
     assert_eq!(refused.next().await, None);
     cluster.stop::<D>().await;
 }
@@ -120,10 +120,10 @@ pub(crate) async fn reset_during_write_reports_code<D: Driver>() {
         .expect_err("stream was reset");
     assert_eq!(
         (error.kind(), cause(&error)),
-        (io::ErrorKind::ConnectionReset, Some(&StreamError::Reset { code: 7 }))
+        (io::ErrorKind::ConnectionReset, Some(&StreamError::Reset { code: 7.into() }))
     );
     let error = D::within("error", reader.read(&mut [0; 1])).await.expect_err("stream was reset");
-    assert_eq!(cause(&error), Some(&StreamError::Reset { code: 7 }));
+    assert_eq!(cause(&error), Some(&StreamError::Reset { code: 7.into() }));
     cluster.stop::<D>().await;
 }
 

@@ -9,7 +9,7 @@ use ifrit_core::{
     MemberId, TAGS_MAX,
     view::{State, View},
 };
-use ifrit_driver::{Bytes, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Handlers, Limits};
+use ifrit_driver::{Bytes, Client, Code, Event, Events, Handlers, Limits};
 use ifrit_node::{Node, RequestError, internals::REQUESTS_PER_PEER};
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
 
@@ -109,7 +109,7 @@ pub(crate) async fn request_handler_panic_is_isolated<D: Driver>() {
     cluster.converge::<D>().await;
     let response = D::within("response", client.request(panicking.id(), "panic")).await;
     assert!(
-        matches!(&response, Err(RequestError::Remote(failure)) if failure.code == CODE_PANIC),
+        matches!(&response, Err(RequestError::Remote(failure)) if failure.code == Code::Panic),
         "{response:?}"
     );
     let response = D::within("response", client.request(panicking.id(), "calm")).await;
@@ -239,7 +239,7 @@ pub(crate) async fn request_without_handler_fails<D: Driver>() {
     let request = cluster.members[0].request(cluster.members[1].id(), "hello");
     let response = D::within("response", request).await;
     let is_no_handler =
-        matches!(&response, Err(RequestError::Remote(failure)) if failure.code == CODE_NO_HANDLER);
+        matches!(&response, Err(RequestError::Remote(failure)) if failure.code == Code::NoHandler);
     assert!(is_no_handler, "{response:?}");
     cluster.stop::<D>().await;
 }

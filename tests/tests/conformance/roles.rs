@@ -6,7 +6,7 @@ use crate::{
 };
 use ifrit_ca as ca;
 use ifrit_core::certificate::Grant;
-use ifrit_driver::{CODE_FORBIDDEN, Handlers, Readiness};
+use ifrit_driver::{Code, Handlers, Readiness};
 use ifrit_node::RequestError;
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
     assert_eq!(admin.request(liar.id(), "go").await, Ok("go".into()));
     let refused = liar.request(admin.id(), "go").await;
     assert!(
-        matches!(&refused, Err(RequestError::Remote(failure)) if failure.code == CODE_FORBIDDEN),
+        matches!(&refused, Err(RequestError::Remote(failure)) if failure.code == Code::Forbidden),
         "{refused:?}"
     );
     // The admin keeps its certificate, because it never contacts the CA again.

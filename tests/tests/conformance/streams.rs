@@ -9,9 +9,7 @@ use futures_util::{
     future::{join, join_all},
 };
 use ifrit_core::{MemberId, view::State};
-use ifrit_driver::{
-    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, Client, Handlers, MessageStream,
-};
+use ifrit_driver::{Client, Code, Handlers, MessageStream};
 use ifrit_node::{
     STREAM_MESSAGE_MAX, StreamError,
     internals::{STREAMS_PER_PEER, STREAMS_TOTAL},
@@ -121,13 +119,13 @@ pub(crate) async fn reset_code_propagates_in_both_directions<D: Driver>() {
         stream.send("ready").await.expect("peer is reading");
         match stream.recv().await {
             // Respond with the next code to prove that the original code arrived.
-            Err(StreamError::Reset { code }) => stream.reset(code + 1),
+            Err(StreamError::Reset { code }) => stream.reset(u32::from(code) + 1),
             Ok(Some(_)) => stream.reset(9),
             other => panic!("{other:?}"),
         }
     })
     .await;
-    let reset = |code| Err(StreamError::Reset { code });
+    let reset = |code: u32| Err(StreamError::Reset { code: code.into() });
     let mut stream = open::<D>(&opener, to).await;
     assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"ready".to_vec())));
     send::<D>(&mut stream, b"reset, please").await;
@@ -143,7 +141,7 @@ pub(crate) async fn reset_code_propagates_in_both_directions<D: Driver>() {
     sender.reset(41);
     assert_eq!(
         D::within("end of stream", receiver.recv()).await,
-        Err(StreamError::Reset { code: 42 })
+        Err(StreamError::Reset { code: 42.into() })
     );
     cluster.stop::<D>().await;
 }
@@ -155,7 +153,7 @@ pub(crate) async fn dropped_stream_resets_with_dropped_code<D: Driver>() {
         async {}
     })
     .await;
-    let dropped = StreamError::Reset { code: CODE_DROPPED };
+    let dropped = StreamError::Reset { code: Code::Dropped };
     // A handler's end is finished when it is dropped, and the opener's end is reset.
     for (opener_drops, end) in [(true, Err(dropped)), (false, Ok(None))] {
         let mut opened = open::<D>(&opener, to).await;
@@ -188,7 +186,7 @@ pub(crate) async fn stream_handler_panic_is_reported_and_isolated<D: Driver>() {
     .await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"panic").await;
-    assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_PANIC }));
+    assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: Code::Panic }));
     assert_echoes::<D>(&opener, to).await;
     cluster.stop::<D>().await;
 }
@@ -196,7 +194,7 @@ pub(crate) async fn stream_handler_panic_is_reported_and_isolated<D: Driver>() {
 pub(crate) async fn stream_without_handler_is_reset<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let mut stream = open::<D>(&cluster.members[0], cluster.members[1].id()).await;
-    assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_NO_HANDLER }));
+    assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: Code::NoHandler }));
     cluster.stop::<D>().await;
 }
 
@@ -415,7 +413,7 @@ pub(crate) async fn close_mid_message_is_reported_as_truncation<D: Driver>() {
         D::within("send", sender.send_raw(broken.to_vec())).await.expect("send succeeds");
         D::within("finish", sender.finish()).await.expect("peer received all data");
         let report = D::within("message", receiver.recv()).await;
-        assert_eq!(report, Ok(Some("Err(Truncated)".into())));
+        assert_eq!(report, Ok(Some(format!("Err({})", StreamError::Truncated).into())));
     }
     cluster.stop::<D>().await;
 }
@@ -440,7 +438,7 @@ pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>()
         };
         assert_eq!(
             D::within("send failure", stopped).await,
-            StreamError::Reset { code: ifrit_driver::CODE_TOO_LARGE }
+            StreamError::Reset { code: ifrit_driver::Code::TooLarge }
         );
     }
     cluster.stop::<D>().await;
@@ -464,7 +462,7 @@ pub(crate) async fn stuck_stream_handlers_are_bounded<D: Driver>() {
         }
         let mut stream = open::<D>(&opener, to).await;
         let refused =
-            if kept { StreamError::Refused } else { StreamError::Reset { code: CODE_BUSY } };
+            if kept { StreamError::Refused } else { StreamError::Reset { code: Code::Busy } };
         assert_eq!(recv::<D>(&mut stream).await, Err(refused));
         cluster.converge::<D>().await;
         cluster.stop_without_draining::<D>().await;

@@ -484,7 +484,7 @@ pub(crate) fn encode(response: Result<Bytes, Failure>) -> (u8, Bytes) {
         Ok(body) => (REPLY_BODY, body),
         Err(Failure { code, text }) => {
             let text = truncate(&text, FAILURE_TEXT_MAX);
-            (REPLY_FAILURE, [&code.to_be_bytes(), text.as_bytes()].concat().into())
+            (REPLY_FAILURE, [&u32::from(code).to_be_bytes(), text.as_bytes()].concat().into())
         }
     }
 }

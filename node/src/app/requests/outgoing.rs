@@ -497,7 +497,7 @@ pub(super) fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
             Some((code, text)) => {
                 let text = &text[..text.len().min(FAILURE_TEXT_MAX)];
                 let text = String::from_utf8_lossy(text).into_owned();
-                Err(RequestError::Remote(Failure { code: u32::from_be_bytes(*code), text }))
+                Err(RequestError::Remote(Failure::new(u32::from_be_bytes(*code), text)))
             }
             None => Err(RequestError::Lost),
         },

@@ -80,9 +80,9 @@ fn wait_for_result(world: &mut World, n: u8, request: RequestId) -> Result<Vec<u
 }
 
 #[test]
-fn failure_display_escapes_control_characters() {
+fn failure_message_escapes_control_characters() {
     let failure = Failure::new(1, "\u{1b}[2Jno\nroot");
-    assert_eq!(failure.to_string(), "\\u{1b}[2Jno\\nroot (code 1)");
+    assert_eq!(format!("{failure:?}"), "\\u{1b}[2Jno\\nroot (code 1)");
 }
 
 #[test]
@@ -159,11 +159,11 @@ fn failure_carries_code_and_truncated_text() {
     let request = send_request(&mut world, 1, 2, b"?", LONG);
     let token = wait_for_request(&mut world, 2);
     let text = "é".repeat(FAILURE_TEXT_MAX);
-    respond(&mut world, 2, token, Err(Failure { code: 418, text }));
+    respond(&mut world, 2, token, Err(Failure::new(418, text)));
     let Err(RequestError::Remote(failure)) = wait_for_result(&mut world, 1, request) else {
         panic!("expected a remote failure")
     };
-    assert_eq!((failure.code, failure.text), (418, "é".repeat(FAILURE_TEXT_MAX / 2)));
+    assert_eq!((failure.code, failure.text), (418.into(), "é".repeat(FAILURE_TEXT_MAX / 2)));
 }
 
 #[test]

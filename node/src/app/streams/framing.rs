@@ -10,11 +10,12 @@ mod tests;
 use super::messages::{Messages, StreamRead};
 use crate::{
     app::{
-        api::{CODE_BUSY, CODE_TOO_LARGE, StreamError, StreamId},
+        api::{StreamError, StreamId},
         event::{NodeEvent, StreamEvent},
         io::Io,
     },
     limits::{SMALL_MAX, STREAM_BYTES_PER_PEER, STREAM_BYTES_TOTAL, STREAM_MESSAGE_MAX},
+    types::code::Code,
 };
 use bytes::Bytes;
 use ifrit_core::MemberId;
@@ -193,7 +194,7 @@ impl Framing {
                 (_, prefix) => {
                     let len = prefix.map_or(0, |prefix| u32::from_be_bytes(*prefix) as usize);
                     if len > STREAM_MESSAGE_MAX {
-                        streams.stop(id, CODE_TOO_LARGE, io);
+                        streams.stop(id, Code::TooLarge.into(), io);
                         return Err(StreamError::TooLarge { limit: STREAM_MESSAGE_MAX });
                     }
                     if self.reserve(id, peer, len, streams, io) {
@@ -269,7 +270,7 @@ impl Framing {
 
         tracing::debug!(?id, %peer, "evicting a partial message");
         self.drop_incoming(id);
-        streams.stop(id, CODE_BUSY, io);
+        streams.stop(id, Code::Busy.into(), io);
         io.events.push_back(NodeEvent::Stream(StreamEvent::Evicted { id }));
         true
     }

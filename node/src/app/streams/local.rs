@@ -143,7 +143,10 @@ impl LocalStreams {
 
     pub(super) fn reset(&mut self, id: StreamId, code: u32, events: &mut Events) {
         if let Ok(pipe) = self.sending(id) {
-            *pipe = Pipe { end: Some(Err(StreamError::Reset { code })), ..Pipe::default() };
+            *pipe = Pipe {
+                end: Some(Err(StreamError::Reset { code: code.into() })),
+                ..Pipe::default()
+            };
             events.push_back(NodeEvent::Stream(StreamEvent::Readable { id: other_end(id) }));
         }
     }
@@ -158,7 +161,10 @@ impl LocalStreams {
                 if pipe.is_full() {
                     events.push_back(NodeEvent::Stream(StreamEvent::Writable { id: sender }));
                 }
-                *pipe = Pipe { stopped: Some(StreamError::Reset { code }), ..Pipe::default() };
+                *pipe = Pipe {
+                    stopped: Some(StreamError::Reset { code: code.into() }),
+                    ..Pipe::default()
+                };
             }
             Some(_) | None => {}
         }

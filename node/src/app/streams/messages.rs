@@ -590,7 +590,7 @@ impl From<Reset> for StreamError {
         match cause {
             Reset::Refused | Reset::Busy => Self::Refused,
             Reset::Dropped => Self::Lost,
-            Reset::Code(code) => Self::Reset { code },
+            Reset::Code(code) => Self::Reset { code: code.into() },
         }
     }
 }

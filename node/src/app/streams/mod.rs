@@ -20,6 +20,7 @@ use super::{
     Session,
     api::{StreamError, StreamId},
 };
+use crate::types::code::Code;
 use bytes::Bytes;
 
 /// A handle to a message stream. Created by [`Node::stream`](crate::Node::stream).
@@ -107,7 +108,8 @@ impl Stream<'_> {
 
     /// Aborts the sending half with an error code for the peer. Messages that the peer has not read
     /// are lost.
-    pub fn reset(&mut self, code: u32) {
+    pub fn reset(&mut self, code: impl Into<Code>) {
+        let code = code.into().into();
         let Session { parts, io } = &mut self.session;
         if LocalStreams::owns(self.id) {
             parts.local_streams.reset(self.id, code, io.events);
@@ -119,7 +121,8 @@ impl Stream<'_> {
     }
 
     /// Aborts the receiving half with an error code for the peer.
-    pub fn stop(&mut self, code: u32) {
+    pub fn stop(&mut self, code: impl Into<Code>) {
+        let code = code.into().into();
         let Session { parts, io } = &mut self.session;
         if LocalStreams::owns(self.id) {
             parts.local_streams.stop(self.id, code, io.events);

@@ -247,13 +247,14 @@ fn reset_and_stop_deliver_error_code() {
     reset(&mut world, 1, local, 7);
     let mut received = Vec::new();
     world.until(|world| {
-        read(world, 2, remote, &mut received) == Err(StreamError::Reset { code: 7 })
+        read(world, 2, remote, &mut received) == Err(StreamError::Reset { code: 7.into() })
     });
     // The other direction stays open until its reader stops it.
     assert_eq!(transfer(&mut world, (2, remote), (1, local), b"why"), b"why");
     stop(&mut world, 1, local, u32::MAX);
-    world
-        .until(|world| write(world, 2, remote, b"?") == Err(StreamError::Reset { code: u32::MAX }));
+    world.until(|world| {
+        write(world, 2, remote, b"?") == Err(StreamError::Reset { code: u32::MAX.into() })
+    });
     assert_no_streams(&world);
 }
 
@@ -268,14 +269,14 @@ fn stop_is_reported_to_blocked_and_finished_writers() {
     world.until(|world| {
         has_event(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: blocked }))
     });
-    assert_eq!(write(&mut world, 1, blocked, b"?"), Err(StreamError::Reset { code: 3 }));
+    assert_eq!(write(&mut world, 1, blocked, b"?"), Err(StreamError::Reset { code: 3.into() }));
     let (local, remote) = open_and_accept(&mut world, 1, 2);
     world.blackholed.insert(2);
     finish(&mut world, 1, local).expect("stream is open");
     stop(&mut world, 2, remote, 4);
     world.settle();
     world.blackholed.clear();
-    let result = Err(StreamError::Reset { code: 4 });
+    let result = Err(StreamError::Reset { code: 4.into() });
     world.until(|world| {
         has_event(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: local, result }))
             || has_event(
@@ -288,7 +289,7 @@ fn stop_is_reported_to_blocked_and_finished_writers() {
     let (local, remote) = open_and_accept(&mut world, 1, 2);
     stop(&mut world, 2, remote, 5);
     world.run(RTT * 4);
-    assert_eq!(finish(&mut world, 1, local), Err(StreamError::Reset { code: 5 }));
+    assert_eq!(finish(&mut world, 1, local), Err(StreamError::Reset { code: 5.into() }));
 }
 
 #[test]
