@@ -11,7 +11,7 @@
 //! The sender's first message is the file's name, and the others are its contents. The receiver
 //! replies with their hash.
 
-use ifrit_tokio::{Client, Handlers, MemberId, MessageStream, builder};
+use ifrit_tokio::{Client, Failure, Handlers, MemberId, MessageStream, builder};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
@@ -122,12 +122,14 @@ fn handlers(inbox: &Path) -> Handlers {
     Handlers::new().on_stream(move |_context, stream| on_stream(stream, inbox.clone()))
 }
 
-async fn on_stream(stream: MessageStream, inbox: PathBuf) {
+async fn on_stream(stream: MessageStream, inbox: PathBuf) -> Result<(), Failure> {
     let from = stream.peer();
-    match receive(stream, &inbox).await {
-        Ok(path) => println!("{path:?} from {from}"), // `Debug` escapes the untrusted name
-        Err(error) => println!("failed to receive a file from {from}: {error}"),
-    }
+    let path = receive(stream, &inbox)
+        .await
+        .inspect_err(|error| println!("failed to receive a file from {from}: {error}"))?;
+
+    println!("{path:?} from {from}"); // `Debug` escapes the untrusted name
+    Ok(())
 }
 
 /// Receives a file. The name is untrusted, so only its last component is used and existing files

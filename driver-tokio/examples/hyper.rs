@@ -17,8 +17,8 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use ifrit_tokio::{Context, Handlers, MemberId, MessageStream, builder};
-use std::convert::Infallible;
+use ifrit_tokio::{Context, Failure, Handlers, MemberId, MessageStream, builder};
+use std::{convert::Infallible, pin::pin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -48,7 +48,7 @@ async fn main() -> Result<(), Error> {
 }
 
 /// Serves HTTP on an incoming stream, and adds the caller's id to each request.
-async fn serve(context: Context, stream: MessageStream) {
+async fn serve(context: Context, stream: MessageStream) -> Result<(), Failure> {
     let caller = context.from;
     let service = service_fn(move |mut request| {
         request.extensions_mut().insert(caller);
@@ -57,9 +57,14 @@ async fn serve(context: Context, stream: MessageStream) {
 
     let connection =
         server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-    if let Err(error) = connection.await {
-        println!("connection from {caller} failed: {error}");
+    let mut connection = pin!(connection);
+
+    tokio::select! {
+        result = &mut connection => return Ok(result?),
+        // An idle connection would otherwise delay `leave`.
+        () = context.stopping() => connection.as_mut().graceful_shutdown(),
     }
+    Ok(connection.await?)
 }
 
 /// An ordinary hyper service that reads the caller's id from the request extensions.

@@ -39,16 +39,14 @@ async fn service<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> 
             })
             .on_gossip(|_, content| async { Ok(content) })
             .on_stream(|_, mut stream| async move {
-                while let Ok(Some(message)) = stream.recv().await {
+                while let Some(message) = stream.recv().await? {
                     if message == "reset" {
-                        return stream.reset(7);
+                        stream.reset(7);
+                        return Ok(());
                     }
-                    if stream.send(message).await.is_err() {
-                        return;
-                    }
+                    stream.send(message).await?;
                 }
-                // Ignore the result, which is already reflected in the packet digest.
-                let _ = stream.finish().await;
+                Ok(stream.finish().await?)
             }),
     );
     let member = builder.start().await?;

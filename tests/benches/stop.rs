@@ -58,8 +58,9 @@ async fn start<R: Runtime>(runtime: &R, identity: Identity, other: Option<&Clien
         .unwrap()
 }
 
-async fn discard(mut stream: MessageStream) {
-    while let Ok(Some(_)) = stream.recv().await {}
+async fn discard(mut stream: MessageStream) -> Result<(), ifrit_driver::Failure> {
+    while stream.recv().await?.is_some() {}
+    Ok(stream.finish().await?)
 }
 
 /// Generates load from `from` to `to` until either member stops.

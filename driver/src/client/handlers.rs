@@ -78,19 +78,33 @@ impl Handlers {
 
     /// Sets the handler for streams opened by other members.
     ///
-    /// Each call runs in its own task, with no time limit. **When the handler returns, or otherwise
-    /// drops the stream, everything it has sent is delivered and the stream is finished.** Call
-    /// [`MessageStream::reset`] to report a failure instead. If the handler panics, the peer
-    /// receives [`Code::Panic`](super::Code::Panic). At most
-    /// [`STREAMS_FROM_PEER`](ifrit_node::STREAMS_FROM_PEER) handlers run concurrently per peer.
+    /// Each call runs in its own task, with no time limit. **Only [`MessageStream::finish`] completes the stream.**
+    /// If the handler drops it before that, the peer receives a reset, and may miss the last messages. The reset carries
+    /// the code of the handler's [`Failure`], [`Code::Panic`], or else [`Code::Dropped`]. The handler may also pass
+    /// the stream to another task, and return.
+    ///
+    /// ```
+    /// use ifrit_driver::Handlers;
+    ///
+    /// let handlers = Handlers::new().on_stream(|context, mut stream| async move {
+    ///     context.require_role("backup")?;
+    ///     for chunk in ["one", "two"] {
+    ///         stream.send(chunk).await?;
+    ///     }
+    ///     Ok(stream.finish().await?)
+    /// });
+    /// ```
     pub fn on_stream<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, MessageStream) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = ()> + Send + 'static,
+        Fut: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         let client = self.client.clone();
-        let handler =
-            move |(from, halves)| handler(client.context(from), MessageStream::new(halves)).boxed();
+        let handler = move |(from, halves)| {
+            handler(client.context(from), MessageStream::new(halves))
+                .map(|result| result.map_err(handler_failure))
+                .boxed()
+        };
         self.list.push(Registration::Stream(self.name(), Arc::new(handler)));
         self
     }

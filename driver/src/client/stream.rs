@@ -25,9 +25,9 @@ pub(crate) const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and
 /// affects nothing else. An idle stream stays open as long as its link, possibly for hours, but
-/// does not keep the member running. If the opener drops the stream before it has finished, the
-/// peer receives [`StreamError::Reset`] with [`Code::Dropped`](super::Code::Dropped). A stream that a
-/// handler drops is finished instead. A stream fails as soon as its peer is down.
+/// does not keep the member running. If either side drops the stream without having called
+/// [`finish`](Self::finish), the peer receives [`StreamError::Reset`], so an abandoned stream never looks complete.
+/// A stream fails as soon as its peer is down.
 ///
 /// ```
 /// # use ifrit_driver::{Client, MemberId, StreamError};

@@ -120,7 +120,7 @@ impl HandlerPool {
                     () = timeout => Some(Err(Failure::new(Code::Timeout, "the handler timed out"))),
                 }
             };
-            report.replace(Some(TaskResult::Responded { id, response }));
+            report.replace(TaskResult::Responded { id, response });
         });
     }
 

@@ -10,7 +10,12 @@ use ifrit_node::{
     Broadcast, BroadcastError, CaResponse, Code, Event, Failure, Name, NameTooLong, Node,
     RequestError, RequestToken, Save, StreamError, StreamId, Target, Unfinished,
 };
-use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
+};
 
 /// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
 /// capacity.
@@ -70,6 +75,8 @@ pub(crate) enum Call {
 /// A type-erased async function.
 pub(crate) type AsyncFn<T, R = ()> = Arc<dyn Fn(T) -> BoxFuture<'static, R> + Send + Sync>;
 
+pub(crate) type StreamHandler = AsyncFn<(Peer, StreamHalves), Result<(), Failure>>;
+
 /// The sender of a request, message or stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
@@ -90,7 +97,7 @@ pub(crate) type Message = (Peer, Bytes);
 #[derive(Clone)]
 pub(crate) enum Registration {
     Request(Name, AsyncFn<Message, HandlerResult>),
-    Stream(Name, AsyncFn<(Peer, StreamHalves)>),
+    Stream(Name, StreamHandler),
     Broadcast(Name, AsyncFn<Broadcast>),
     Message(AsyncFn<Message>),
     Gossip(AsyncFn<Message, HandlerResult>),
@@ -146,8 +153,6 @@ pub(crate) enum JobId {
 /// An operation on one half of a stream. Each half has at most one outstanding operation, which
 /// bounds the number of queued operations.
 pub(crate) enum StreamCall {
-    /// The stream's handler was dropped before it returned.
-    Abort,
     Send(Bytes, StreamReply<()>),
     /// Sends bytes without a length prefix.
     #[cfg(all(feature = "testing", debug_assertions))]
@@ -165,7 +170,7 @@ pub(crate) enum Release {
     Closed,
     /// Abort it, and send this error code to the peer.
     Abort(Code),
-    /// A handler has returned: finish sending, and abort receiving only if another message arrives.
+    /// End it without an error: finish sending, or abort receiving only if another message arrives.
     Finish,
 }
 
@@ -236,18 +241,47 @@ pub(crate) type StreamHalves = (StreamHalf, StreamHalf);
 
 /// The application's handle to one half of a stream. Dropping the handle releases the half.
 pub(crate) struct StreamHalf {
-    id: StreamId,
     peer: MemberId,
-    side: Side,
-    /// Channel to the event loop. It is unbounded, so the release on drop is never lost, and does
-    /// not keep the member running.
-    results: Sender<TaskResult>,
     /// Whether the half is still usable.
     is_open: bool,
-    /// Error code to send to the peer, if the application set one.
-    code: Option<Code>,
-    /// Whether dropping the half finishes the stream, as it does for a stream that the peer opened.
-    finishes_on_drop: bool,
+    guard: Arc<ReleaseGuard>,
+}
+
+/// Releases a half when it is dropped. A handler's task shares it during each poll, so that a half that
+/// the handler drops on its way out can still carry the handler's error.
+pub(super) struct ReleaseGuard {
+    id: StreamId,
+    side: Side,
+    /// Channel to the event loop. It is unbounded, so the release is never lost, and does
+    /// not keep the member running.
+    results: Sender<TaskResult>,
+    /// What the application has asked for.
+    chosen: Mutex<Option<Release>>,
+    default: Release,
+}
+
+impl ReleaseGuard {
+    /// Aborts the half with `code` when it is released, unless the application has chosen otherwise.
+    pub(super) fn fail(&self, code: Code) {
+        self.chosen().get_or_insert(Release::Abort(code));
+    }
+
+    fn chosen(&self) -> MutexGuard<'_, Option<Release>> {
+        self.chosen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn call(&self, call: StreamCall) -> bool {
+        self.results.try_send(TaskResult::Stream(self.id, call)).is_ok()
+    }
+}
+
+impl Drop for ReleaseGuard {
+    fn drop(&mut self) {
+        let default =
+            if std::thread::panicking() { Release::Abort(Code::Panic) } else { self.default };
+        let release = self.chosen().unwrap_or(default);
+        self.call(StreamCall::Release(self.side, release));
+    }
 }
 
 impl StreamHalf {
@@ -257,20 +291,24 @@ impl StreamHalf {
         is_incoming: bool,
         results: &Sender<TaskResult>,
     ) -> StreamHalves {
-        let half = |side| Self {
-            id,
-            peer,
-            side,
-            results: results.clone(),
-            is_open: true,
-            code: None,
-            finishes_on_drop: is_incoming,
+        let half = |side, default| {
+            let results = results.clone();
+            let guard = ReleaseGuard { id, side, results, chosen: Mutex::new(None), default };
+            Self { peer, is_open: true, guard: Arc::new(guard) }
         };
-        (half(Side::Sending), half(Side::Receiving))
+
+        // A handler that has read all messages need not wait for the end of the stream.
+        let dropped = Release::Abort(Code::Dropped);
+        let receiving = if is_incoming { Release::Finish } else { dropped };
+        (half(Side::Sending, dropped), half(Side::Receiving, receiving))
+    }
+
+    pub(super) fn guard(&self) -> Weak<ReleaseGuard> {
+        Arc::downgrade(&self.guard)
     }
 
     pub(crate) fn id(&self) -> StreamId {
-        self.id
+        self.guard.id
     }
 
     /// Returns the id of the remote member.
@@ -285,32 +323,26 @@ impl StreamHalf {
     /// Marks the half as closed, so that no error code is sent to the peer on drop.
     pub(crate) fn close(&mut self) {
         self.is_open = false;
+        *self.guard.chosen() = Some(Release::Closed);
     }
 
     /// Releases the half and sends `code` to the peer.
-    pub(crate) fn abandon(mut self, code: Code) {
-        self.code = Some(code);
+    pub(crate) fn abandon(self, code: Code) {
+        self.choose(Release::Abort(code));
     }
 
-    pub(crate) fn finish_on_drop(&mut self) {
-        self.finishes_on_drop = true;
+    pub(crate) fn finish_on_drop(&self) {
+        self.choose(Release::Finish);
+    }
+
+    fn choose(&self, release: Release) {
+        if self.is_open {
+            *self.guard.chosen() = Some(release);
+        }
     }
 
     /// Sends `call` to the event loop. Returns `false` if the loop has exited.
     pub(crate) fn call(&self, call: StreamCall) -> bool {
-        self.results.try_send(TaskResult::Stream(self.id, call)).is_ok()
-    }
-}
-
-impl Drop for StreamHalf {
-    fn drop(&mut self) {
-        let release = match self.code {
-            _ if !self.is_open => Release::Closed,
-            Some(code) => Release::Abort(code),
-            None if std::thread::panicking() => Release::Abort(Code::Panic),
-            None if self.finishes_on_drop => Release::Finish,
-            None => Release::Abort(Code::Dropped),
-        };
-        self.call(StreamCall::Release(self.side, release));
+        self.guard.call(call)
     }
 }

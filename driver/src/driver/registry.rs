@@ -2,7 +2,7 @@
 
 use super::{
     events::Publisher,
-    inbox::{AsyncFn, HandlerError, HandlerResult, Message, Peer, Registration, StreamHalves},
+    inbox::{AsyncFn, HandlerError, HandlerResult, Message, Registration, StreamHandler},
     runtime::Runtime,
     tasks::Tasks,
     workers::{BroadcastWorker, MessageWorker},
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Registry {
     taken: BTreeSet<Key>,
     pub(super) requests: BTreeMap<Name, AsyncFn<Message, HandlerResult>>,
-    pub(super) streams: BTreeMap<Name, AsyncFn<(Peer, StreamHalves)>>,
+    pub(super) streams: BTreeMap<Name, StreamHandler>,
     pub(super) broadcasts: BTreeMap<Name, BroadcastWorker>,
     pub(super) messages: Option<MessageWorker>,
     pub(super) gossip: Option<AsyncFn<Message, HandlerResult>>,

@@ -3,17 +3,16 @@
 
 use super::{
     inbox::{
-        AsyncFn, Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamReply,
-        TaskResult,
+        Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamHandler,
+        StreamReply, TaskResult,
     },
     registry::Registry,
     runtime::Runtime,
-    tasks::{Report, Tasks},
+    tasks::Tasks,
     workers::{call_caught, spawn},
 };
 use async_channel::Sender;
 use futures_channel::oneshot;
-use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Now};
 use ifrit_node::{
     Code, Name, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId,
@@ -21,8 +20,10 @@ use ifrit_node::{
 };
 use std::{
     collections::BTreeMap,
-    pin::Pin,
-    task::{Context, Poll, ready},
+    future::poll_fn,
+    pin::pin,
+    sync::Weak,
+    task::{Poll, ready},
     time::Duration,
 };
 
@@ -44,9 +45,9 @@ struct Waiters {
     send_error: Option<StreamError>,
     /// Number of halves that the application has dropped.
     released: usize,
-    /// Whether the handler has returned while its last message was still being sent.
+    /// Whether the sender was dropped during `finish`, while its last message was still being sent.
     is_finishing: bool,
-    /// Whether the handler has returned before the peer finished the stream.
+    /// Whether the handler has dropped the receiver before the peer finished the stream.
     is_discarding: bool,
 }
 
@@ -62,7 +63,7 @@ impl Waiters {
         }
     }
 
-    /// Ends the halves that a handler has left open. Returns `true` if nothing remains to be done
+    /// Ends the halves that were released without an error. Returns `true` if nothing remains to be done
     /// for this stream.
     fn wind_down(&mut self, mut stream: Stream<'_>) -> bool {
         if self.is_finishing && self.send.is_none() {
@@ -130,27 +131,29 @@ impl Waiters {
     }
 }
 
-/// A running stream handler. If its runtime shuts down, the peer must not mistake the dropped
-/// stream for a finished one.
-struct Handling {
-    /// Declared first, so that it is dropped before the stream.
-    abort: Option<Report>,
-    /// Catches panics. They drop the stream, which notifies the peer.
-    call: BoxFuture<'static, ()>,
-}
+/// Runs the handler for a stream. If it fails or panics, the peer gets the code.
+async fn handle(handler: StreamHandler, peer: Peer, halves: StreamHalves) {
+    let from = peer.id;
+    let guards = [halves.0.guard(), halves.1.guard()];
+    let mut call = pin!(call_caught(&handler, (peer, halves)));
 
-impl Future for Handling {
-    type Output = ();
+    poll_fn(|cx| {
+        let guards = guards.each_ref().map(Weak::upgrade);
+        let code = match ready!(call.as_mut().poll(cx)) {
+            Some(Ok(())) => return Poll::Ready(()),
+            Some(Err(failure)) => {
+                tracing::debug!(%from, ?failure, "a stream handler failed");
+                failure.code
+            }
+            None => Code::Panic,
+        };
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        ready!(self.call.as_mut().poll(cx));
-
-        // The handler has returned, so the stream must not be aborted.
-        if let Some(abort) = self.abort.take() {
-            abort.replace(None);
+        for guard in guards.iter().flatten() {
+            guard.fail(code);
         }
         Poll::Ready(())
-    }
+    })
+    .await;
 }
 
 /// All message streams of one member.
@@ -210,7 +213,6 @@ impl StreamMux {
                 waiters.receive = Some(reply);
                 waiters.poll_receive(stream);
             }
-            StreamCall::Abort => stream.reset(Code::Dropped),
             StreamCall::Release(side, release) => {
                 waiters.release(stream, side, release);
                 self.wind_down(now, node, id);
@@ -306,7 +308,7 @@ impl StreamMux {
     fn accept<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
-        handler: Option<&AsyncFn<(Peer, StreamHalves)>>,
+        handler: Option<&StreamHandler>,
         id: StreamId,
         peer: Peer,
         name: Name,
@@ -319,12 +321,7 @@ impl StreamMux {
         self.running.take(&from, &name, 1);
 
         let stream = self.register(id, from, true);
-        let abort = Some(Report::new(tasks, TaskResult::Stream(id, StreamCall::Abort)));
-        let handling = Handling {
-            abort,
-            call: Box::pin(async move { _ = call_caught(&handler, (peer, stream)).await }),
-        };
-        spawn(tasks, handling, TaskResult::StreamHandled { from, name });
+        spawn(tasks, handle(handler, peer, stream), TaskResult::StreamHandled { from, name });
         Ok(())
     }
 

@@ -169,9 +169,9 @@ impl Report {
         Self { results: tasks.results.clone(), result: Some(result) }
     }
 
-    /// Sends `result` instead, if any.
-    pub(super) fn replace(mut self, result: Option<TaskResult>) {
-        self.result = result;
+    /// Sends `result` instead.
+    pub(super) fn replace(mut self, result: TaskResult) {
+        self.result = Some(result);
     }
 }
 

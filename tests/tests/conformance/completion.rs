@@ -1,17 +1,14 @@
 //! `Ok` means that the operation happened: draining, large responses and cancellation.
 
-use crate::{
-    cluster::Cluster,
-    driver::Driver,
-    streams::{open, pair},
-};
+use crate::{cluster::Cluster, driver::Driver, streams::open};
 use async_channel::{Sender, bounded};
 use futures_util::{
-    StreamExt,
+    StreamExt, TryStreamExt,
     future::{Either, join, join_all, select},
 };
 use ifrit_driver::{
-    Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError, State,
+    Broadcast, Bytes, Code, Failure, Handlers, Limits, RequestError, ShutdownError, State,
+    StreamError,
 };
 use ifrit_node::REQUEST_MAX;
 use std::{future::pending, pin::pin, time::Duration};
@@ -55,7 +52,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
         let release_when_draining = async {
             // Until the server drains, this request fails for lack of a handler.
             while matches!(client.request(id, "").await, Err(RequestError::Remote(failure))
-                if failure.code == ifrit_node::Code::NoHandler)
+                if failure.code == Code::NoHandler)
             {}
             drop(release);
         };
@@ -169,18 +166,33 @@ pub(crate) async fn cancellation_drops_handler_and_frees_quota<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn returning_stream_handler_finishes_its_stream<D: Driver>() {
-    let (cluster, client, server) = pair::<D, _, _>(|mut stream| async move {
+pub(crate) async fn stream_is_complete_only_if_its_handler_finishes_it<D: Driver>() {
+    let handlers = Handlers::new().on_stream(|_, mut stream| async move {
+        let ending = stream.recv().await?.unwrap_or_default();
         for n in 0..100 {
-            _ = stream.send(vec![n; 10_000]).await;
+            stream.send(vec![n; 10_000]).await?;
         }
-    })
-    .await;
-    let mut stream = open::<D>(&client, server).await;
-    for n in 0..100 {
-        assert_eq!(D::within("message", stream.recv()).await, Ok(Some(vec![n; 10_000].into())));
+
+        match &ending[..] {
+            b"finish" => Ok(stream.finish().await?),
+            b"fail" => Err(Failure::new(7, "no more data")),
+            _ => Ok(()),
+        }
+    });
+    let mut cluster = Cluster::joined::<D>(1).await;
+    let server = cluster.add::<D>(|builder| builder.handlers(handlers)).await;
+    cluster.converge::<D>().await;
+
+    let reset = |code| Err(StreamError::Reset { code });
+    let endings =
+        [("finish", Ok(100)), ("fail", reset(7.into())), ("return", reset(Code::Dropped))];
+    for (ending, expected) in endings {
+        let mut stream = open::<D>(&cluster.members[0], server.id()).await;
+        stream.send(ending).await.expect("stream is open");
+
+        let count = stream.try_fold(0, async |count, _| Ok(count + 1));
+        assert_eq!(D::within("end of stream", count).await, expected);
     }
-    assert_eq!(D::within("end of stream", stream.recv()).await, Ok(None));
     cluster.stop::<D>().await;
 }
 
@@ -234,7 +246,7 @@ pub(crate) async fn leave_that_is_overtaken_by_stop_fails<D: Driver>() {
 
 pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driver>() {
     let mut cluster = Cluster::new();
-    let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(ifrit_node::Code::Busy, "forwarded")) };
+    let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(Code::Busy, "forwarded")) };
     let member =
         cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(proxy))).await;
     assert!(member.request(member.id(), "").await.is_err_and(|error| error.may_have_run()));

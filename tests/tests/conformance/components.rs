@@ -14,9 +14,12 @@ use std::{net::UdpSocket, time::Duration};
 
 /// Returns handlers for `name` that respond with the name.
 fn component(name: &'static str) -> Handlers {
-    Handlers::named(name)
-        .on_request(move |_, _| async move { Ok(name) })
-        .on_stream(move |_, mut stream| async move { _ = stream.send(name).await })
+    Handlers::named(name).on_request(move |_, _| async move { Ok(name) }).on_stream(
+        move |_, mut stream| async move {
+            stream.send(name).await?;
+            Ok(stream.finish().await?)
+        },
+    )
 }
 
 pub(crate) async fn requests_and_streams_reach_the_named_handler<D: Driver>() {

@@ -118,6 +118,7 @@ fn stream_is_reset_if_its_handlers_runtime_shuts_down() {
             |_, mut stream| async move {
                 _ = stream.send("the first half").await;
                 hold_open(stream).await;
+                Ok(())
             },
         ));
         let server =

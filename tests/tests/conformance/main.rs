@@ -64,7 +64,7 @@ on_both_drivers![
     completion::stop_reports_work_that_was_cut_off,
     completion::large_responses_are_never_dropped #[ignore = "slow; run by .ci/run"],
     completion::cancellation_drops_handler_and_frees_quota,
-    completion::returning_stream_handler_finishes_its_stream,
+    completion::stream_is_complete_only_if_its_handler_finishes_it,
     completion::clean_restart_does_not_redeliver_broadcasts,
     completion::value_update_reports_its_delay,
     completion::leave_succeeds_although_the_ca_never_responds,

@@ -27,12 +27,11 @@ pub(crate) async fn invite(ca: &Server) -> String {
     ca.invite().await.expect("invite is created")
 }
 
-async fn echo(mut stream: MessageStream) {
-    while let Ok(Some(message)) = stream.recv().await {
-        if stream.send(message).await.is_err() {
-            return;
-        }
+async fn echo(mut stream: MessageStream) -> Result<(), ifrit_driver::Failure> {
+    while let Some(message) = stream.recv().await? {
+        stream.send(message).await?;
     }
+    Ok(stream.finish().await?)
 }
 
 async fn certificate(client: &Client) -> Vec<u8> {

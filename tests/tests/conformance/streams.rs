@@ -29,7 +29,7 @@ where
     let opener = cluster.add::<D>(|builder| builder).await;
     let handler_id = cluster
         .add::<D>(|builder| {
-            builder.handlers(Handlers::new().on_stream(move |_, stream| handler(stream)))
+            builder.handlers(Handlers::new().on_stream(move |_, stream| handler(stream).map(Ok)))
         })
         .await
         .id();
@@ -154,8 +154,7 @@ pub(crate) async fn dropped_stream_resets_with_dropped_code<D: Driver>() {
     })
     .await;
     let dropped = StreamError::Reset { code: Code::Dropped };
-    // A handler's end is finished when it is dropped, and the opener's end is reset.
-    for (opener_drops, end) in [(true, Err(dropped)), (false, Ok(None))] {
+    for opener_drops in [true, false] {
         let mut opened = open::<D>(&opener, to).await;
         send::<D>(&mut opened, b"one").await;
         let mut accepted = D::within("stream", incoming.recv()).await.expect("handler is called");
@@ -163,7 +162,7 @@ pub(crate) async fn dropped_stream_resets_with_dropped_code<D: Driver>() {
         let (mut stream, other) =
             if opener_drops { (accepted, opened) } else { (opened, accepted) };
         drop(other);
-        assert_eq!(recv::<D>(&mut stream).await, end);
+        assert_eq!(recv::<D>(&mut stream).await, Err(dropped));
         let result = D::within("send failure", async {
             loop {
                 if let Err(error) = stream.send("more").await {
@@ -257,6 +256,7 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
             async move {
                 echo(stream).await;
                 _ = ended.try_send(());
+                Ok(())
             }
         });
         others.push(cluster.add::<D>(|builder| builder.handlers(handlers)).await.id());
@@ -492,7 +492,7 @@ pub(crate) async fn streams_end_when_either_member_stops<D: Driver>() {
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Lost));
     let mut restarted = cluster
         .builder::<D>(1)
-        .handlers(Handlers::new().on_stream(|_, stream| echo(stream)))
+        .handlers(Handlers::new().on_stream(|_, stream| echo(stream).map(Ok)))
         .start()
         .await
         .expect("data directory is unlocked");

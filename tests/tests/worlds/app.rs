@@ -28,9 +28,10 @@ async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
                     Ok(body)
                 })
                 .on_stream(|_, mut stream| async move {
-                    while let Ok(Some(message)) = stream.recv().await {
-                        stream.send(message).await.expect("peer is still reading");
+                    while let Some(message) = stream.recv().await? {
+                        stream.send(message).await?;
                     }
+                    Ok(stream.finish().await?)
                 }),
         )
         .start()

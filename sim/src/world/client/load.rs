@@ -14,8 +14,8 @@ use futures_util::{
 };
 use ifrit_core::{MemberId, Mono};
 use ifrit_driver::{
-    Builder, Bytes, Client, Context, Handlers, Live, Member, MessageStream, Named, RequestError,
-    Runtime, StreamError, Watch,
+    Builder, Bytes, Client, Context, Failure, Handlers, Live, Member, MessageStream, Named,
+    RequestError, Runtime, StreamError, Watch,
 };
 use ifrit_node::REQUEST_MAX;
 use std::{pin::pin, sync::Arc};
@@ -40,9 +40,7 @@ pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
         let for_streams = builder.runtime();
         let handlers = Handlers::named(topic(number))
             .on_request(move |_, body| respond(for_requests.clone(), body).map(Ok))
-            .on_stream(move |context, stream| {
-                serve(for_streams.clone(), context, stream).map(drop)
-            });
+            .on_stream(move |context, stream| serve(for_streams.clone(), context, stream));
         builder = builder.handlers(handlers);
     }
     builder
@@ -57,11 +55,7 @@ async fn respond(time: Virtual, body: Bytes) -> Bytes {
 }
 
 /// Responds to each message. After the first response, it ends the stream as soon as its member stops.
-async fn serve(
-    time: Virtual,
-    context: Context,
-    mut stream: MessageStream,
-) -> Result<(), StreamError> {
+async fn serve(time: Virtual, context: Context, mut stream: MessageStream) -> Result<(), Failure> {
     let mut next = stream.recv().await?;
     while let Some(body) = next {
         stream.send(respond(time.clone(), body).await).await?;
@@ -70,7 +64,7 @@ async fn serve(
             Either::Right(_) => None,
         };
     }
-    stream.finish().await
+    Ok(stream.finish().await?)
 }
 
 impl ClientProcess {

@@ -44,11 +44,10 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
             if body == OWNERS { Ok(owners(&context.client()?).await?) } else { Ok(body) }
         })
         .on_stream(|_, mut stream| async move {
-            while let Ok(Some(message)) = stream.recv().await {
-                if stream.send(message).await.is_err() {
-                    break;
-                }
+            while let Some(message) = stream.recv().await? {
+                stream.send(message).await?;
             }
+            Ok(stream.finish().await?)
         });
     load::add_handlers(builder.handlers(handlers)).start().await
 }

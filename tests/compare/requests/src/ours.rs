@@ -4,7 +4,7 @@ use crate::workloads::{self, Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
 use ifrit_tokio::{
-    Builder, Client, Context, Handlers, Identity, MemberId, MessageStream, builder,
+    Builder, Client, Context, Failure, Handlers, Identity, MemberId, MessageStream, builder,
     ifrit_node::{
         ifrit_core::{
             NetworkId, Wall,
@@ -53,14 +53,14 @@ pub async fn connect(server: SocketAddr, is_isolated: bool) -> Result<Ours> {
 }
 
 /// Reads the stream to the end and replies with the byte count.
-async fn count_bytes(_: Context, mut stream: MessageStream) {
+async fn count_bytes(_: Context, mut stream: MessageStream) -> Result<(), Failure> {
     let mut total = 0;
-    while let Ok(Some(message)) = stream.recv().await {
+    while let Some(message) = stream.recv().await? {
         total += message.len() as u64;
     }
-    // Errors are ignored because the sender detects them.
-    let _ = stream.send(total.to_be_bytes().to_vec()).await;
-    let _ = stream.finish().await;
+
+    stream.send(total.to_be_bytes().to_vec()).await?;
+    Ok(stream.finish().await?)
 }
 
 impl Contender for Ours {
