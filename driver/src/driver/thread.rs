@@ -7,6 +7,7 @@ use super::{
 };
 use async_channel::Sender;
 use futures_channel::oneshot;
+use futures_util::future::{Either, select};
 use std::{
     future::Future,
     io,
@@ -37,7 +38,7 @@ where
     E: Send + 'static,
     F: Future<Output = Result<Prepared<T>, E>> + Send + 'static,
 {
-    let (outcome_tx, outcome_rx) = oneshot::channel();
+    let (mut outcome_tx, outcome_rx) = oneshot::channel();
     let (failure_tx, failure_rx) = oneshot::channel();
     let (running, exited) = sync_channel(0);
     let (results_tx, results_rx) = oneshot::channel();
@@ -52,14 +53,21 @@ where
 
     let preparing = prepare(spawn);
     let task = async move {
-        match preparing.await {
-            Ok(Prepared { output, event_loop, results }) => {
+        // A start that was cancelled must not take the directory from the next one.
+        let prepared = match select(Box::pin(preparing), outcome_tx.cancellation()).await {
+            Either::Left((prepared, _)) => Some(prepared),
+            Either::Right(_) => None,
+        };
+
+        match prepared {
+            Some(Ok(Prepared { output, event_loop, results })) => {
                 _ = results_tx.send(results);
                 // If the caller is gone, its client is dropped here, which stops the member.
                 _ = outcome_tx.send(Ok(output));
                 event_loop.await;
             }
-            Err(error) => _ = outcome_tx.send(Err(error)),
+            Some(Err(error)) => _ = outcome_tx.send(Err(error)),
+            None => {}
         }
 
         // In this order, so that dropping the guard does not block the application's runtime.

@@ -196,3 +196,14 @@ pub(crate) async fn dropped_member_can_be_restarted_on_its_port<D: Driver>() {
     let second = D::builder().identity(cluster.identity()).bind(addr).start().await;
     second.expect("port is released").stop().await.expect("member was running");
 }
+
+pub(crate) async fn start_succeeds_right_after_a_cancelled_one<D: Driver>() {
+    let mut cluster = Cluster::new();
+    let index = cluster.enrol();
+
+    for _ in 0..50 {
+        drop(futures_util::FutureExt::now_or_never(cluster.builder::<D>(index).start()));
+        let member = D::within("start", cluster.builder::<D>(index).start()).await;
+        member.expect("the directory is released").abort().await.expect("member was running");
+    }
+}

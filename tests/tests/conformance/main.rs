@@ -71,6 +71,7 @@ on_both_drivers![
     completion::leave_that_is_overtaken_by_stop_fails,
     completion::forwarded_failure_does_not_claim_that_no_handler_ran,
     components::late_broadcast_handler_receives_startup_broadcasts,
+    components::start_succeeds_right_after_a_cancelled_one,
     components::dropped_member_can_be_restarted_on_its_port,
     components::requests_and_streams_reach_the_named_handler,
     components::duplicate_handler_is_an_error,

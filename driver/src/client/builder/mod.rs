@@ -297,7 +297,7 @@ impl<R: Runtime> Builder<R> {
     /// directory are released.
     ///
     /// # Cancel safety
-    /// If cancelled, the member may still enrol, and is then stopped. Starting it again is safe.
+    /// If cancelled, the member may still enrol, and then releases its directory. The next start waits for that.
     pub async fn start(self) -> Result<Client, StartError> {
         // Use the error level so that the span is enabled whenever any of its events is. The field
         // is called `label` because JSON output uses `name` for the span name.

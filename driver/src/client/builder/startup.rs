@@ -41,9 +41,9 @@ use tracing::{Instrument, Span, field::display};
 /// Interval between checks of a data directory that another member of this process is releasing.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Time to wait for a port that is in use. An idle member whose last client was dropped releases it
-/// much sooner.
-const PORT_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time to wait for a port or a directory that is in use. An idle member whose last client was dropped releases
+/// them much sooner.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Builder<R> {
     /// Starts the member. All log output from the member and its handlers is emitted within `span`.
@@ -88,8 +88,14 @@ impl<R: Runtime> Builder<R> {
         let time = runtime.clone();
         let clock = Clock::new(move || (time.now(), time.wall(), time.suspended()));
 
+        let (store, previous_port) = match &self.source.dir {
+            Some(dir) => {
+                open_when_free(&runtime, dir).await.map(|(store, port)| (Some(store), port))?
+            }
+            None => (None, None),
+        };
         let BoundSocket { socket, local_addr, new_port } =
-            bind_socket(&runtime, self.bind, self.source.dir.as_deref()).await?;
+            bind_socket(&runtime, self.bind, previous_port).await?;
         let address = AutoAddress::new(local_addr, self.advertise, self.host, self.seeds.clone());
 
         let load = {
@@ -102,7 +108,7 @@ impl<R: Runtime> Builder<R> {
             move || {
                 // Create the trace before enrolling, so that a failure does not waste the invite.
                 let dir = source.dir.clone();
-                let trace = create_trace(record, dir.as_deref(), limits.record_bytes)?;
+                let trace = create_trace(record, limits.record_bytes)?;
 
                 let find_addrs = |ca: Option<&String>, is_enrolled| {
                     if let Some(dir) = dir {
@@ -111,7 +117,7 @@ impl<R: Runtime> Builder<R> {
                     address.set_ca(ca.cloned());
                     advertised(address.initial(is_enrolled), local_addr)
                 };
-                let loaded = source.load(find_addrs, renew, &clock)?;
+                let loaded = source.load(store, find_addrs, renew, &clock)?;
 
                 if let (Some(store), Some(port)) = (&loaded.store, new_port) {
                     save_port(store, port);
@@ -230,17 +236,9 @@ fn publish_initial_values(
 }
 
 /// Creates the trace file at `path`, if the member is recorded. Blocks on disk I/O.
-fn create_trace(
-    path: Option<PathBuf>,
-    data_dir: Option<&Path>,
-    limit: u64,
-) -> Result<Option<TraceWriter>, StartError> {
+fn create_trace(path: Option<PathBuf>, limit: u64) -> Result<Option<TraceWriter>, StartError> {
     let Some(path) = path else { return Ok(None) };
 
-    // Creating a trace rotates the previous one, which must not belong to a running member.
-    if let Some(dir) = data_dir {
-        store::check_unused(dir)?;
-    }
     let trace =
         TraceWriter::create(&path, limit).map_err(|error| StartError::record(path, error))?;
     Ok(Some(trace))
@@ -264,13 +262,10 @@ struct BoundSocket<S> {
 async fn bind_socket<R: Runtime>(
     runtime: &R,
     addr: SocketAddr,
-    data_dir: Option<&Path>,
+    previous_port: Option<u16>,
 ) -> Result<BoundSocket<R::Socket>, StartError> {
     let is_any_port = addr.port() == 0;
-    let previous_port = match data_dir {
-        Some(dir) => wait_for_release(runtime, dir).await.filter(|_| is_any_port),
-        None => None,
-    };
+    let previous_port = previous_port.filter(|_| is_any_port);
 
     let bind_error = |error| StartError::bind(addr, error);
     let rebound =
@@ -285,9 +280,9 @@ async fn bind_socket<R: Runtime>(
     Ok(BoundSocket { socket, local_addr, new_port: is_new_port.then_some(local_addr.port()) })
 }
 
-/// Binds `addr`, waiting up to [`PORT_RELEASE_TIMEOUT`] while it is in use.
+/// Binds `addr`, waiting up to [`RELEASE_TIMEOUT`] while it is in use.
 async fn bind_when_free<R: Runtime>(runtime: &R, addr: SocketAddr) -> io::Result<R::Socket> {
-    let deadline = runtime.now() + PORT_RELEASE_TIMEOUT;
+    let deadline = runtime.now() + RELEASE_TIMEOUT;
     loop {
         match runtime.bind(addr) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && runtime.now() < deadline => {}
@@ -297,18 +292,29 @@ async fn bind_when_free<R: Runtime>(runtime: &R, addr: SocketAddr) -> io::Result
     }
 }
 
-/// Waits while another member of this process holds `dir`, because a member whose last client was
-/// dropped stops in the background. Returns the port of the previous run.
-async fn wait_for_release(runtime: &impl Runtime, dir: &Path) -> Option<u16> {
-    let deadline = runtime.now() + DRAIN_TIMEOUT + STOP_TIMEOUT;
+/// Opens and locks a data directory. Returns it with the port of the previous run.
+///
+/// Waits while another member of this process holds it, because a member whose last client was dropped, or whose
+/// start was cancelled, stops in the background. That member may not have written its process id yet.
+async fn open_when_free(
+    runtime: &impl Runtime,
+    dir: &Path,
+) -> Result<(Store, Option<u16>), StartError> {
+    let began = runtime.now();
     loop {
         let dir = dir.to_owned();
-        let check = move || (store::check_unused(&dir), store::previous_port(&dir));
-        let (unused, port) = runtime.spawn_blocking(check).await?;
+        let open = move || Ok((Store::open(&dir)?, store::previous_port(&dir)));
+        let result = runtime.spawn_blocking(in_span(open)).await.ok_or(StartError::NoRuntime)?;
 
-        let is_ours = matches!(unused, Err(StoreError::Locked { pid, .. }) if pid == Some(std::process::id()));
-        if !is_ours || runtime.now() >= deadline {
-            return port;
+        let timeout = match result {
+            Err(StoreError::Locked { pid, .. }) if pid == Some(std::process::id()) => {
+                DRAIN_TIMEOUT + STOP_TIMEOUT
+            }
+            Err(StoreError::Locked { .. }) => RELEASE_TIMEOUT,
+            _ => Duration::ZERO,
+        };
+        if runtime.now() >= began + timeout {
+            return Ok(result?);
         }
         runtime.sleep_until(runtime.now() + RELEASE_POLL_INTERVAL).await;
     }
@@ -348,12 +354,12 @@ impl StateSource {
     /// member already has an identity.
     fn load(
         self,
+        mut store: Option<Store>,
         find_addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
         renew: bool,
         clock: &Clock,
     ) -> Result<Loaded, StartError> {
         let now = clock.now().wall;
-        let mut store = self.dir.as_deref().map(Store::open).transpose()?;
         let invite = match &self.join_method {
             Some(JoinMethod::Invite(invite)) => Some(invite.as_str()),
             _ => None,
@@ -460,7 +466,7 @@ mod tests {
             Vec::new()
         };
         assert!(
-            origin.load(detect, true, &Clock::system()).is_err(),
+            origin.load(Store::open(dir.path()).ok(), detect, true, &Clock::system()).is_err(),
             "loading should fail without an identity"
         );
         assert_eq!(target.as_deref(), Some("ca.example:8300"));
