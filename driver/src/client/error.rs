@@ -27,6 +27,9 @@ pub enum JoinError {
         "no response from any member (still retrying): check that a member is running and reachable from this host"
     )]
     NoResponse,
+    /// The member was started unannounced, and still is.
+    #[error("this member was started unannounced: call `announce` before waiting for it to join")]
+    Unannounced,
     /// This member has not joined, and a peer claims to be linked to another process with its key.
     #[error(
         "{peer} says that another process is using this member's key: if this machine or directory is a copy, it needs its own identity"

@@ -235,7 +235,8 @@ fn handler_failure(mut failure: Failure) -> Failure {
 
 impl Client {
     /// Adds handlers to the running member. Until then, requests, streams and messages for them
-    /// fail, and broadcasts for them are retained only [at startup](Client::broadcasts).
+    /// fail, and broadcasts for them are retained only [at startup](Client::broadcasts). To avoid that, see
+    /// [`Builder::start_unannounced`](super::Builder::start_unannounced).
     ///
     /// # Errors
     /// Fails without adding any handler if one of the same kind and name exists.

@@ -144,6 +144,7 @@ struct LocalMember {
     has_cancelled_calls: Arc<AtomicBool>,
     stopping: Signal,
     closed: Signal,
+    is_announced: AtomicBool,
 }
 
 /// A member's current state, the evidence for it, and the member's history.
@@ -223,6 +224,17 @@ impl Client {
         &self.shared.member.warnings
     }
 
+    /// Lets a member that was [started unannounced](Builder::start_unannounced) join the network. Does nothing
+    /// for any other member.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn announce(&self) -> Result<(), Stopped> {
+        self.call(Call::Announce).await?;
+        self.shared.member.is_announced.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Waits up to 30 s for the member to join the network (R16). Once it has joined,
     /// its view matches the network's, and members that crashed earlier are not mistaken for live
     /// members.
@@ -257,6 +269,9 @@ impl Client {
 
         match self.readiness().await? {
             Readiness::Ready => Ok(()),
+            Readiness::Joining if !self.shared.member.is_announced.load(Ordering::Relaxed) => {
+                Err(JoinError::Unannounced)
+            }
             Readiness::Joining => match self.query(Node::refused_as_duplicate_by).await? {
                 Some(peer) => Err(JoinError::RefusedAsDuplicate { peer }),
                 None => Err(JoinError::NoResponse),

@@ -64,6 +64,7 @@ pub(crate) enum Call {
     /// Evaluates a condition after each notification and at the given interval.
     WaitFor(Condition, Duration, oneshot::Sender<()>),
     Observe(Observer),
+    Announce,
     /// Drains the member for at most `timeout`, shuts it down, and reports what was cut off.
     Shutdown {
         mode: ShutdownMode,

@@ -179,10 +179,13 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) has_cancelled_calls: Arc<AtomicBool>,
     pub(crate) trace: Option<TraceWriter>,
     pub(crate) stopping: Trigger,
+    pub(crate) is_announced: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
+    /// The loop serves calls, but neither runs the node nor reads the socket.
+    Unannounced,
     Running,
     /// The member has announced that it is draining, and serves until that has spread, or at most until `limit`.
     /// `deadline` is that of the next phase.
@@ -223,7 +226,8 @@ impl<R: Runtime> Driver<R> {
         let run_queue = config.spawner.as_ref().and_then(|_| RunQueue::of_this_thread());
         let (tasks, results) = Tasks::new(config.runtime, config.spawner, config.node.view().me());
         let mux = StreamMux::new(tasks.results.clone());
-        let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
+        let backlog_until =
+            config.is_announced.then(|| config.clock.now().mono + STARTUP_EVENTS_RETENTION);
 
         Self {
             node: Lendable::new(config.node, config.node_slot),
@@ -256,7 +260,7 @@ impl<R: Runtime> Driver<R> {
             trace: config.trace,
             alarm: Alarm::default(),
             node_state: NodeState::Waiting(Some(Mono(0))),
-            phase: Phase::Running,
+            phase: if config.is_announced { Phase::Running } else { Phase::Unannounced },
             stopping: config.stopping,
             shutdown_waiters: Vec::new(),
         }
@@ -273,7 +277,7 @@ impl<R: Runtime> Driver<R> {
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
             let has_work = self.node_state == NodeState::Busy || self.udp.has_more();
-            reason = if has_work && self.is_alive() {
+            reason = if has_work && self.is_online() {
                 yield_now().await;
                 WakeReason::Ready
             } else {
@@ -323,13 +327,13 @@ impl<R: Runtime> Driver<R> {
 
         // The node fires its timers and reads its links only once its other output has been taken.
         // New input could renew that output without end, so it waits until the node is idle.
-        let has_output = self.node_state == NodeState::Busy && self.is_alive();
+        let has_output = self.node_state == NodeState::Busy && self.is_online();
         if !has_output {
             now = self.handle_input(now, reason);
         }
 
         // A call may have aborted the member.
-        if self.is_alive() {
+        if self.is_online() {
             now = self.drain(now);
         }
         self.write_trace();
@@ -350,10 +354,13 @@ impl<R: Runtime> Driver<R> {
             self.on_task_result(now, result);
         }
 
-        if self.is_alive() {
+        if self.is_online() {
             // Process received responses before firing the timers that they cancel (R4).
             now = self.receive(now);
             self.wake(now);
+        }
+
+        if self.is_alive() {
             self.process_calls(now);
             self.cancel_abandoned(now);
             self.pending_broadcasts.send(now, &mut self.node);
@@ -384,21 +391,30 @@ impl<R: Runtime> Driver<R> {
             WakeReason::TaskResult(result) => self.on_task_result(now, result),
             WakeReason::Call(Some(call)) => self.on_call(now, call),
             // Do not interrupt a graceful leave.
-            WakeReason::Call(None) if self.phase == Phase::Running => {
+            WakeReason::Call(None) if !self.is_shutting_down() => {
                 self.begin_shutdown(now, ShutdownMode::Stop, DRAIN_TIMEOUT)
             }
             WakeReason::Call(None) | WakeReason::Ready | WakeReason::SocketError => {}
         }
     }
 
+    fn is_shutting_down(&self) -> bool {
+        !matches!(self.phase, Phase::Unannounced | Phase::Running)
+    }
+
     fn is_alive(&self) -> bool {
         !matches!(self.phase, Phase::Aborted(_))
     }
 
+    /// Returns `true` if the node runs, and exchanges datagrams.
+    fn is_online(&self) -> bool {
+        !matches!(self.phase, Phase::Unannounced | Phase::Aborted(_))
+    }
+
     fn node_deadline(&self) -> Option<Mono> {
         match self.node_state {
-            NodeState::Busy => None,
-            NodeState::Waiting(deadline) => deadline,
+            NodeState::Waiting(deadline) if self.is_online() => deadline,
+            NodeState::Waiting(_) | NodeState::Busy => None,
         }
     }
 
@@ -669,6 +685,12 @@ impl<R: Runtime> Driver<R> {
             // The caller was dropped, and its cancellation may have been lost because the queue was
             // full.
             Call::Request { reply, .. } if reply.is_canceled() => {}
+            Call::Request { reply, .. } if self.phase == Phase::Unannounced => {
+                _ = reply.send(Err(RequestError::UnknownMember))
+            }
+            Call::OpenStream { reply, .. } if self.phase == Phase::Unannounced => {
+                _ = reply.send(Err(StreamError::UnknownMember))
+            }
             Call::Request { reply, .. } if self.is_winding_down() => {
                 _ = reply.send(Err(RequestError::Stopped))
             }
@@ -711,6 +733,11 @@ impl<R: Runtime> Driver<R> {
                     self.observers.push(observe);
                 }
             }
+            Call::Announce if self.phase == Phase::Unannounced => {
+                self.phase = Phase::Running;
+                self.backlog_until = Some(now.mono + STARTUP_EVENTS_RETENTION);
+            }
+            Call::Announce => {}
             Call::Shutdown { mode, timeout, done } => {
                 self.shutdown_waiters.push(done);
                 self.begin_shutdown(now, mode, timeout);
@@ -730,6 +757,12 @@ impl<R: Runtime> Driver<R> {
     fn begin_shutdown(&mut self, now: Now, mode: ShutdownMode, timeout: Duration) {
         let deadline = now.mono + timeout;
         match (mode, self.phase) {
+            // Nobody knows of this run, so there is nothing to drain or to announce.
+            (_, Phase::Unannounced) => {
+                self.outcome.has_left = true;
+                self.stopping.fire();
+                self.phase = Phase::Aborted(now.mono);
+            }
             (ShutdownMode::Abort, phase) => {
                 if let Phase::Announcing { .. } | Phase::Draining(..) = phase {
                     self.outcome.cut_off = self.unfinished();
@@ -788,7 +821,7 @@ impl<R: Runtime> Driver<R> {
     /// a task that keeps calling would keep the member running until the deadline.
     fn is_winding_down(&self) -> bool {
         match self.phase {
-            Phase::Running | Phase::Announcing { .. } => false,
+            Phase::Unannounced | Phase::Running | Phase::Announcing { .. } => false,
             Phase::Draining(..) => self.running_handlers() + self.node.unfinished().streams == 0,
             Phase::Leaving(_) | Phase::Stopping(_) | Phase::Aborted(_) => true,
         }
@@ -845,7 +878,7 @@ impl<R: Runtime> Driver<R> {
     /// Advances the shutdown phase if it is due. Returns `true` once shutdown is complete.
     fn advance(&mut self, now: Now) -> bool {
         match self.phase {
-            Phase::Running => false,
+            Phase::Unannounced | Phase::Running => false,
             Phase::Announcing { limit, deadline } => {
                 self.finish_announcing(now, limit, deadline);
                 false
@@ -877,7 +910,7 @@ impl<R: Runtime> Driver<R> {
     /// Returns the time at which the next turn is due if no input arrives first.
     fn deadline(&self) -> Option<Mono> {
         let limit = match self.phase {
-            Phase::Running => None,
+            Phase::Unannounced | Phase::Running => None,
             Phase::Aborted(limit) => return Some(limit),
             Phase::Announcing { limit, .. } => {
                 Some(self.node.view().drain_known_at().map_or(limit, |at| at.min(limit)))
@@ -910,14 +943,14 @@ impl<R: Runtime> Driver<R> {
             self.alarm.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
         }
 
-        let is_alive = self.is_alive();
+        let is_online = self.is_online();
         // A closed channel is always ready, so stop polling it once shutdown has begun.
-        let calls_closed = self.phase != Phase::Running && self.calls.is_closed();
-        let accepts_calls = is_alive && self.deferred_call.is_none() && !calls_closed;
+        let calls_closed = self.is_shutting_down() && self.calls.is_closed();
+        let accepts_calls = self.is_alive() && self.deferred_call.is_none() && !calls_closed;
 
         let socket = self.udp.socket();
-        let readable = when(is_alive, socket.readable()).fuse();
-        let writable = when(is_alive && self.udp.is_full(), socket.writable()).fuse();
+        let readable = when(is_online, socket.readable()).fuse();
+        let writable = when(is_online && self.udp.is_full(), socket.writable()).fuse();
         let calls = when(accepts_calls, self.calls.next()).fuse();
         let results = self.results.next().fuse();
         let alarm = self.alarm.wait().fuse();

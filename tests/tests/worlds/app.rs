@@ -1,10 +1,11 @@
 //! Application code in virtual time: behaviour under network faults, and determinism for a given
 //! seed.
 
+use futures_util::{FutureExt, future::join};
 use ifrit_core::Mono;
 use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Catalog, Client, Event, Grant, Handlers, Health,
-    ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
+    JoinError, RequestError, ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
 };
 use ifrit_sim::app::{Network, Virtual};
 use std::{
@@ -530,4 +531,74 @@ fn task_that_the_test_spawns_on_a_member_runs_at_once() {
         net.run(runtime.spawn(async {})).expect("the task does not panic");
         assert!(net.now() - began <= Duration::from_millis(1), "stopped: {is_stopped}");
     }
+}
+
+#[test]
+fn unannounced_member_is_unknown_until_its_handlers_are_registered() {
+    let mut net = Network::new(1);
+    let first = net.start(1, echo).remove(0);
+    let late = net.start(1, Builder::start_unannounced).remove(0);
+    let mut events = late.events();
+
+    assert_eq!(net.run(late.joined()), Err(JoinError::Unannounced));
+    assert_eq!(state(&mut net, &first, &late), None);
+    assert_eq!(net.run(late.request(first.id(), "")), Err(RequestError::UnknownMember));
+
+    let id = late.id();
+    net.run(async {
+        let handlers = Handlers::new().on_request(|_, body| async { Ok(body) });
+        late.register(handlers).await.expect("the topic is free");
+        late.announce().await.expect("member is running");
+
+        first.wait_for(move |view| view.state_of(&id) == Some(State::Live)).await.unwrap();
+        assert_eq!(first.request(id, "hello").await, Ok("hello".into()));
+        late.joined().await.expect("member is running");
+    });
+
+    // The wait does not count as a stall.
+    let kinds = Vec::from_iter(std::iter::from_fn(|| events.try_next()).map(|event| event.kind()));
+    assert_eq!(kinds, ["joined", "up"]);
+}
+
+#[test]
+fn leaving_member_owns_no_keys_before_it_refuses_requests() {
+    let mut net = Network::new(1);
+    let members = net.start(3, echo);
+    let (other, leaver) = (&members[0], &members[1]);
+    net.run(other.wait_for(|view| view.live() == 3)).unwrap();
+
+    let (result, ()) = net.run(join(leaver.leave(), async {
+        let mut watch = other.watch().await.unwrap();
+        while watch.next().await.unwrap().members.contains_key(&leaver.id()) {}
+
+        let member = other.member(leaver.id()).await.unwrap().unwrap();
+        assert!(member.is_draining && member.state == State::Live);
+        for key in 0..=u8::MAX {
+            assert_ne!(other.owner([key]).await.unwrap().unwrap().id, leaver.id());
+        }
+
+        // It keeps its keys if nobody else can have them, and still serves.
+        let id = leaver.id();
+        assert_eq!(other.among(move |member| member.id == id).owner("").await, Ok(Some(member)));
+        assert_eq!(other.request(id, "hello").await, Ok("hello".into()));
+        assert!(leaver.stopping().now_or_never().is_none());
+
+        leaver.stopping().await;
+        assert!(leaver.closed().now_or_never().is_none());
+        leaver.closed().await;
+    }));
+    assert_eq!(result, Ok(()));
+}
+
+#[test]
+fn stop_waits_for_own_requests_and_rejects_further_ones() {
+    let mut net = Network::new(1);
+    let members = net.start(2, echo);
+    let (me, to) = (&members[0], members[1].id());
+    net.run(me.wait_for(|view| view.live() == 2)).unwrap();
+
+    let requests = async { (me.request(to, "one").await, me.request(to, "two").await) };
+    let (responses, result) = net.run(join(requests, me.stop()));
+    assert_eq!(responses, (Ok("one".into()), Err(RequestError::Stopped)));
+    assert_eq!(result, Ok(()));
 }

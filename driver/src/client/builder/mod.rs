@@ -20,6 +20,7 @@ use tracing::{Instrument, field::Empty};
 pub struct Builder<R> {
     runtime: R,
     is_single_runtime: bool,
+    is_announced: bool,
     source: StateSource,
     renew: bool,
     bind: SocketAddr,
@@ -43,6 +44,7 @@ impl<R: Runtime> Builder<R> {
         Self {
             runtime,
             is_single_runtime: false,
+            is_announced: true,
             source: StateSource::default(),
             host: None,
             renew: true,
@@ -304,6 +306,31 @@ impl<R: Runtime> Builder<R> {
         let label = self.tags.name.as_deref();
         let span = tracing::error_span!(parent: None, "member", id = Empty, label);
         self.launch(span.clone()).instrument(span).await
+    }
+
+    /// Like [`Builder::start`], but the member neither sends nor receives anything until [`Client::announce`].
+    /// Use this if your handlers need the [`Client`], so that no peer finds the member without them.
+    ///
+    /// Until then, requests and streams fail with `UnknownMember`, and messages and broadcasts wait.
+    ///
+    /// ```
+    /// # use ifrit_driver::{Builder, Handlers, Runtime};
+    /// # async fn example(builder: Builder<impl Runtime>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let me = builder.start_unannounced().await?;
+    /// let id = me.id();
+    /// me.register(Handlers::new().on_request(move |_, _| async move { Ok(id.to_string()) })).await?;
+    /// me.announce().await?;
+    /// me.joined().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Same as [`Builder::start`].
+    ///
+    /// # Cancel safety
+    /// Same as [`Builder::start`].
+    pub async fn start_unannounced(self) -> Result<Client, StartError> {
+        Self { is_announced: false, ..self }.start().await
     }
 }
 

@@ -176,6 +176,7 @@ impl<R: Runtime> Builder<R> {
             has_cancelled_calls: has_cancelled_calls.clone(),
             trace,
             stopping: on_stopping,
+            is_announced: self.is_announced,
         });
 
         let member = LocalMember {
@@ -191,6 +192,7 @@ impl<R: Runtime> Builder<R> {
             has_cancelled_calls,
             stopping,
             closed,
+            is_announced: self.is_announced.into(),
         };
         let client = Client::new(member, calls);
         for slot in slots {
