@@ -187,7 +187,7 @@ enum Phase {
     /// The loop serves calls, but neither runs the node nor reads the socket.
     Unannounced,
     Running,
-    /// The member has announced that it is draining, and serves until that has spread, or at most until `limit`.
+    /// The member has announced that it is draining, and serves until `limit`, by which that has spread.
     /// `deadline` is that of the next phase.
     Announcing {
         limit: Mono,
@@ -798,8 +798,10 @@ impl<R: Runtime> Driver<R> {
     fn finish_announcing(&mut self, now: Now, limit: Mono, deadline: Mono) {
         let view = self.node.view();
         let is_announced = view.member(&view.me()).is_some_and(|me| me.is_draining);
-        let mut is_over = now.mono >= view.drain_known_at().map_or(limit, |at| at.min(limit));
+        let limit = view.drain_known_at().map_or(limit, |at| at.min(limit));
+        self.phase = Phase::Announcing { limit, deadline };
 
+        let mut is_over = now.mono >= limit;
         if !is_announced && !is_over {
             // After back-pressure, the next turn tries again. A revoked member has nothing to announce.
             is_over = self.node.handle(now, Input::Command(Command::Drain)) == Err(Refused::Left);
@@ -912,12 +914,10 @@ impl<R: Runtime> Driver<R> {
         let limit = match self.phase {
             Phase::Unannounced | Phase::Running => None,
             Phase::Aborted(limit) => return Some(limit),
-            Phase::Announcing { limit, .. } => {
-                Some(self.node.view().drain_known_at().map_or(limit, |at| at.min(limit)))
-            }
-            Phase::Draining(limit, _) | Phase::Leaving(limit) | Phase::Stopping(limit) => {
-                Some(limit)
-            }
+            Phase::Announcing { limit, .. }
+            | Phase::Draining(limit, _)
+            | Phase::Leaving(limit)
+            | Phase::Stopping(limit) => Some(limit),
         };
         let retry_at =
             self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
