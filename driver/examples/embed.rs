@@ -14,8 +14,7 @@ use ifrit_driver::{
     store::Store,
 };
 use ifrit_node::{
-    Code, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
-    ifrit_core::{Mono, Notification},
+    Code, Event, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent, ifrit_core::Mono,
 };
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use std::{
@@ -144,14 +143,17 @@ impl Host {
         let now = self.clock.now();
 
         match event {
-            NodeEvent::Member(Notification::Up { member, .. }) => {
-                println!("{member} is up");
-                self.node.requests(now).send(member, "who are you?".into(), REQUEST_TIMEOUT);
-            }
-            NodeEvent::Member(Notification::Revoked { member }) if member == me => {
-                return Err("this member is revoked: enrol again in a new directory".into());
-            }
-            NodeEvent::Diagnosis(problem) => eprintln!("{problem}"),
+            NodeEvent::Event(event) => match *event {
+                Event::Up { member } => {
+                    println!("{} is up", member.id);
+                    self.node.requests(now).send(member.id, "who are you?".into(), REQUEST_TIMEOUT);
+                }
+                Event::Revoked { member } if member.id == me => {
+                    return Err("this member is revoked: enrol again in a new directory".into());
+                }
+                Event::Problem(problem) => eprintln!("{problem}"),
+                _ => {}
+            },
 
             NodeEvent::Request { token, from, body, .. } => {
                 println!("request from {from}: {}", body.escape_ascii());

@@ -158,16 +158,14 @@ impl Host {
     fn on_event(&mut self, event: NodeEvent, now: Now) {
         let me = self.name(self.node.view().me());
         match event {
-            NodeEvent::Member(notification) => {
-                let Some(event) = Event::new(&notification, &self.node.view()) else { return };
+            NodeEvent::Event(event) => {
                 println!("{me}: {event}");
 
                 // `send` returns an id, and exactly one `Reply` with that id follows.
-                if let Event::Up { member } = event {
+                if let Event::Up { member } = *event {
                     self.node.requests(now).send(member.id, "hello".into(), REQUEST_TIMEOUT);
                 }
             }
-            NodeEvent::Diagnosis(problem) => println!("{me}: {problem}"),
 
             NodeEvent::Request { token, from, .. } => {
                 let reply = format!("hello {}, this is {me}", self.name(from));

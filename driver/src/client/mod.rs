@@ -60,8 +60,8 @@ pub use ifrit_core::{
 };
 pub use ifrit_node::{
     Broadcast, BroadcastError, Code, DownReason, Event, Evidence, Failure, Member, Name,
-    NameTooLong, OpenProblem, Problem, RequestError, StreamError, Summary, TagError, Tags,
-    Unfinished, Verdict,
+    NameTooLong, Notice, OpenProblem, Problem, ProblemKind, RequestError, StreamError, Summary,
+    TagError, Tags, Unfinished, Verdict,
     pki::{Identity, PlatformToken},
 };
 
@@ -358,8 +358,8 @@ impl Client {
         Ok(is_known.then_some(report))
     }
 
-    /// Returns the faults that this member has diagnosed, and that have not ended. Each was reported as an
-    /// [`Event`], and is followed by [`Event::Resolved`].
+    /// Returns the faults that this member has diagnosed, and that have not ended. Each was reported as
+    /// [`Event::Problem`], and is followed by [`Event::Resolved`].
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.

@@ -31,7 +31,7 @@ impl Client {
     /// task is changing them.
     ///
     /// Tags are for facts that rarely change. Peers report a member that keeps changing them more than
-    /// once in 10 s as a [`NoteFlood`](crate::Event::NoteFlood). Publish load and the like as
+    /// once in 10 s as a [`NoteFlood`](crate::Notice::NoteFlood). Publish load and the like as
     /// [values](Client::values).
     ///
     /// # Errors

@@ -371,7 +371,7 @@ mod tests {
     use futures_util::FutureExt;
     use ifrit_core::Wall;
 
-    const NOTICE: Event = Event::SeedsUnreachable;
+    const NOTICE: Event = Event::Problem(ifrit_node::Problem::SeedsUnreachable);
 
     #[test]
     fn full_queue_drops_events_and_reports_lag() {

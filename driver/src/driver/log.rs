@@ -9,7 +9,7 @@ use ifrit_core::{
     MemberId, Mono,
     internals::{RateLimit, TokenBucket},
 };
-use ifrit_node::{Event, Problem, internals::LOG_INTERVAL};
+use ifrit_node::{Event, Notice, Problem, ProblemKind, internals::LOG_INTERVAL};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
@@ -29,7 +29,7 @@ enum Topic {
     /// Whether a member is live.
     State(MemberId),
     /// Whether a problem is open.
-    Problem(Problem, Option<MemberId>),
+    Problem(ProblemKind, Option<MemberId>),
     /// A kind of event that has no end.
     Occurrence(&'static str, Option<MemberId>),
 }
@@ -46,16 +46,19 @@ impl Topic {
             | Event::Expired { member }
             | Event::Revoked { member } => Some(Self::State(member.id)),
             Event::Resolved { problem, .. } => Some(Self::Problem(*problem, subject)),
-            Event::Flapping { .. } => Some(Self::Occurrence(event.kind(), subject)),
-            Event::Misbehaviour { .. }
-            | Event::Equivocation { .. }
-            | Event::ValuesEquivocation { .. }
-            | Event::IdentityInUse { .. }
-            | Event::CertificateRejected { .. }
-            | Event::Slow { .. }
-            | Event::Stalled { .. }
-            | Event::AccusedMyself { .. } => Some(Self::Occurrence(event.kind(), None)),
-            _ => event.problem().map(|problem| Self::Problem(problem, subject)),
+            Event::Notice(Notice::Flapping { .. }) => Some(Self::Occurrence(event.kind(), subject)),
+            Event::Notice(Notice::Misbehaviour { .. })
+            | Event::Notice(Notice::Equivocation { .. })
+            | Event::Notice(Notice::ValuesEquivocation { .. })
+            | Event::Notice(Notice::IdentityInUse { .. })
+            | Event::Notice(Notice::CertificateRejected { .. })
+            | Event::Notice(Notice::Slow { .. })
+            | Event::Notice(Notice::Stalled { .. })
+            | Event::Notice(Notice::AccusedMyself { .. }) => {
+                Some(Self::Occurrence(event.kind(), None))
+            }
+            Event::Problem(problem) => Some(Self::Problem(problem.kind(), subject)),
+            _ => None,
         }
     }
 
@@ -204,18 +207,21 @@ impl Line {
             | Event::Rebutted { .. }
             | Event::Cleared { .. } => debug!(event = kind, suppressed, "{event}"),
             Event::Joined { .. }
-            | Event::TimingChanged { .. }
+            | Event::Notice(Notice::TimingChanged { .. })
             | Event::Up { .. }
             | Event::Restarted { .. }
             | Event::Left { .. }
             | Event::Down { .. }
             | Event::Expired { .. }
-            | Event::AccusedMyself { .. } => info!(event = kind, suppressed, "{event}"),
+            | Event::Notice(Notice::AccusedMyself { .. }) => {
+                info!(event = kind, suppressed, "{event}")
+            }
             // Logged as a warning, so that any filter that showed the problem also shows its end.
             Event::Resolved { problem, .. } => {
                 warn!(event = kind, problem = display(problem.as_str()), suppressed, "{event}");
             }
-            Event::SaveFailed { .. } | Event::RenewalFailed { expires_in_ms: 0, .. } => {
+            Event::Problem(Problem::SaveFailed { .. })
+            | Event::Problem(Problem::RenewalFailed { expires_in_ms: 0, .. }) => {
                 error!(event = kind, suppressed, "{event}");
             }
             _ => warn!(event = kind, suppressed, "{event}"),
@@ -264,10 +270,10 @@ mod tests {
 
     #[test]
     fn last_line_is_the_current_state() {
-        let resolved = Event::Resolved { problem: Problem::NoLink, member: Some(member(1)) };
+        let resolved = Event::Resolved { problem: ProblemKind::NoLink, member: Some(member(1)) };
         let pairs = [
             [Event::Left { member: member(1) }, Event::Up { member: member(1) }],
-            [Event::NoLink { member: member(1) }, resolved],
+            [Event::Problem(Problem::NoLink { member: member(1) }), resolved],
         ];
 
         for (pair, count) in pairs.iter().flat_map(|pair| [(pair, 19), (pair, 20)]) {

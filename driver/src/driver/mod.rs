@@ -79,7 +79,7 @@ use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
     Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Name, Node, NodeEvent, Output,
-    Problem, RequestError, StreamError, Unfinished,
+    Problem, ProblemKind, RequestError, StreamError, Unfinished,
 };
 use std::{
     pin::Pin,
@@ -470,7 +470,7 @@ impl<R: Runtime> Driver<R> {
         self.udp.flush(now.mono);
         match self.udp.failure(now.mono) {
             Some(failure) => self.node.report(failure.clone()),
-            None => self.node.resolve(Problem::SendFailed),
+            None => self.node.resolve(ProblemKind::SendFailed),
         }
 
         let network = self.node.view().root().params;
@@ -535,14 +535,12 @@ impl<R: Runtime> Driver<R> {
 
     fn on_event(&mut self, now: Now, event: NodeEvent) {
         match event {
-            NodeEvent::Member(notification) => {
+            NodeEvent::Event(event) => {
                 self.conditions.schedule_check();
-                if let Some(event) = Event::new(&notification, &self.node.view()) {
-                    self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
-                    self.publish(now, &event);
-                }
+                self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
+                self.log.write(&event, now.mono);
+                self.events.publish(&event);
             }
-            NodeEvent::Diagnosis(event) => self.publish(now, &event),
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, name, body } => {
                 let handler = self.registry.requests.get(&name).cloned();
@@ -579,11 +577,6 @@ impl<R: Runtime> Driver<R> {
             // A disk, name server or CA is slow. The node has logged a warning.
             NodeEvent::Unreported(_) => {}
         }
-    }
-
-    fn publish(&mut self, now: Now, event: &Event) {
-        self.log.write(event, now.mono);
-        self.events.publish(event);
     }
 
     /// Starts `handler`, or responds with a failure if it is missing.
@@ -635,8 +628,8 @@ impl<R: Runtime> Driver<R> {
                 }
 
                 match self.persister.failure() {
-                    Some(reason) => self.node.report(Event::SaveFailed { reason: reason.into() }),
-                    None => self.node.resolve(Problem::SaveFailed),
+                    Some(reason) => self.node.report(Problem::SaveFailed { reason: reason.into() }),
+                    None => self.node.resolve(ProblemKind::SaveFailed),
                 }
             }
             TaskResult::Resolved { seed, mut addrs } => {

@@ -7,7 +7,7 @@
 //! - Every datagram fails for a while.
 
 use ifrit_core::Mono;
-use ifrit_node::Event;
+use ifrit_node::Problem;
 use std::{io, net::SocketAddr, time::Duration};
 
 /// The size of datagram that QUIC requires of every path (RFC 9000, section 14).
@@ -23,7 +23,7 @@ pub(super) struct SendFailures {
     /// Time of the first failure since the last success.
     failing_since: Option<Mono>,
     /// The fault, and the time of its latest symptom.
-    fault: Option<(Event, Mono)>,
+    fault: Option<(Problem, Mono)>,
 }
 
 impl SendFailures {
@@ -40,15 +40,15 @@ impl SendFailures {
 
         let failing_since = *self.failing_since.get_or_insert(now);
         if is_too_large || now.since(failing_since) >= OUTAGE {
-            let event = Event::SendFailed { to, reason: error.to_string(), is_too_large };
-            self.fault = Some((event, now));
+            let problem = Problem::SendFailed { to, reason: error.to_string(), is_too_large };
+            self.fault = Some((problem, now));
         }
     }
 
-    /// Returns the event that describes the current fault, if there is one.
-    pub(super) fn fault(&mut self, now: Mono) -> Option<&Event> {
+    /// Returns the current fault, if there is one.
+    pub(super) fn fault(&mut self, now: Mono) -> Option<&Problem> {
         self.fault.take_if(|(_, latest)| now.since(*latest) >= QUIET);
-        self.fault.as_ref().map(|(event, _)| event)
+        self.fault.as_ref().map(|(problem, _)| problem)
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
         failures.on_sent();
         assert!(matches!(
             failures.fault(at(20)),
-            Some(Event::SendFailed { is_too_large: true, .. })
+            Some(Problem::SendFailed { is_too_large: true, .. })
         ));
         assert_eq!(failures.fault(at(21)), None);
     }

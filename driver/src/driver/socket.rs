@@ -21,7 +21,7 @@ use ifrit_core::{
     Mono,
     internals::{RateLimit, TokenBucket},
 };
-use ifrit_node::{Event, Reply};
+use ifrit_node::{Problem, Reply};
 use std::{
     collections::VecDeque,
     io,
@@ -178,7 +178,7 @@ impl<S: Socket> BufferedSocket<S> {
     }
 
     /// Returns the event that describes why datagrams cannot be sent, while that is so.
-    pub(crate) fn failure(&mut self, now: Mono) -> Option<&Event> {
+    pub(crate) fn failure(&mut self, now: Mono) -> Option<&Problem> {
         self.failures.fault(now)
     }
 

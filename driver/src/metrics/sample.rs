@@ -144,9 +144,9 @@ fn events(node: &Node) -> BTreeMap<String, u64> {
 fn problems(node: &Node) -> Vec<(&'static str, String)> {
     let mut by_kind = BTreeMap::<_, BTreeSet<_>>::new();
     for open in node.problems().iter() {
-        let members = by_kind.entry(open.problem.as_str()).or_default();
+        let members = by_kind.entry(open.problem.kind().as_str()).or_default();
         if members.len() < NAMED_MAX {
-            members.insert(open.event.member().map(Member::display_name).unwrap_or_default());
+            members.insert(open.problem.member().map(Member::display_name).unwrap_or_default());
         }
     }
 

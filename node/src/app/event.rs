@@ -3,16 +3,13 @@
 use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
 use crate::types::{event::Event, name::Name};
 use bytes::Bytes;
-use ifrit_core::{MemberId, Notification, SendError, Wall};
+use ifrit_core::{MemberId, SendError, Wall};
 
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeEvent {
-    /// A membership change or a problem report.
-    Member(Notification),
-    /// A diagnosis that does not come from the core, or the end of a
-    /// [problem](crate::Node::problems). The node does not log it.
-    Diagnosis(Box<Event>),
+    /// A change of membership, a problem or a notice. The node does not log it.
+    Event(Box<Event>),
     /// The outcome of an outgoing request. Emitted exactly once per request.
     Reply {
         /// Id of the request.

@@ -1,7 +1,7 @@
 //! Reports the start and the end of each [`Problem`], and explains the state of members.
 
 use super::{Node, PendingOutput};
-use crate::{Event, Member, Problem, Problems, Summary, app::NodeEvent};
+use crate::{Event, Member, Problem, ProblemKind, Problems, Summary, app::NodeEvent};
 use ifrit_core::{MemberId, Now, Wall, view::State};
 
 impl Node {
@@ -10,7 +10,7 @@ impl Node {
         &self.problems
     }
 
-    /// Returns how often each [kind](Event::kind) of [`NodeEvent::Diagnosis`] has occurred, if at all.
+    /// Returns how often each [kind](Event::kind) of event that does not come from the core has occurred, if at all.
     pub fn diagnosis_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.diagnoses.iter().map(|(kind, count)| (*kind, *count))
     }
@@ -28,17 +28,17 @@ impl Node {
         self.ca_heard
     }
 
-    /// Reports a problem that only the event loop can see, such as [`Event::SaveFailed`]. Unless it
-    /// is open already, it is emitted as [`NodeEvent::Diagnosis`].
-    pub fn report(&mut self, event: Event) {
-        let is_new = self.problems.record(&event, self.now.mono);
+    /// Reports a problem that only the event loop can see, such as [`Problem::SaveFailed`]. Unless it
+    /// is open already, it is emitted as [`Event::Problem`].
+    pub fn report(&mut self, problem: Problem) {
+        let is_new = self.problems.record(&problem, self.now.mono);
         if is_new {
-            self.emit(event);
+            self.emit(problem.into());
         }
     }
 
     /// Ends a problem that was [reported](Node::report), if it is open.
-    pub fn resolve(&mut self, problem: Problem) {
+    pub fn resolve(&mut self, problem: ProblemKind) {
         if let Some(event) = self.problems.resolve(problem) {
             self.emit(event);
         }
@@ -46,7 +46,7 @@ impl Node {
 
     pub(super) fn emit(&mut self, event: Event) {
         *self.diagnoses.entry(event.kind()).or_default() += 1;
-        self.pending.push_back(PendingOutput::Notify(NodeEvent::Diagnosis(Box::new(event))));
+        self.pending.push_back(PendingOutput::Notify(NodeEvent::Event(Box::new(event))));
     }
 
     /// Reports what the view and the transport have shown since the last review.
@@ -55,7 +55,7 @@ impl Node {
             self.emit(event);
         }
         if let Some(rejection) = self.transport.take_rejection() {
-            self.emit(rejection);
+            self.emit(rejection.into());
         }
     }
 }

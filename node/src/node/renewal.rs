@@ -2,7 +2,7 @@
 
 use super::{Node, PendingOutput, awaited::Awaitable};
 use crate::{
-    Event, Problem,
+    Problem, ProblemKind,
     pki::identity::Identity,
     renewal::{
         CaFailure, CaOutcome, CaRequestKind, CaResponse, CheckInOutcome, Contacts, MemberStatus,
@@ -20,7 +20,7 @@ impl Node {
         // Each attempt is reported, because the expiry draws nearer. The backoff limits their rate.
         if let Some(failure) = self.ca.take_renewal_failure() {
             self.problems.record(&failure, now.mono);
-            self.emit(failure);
+            self.emit(failure.into());
         }
     }
 
@@ -44,7 +44,7 @@ impl Node {
 
         let request = self.ca.poll(now, status);
         if !self.ca.needs_renewal(now.wall) {
-            self.resolve(Problem::RenewalFailed);
+            self.resolve(ProblemKind::RenewalFailed);
         }
 
         let Some(mut request) = request else { return };
@@ -81,7 +81,7 @@ impl Node {
         // A refusal also shows that the CA is reachable.
         if matches!(response.result, Ok(_) | Err(CaFailure { is_refusal: true, .. })) {
             self.ca_heard = Some(now.wall);
-            self.resolve(Problem::CaUnreachable);
+            self.resolve(ProblemKind::CaUnreachable);
         }
 
         match response.result {
@@ -92,25 +92,25 @@ impl Node {
                 self.ca.on_renewal_failed(now, &error.reason)
             }
             Err(CaFailure { reason, is_refusal: true }) => {
-                self.report(Event::CaRefused { reason });
+                self.report(Problem::CaRefused { reason });
                 self.ca.on_reached(now);
                 self.ca.repeat_check_in(now.mono, self.view().live());
             }
             Err(CaFailure { reason, is_refusal: false }) => {
                 let is_repeated = self.ca.on_check_in_failed(now.mono, self.view().live());
                 if is_repeated || !self.view().joined() {
-                    self.report(Event::CaUnreachable { reason });
+                    self.report(Problem::CaUnreachable { reason });
                 }
             }
         }
     }
 
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
-        self.resolve(Problem::CaRefused);
+        self.resolve(ProblemKind::CaRefused);
         if let Some(unreachable) = self.ca.on_probed(&outcome) {
             self.report(unreachable);
         } else if outcome.is_reachable == Some(true) {
-            self.resolve(Problem::AddressUnreachable);
+            self.resolve(ProblemKind::AddressUnreachable);
         }
         self.ca.on_reached(now);
 
@@ -187,7 +187,7 @@ impl Node {
         let has_no_contacts = contacts.addrs.is_empty() && contacts.others > Some(0);
         match self.ca.isolation().filter(|_| is_alone && has_no_contacts) {
             Some(isolation) => self.report(isolation),
-            None => self.resolve(Problem::NoContacts),
+            None => self.resolve(ProblemKind::NoContacts),
         }
 
         let view = self.protocol.view();

@@ -2,7 +2,7 @@
 
 use super::{Node, PendingOutput, Save, WaitFor, Wills, awaited::Awaitable};
 use crate::{
-    Event, Problem,
+    Event, ProblemKind,
     app::NodeEvent,
     diagnostics::offenders::Offence,
     limits::{CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS},
@@ -122,7 +122,7 @@ impl Node {
             self.has_new_seeds |= !self.ca.has_ca();
         }
 
-        self.resolve(Problem::RenewalFailed);
+        self.resolve(ProblemKind::RenewalFailed);
         self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.to_vec())));
 
         // The core accepted the certificate, so the key and id are unchanged. If TLS still rejects
@@ -488,7 +488,11 @@ impl Node {
             }
             notification => {
                 self.on_membership_event(now, &notification);
-                NodeEvent::Member(notification)
+                let Some(event) = Event::new(&notification, &self.protocol.view()) else { return };
+                if let Event::Problem(problem) = &event {
+                    self.problems.record(problem, now.mono);
+                }
+                NodeEvent::Event(Box::new(event))
             }
         };
 
@@ -508,9 +512,6 @@ impl Node {
         }
 
         self.history.record(now, notification, epoch);
-        if let Some(event) = Event::of_problem(notification, &self.protocol.view()) {
-            self.problems.record(&event, now.mono);
-        }
 
         if !matches!(notification, Notification::ValuesChanged { .. }) {
             self.app.on_members_changed();

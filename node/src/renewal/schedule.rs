@@ -29,7 +29,7 @@ mod tests;
 
 use super::{CaRequest, CaRequestKind, CheckInOutcome};
 use crate::{
-    Event,
+    Problem,
     limits::FIRST_CHECK_IN_DELAY_MAX,
     pki::{identity::Identity, invite::Admission},
     types::addr::Contact,
@@ -158,7 +158,7 @@ pub(crate) struct CaSchedule {
     /// Whether the last check-in got no response.
     has_failed: bool,
     /// The last failed renewal, until it is reported.
-    renewal_failure: Option<Event>,
+    renewal_failure: Option<Problem>,
     is_leaving: bool,
     rng: Rng,
 }
@@ -477,7 +477,8 @@ impl CaSchedule {
         self.renewal_check_at = now.mono + self.next_renewal_check(now);
 
         let expires_in_ms = self.identity.certificate.not_after.since(now.wall).as_millis() as u64;
-        self.renewal_failure = Some(Event::RenewalFailed { reason: reason.into(), expires_in_ms });
+        self.renewal_failure =
+            Some(Problem::RenewalFailed { reason: reason.into(), expires_in_ms });
     }
 
     /// Returns the backoff after a failed renewal. It doubles with each failure, up to a limit.
@@ -497,7 +498,7 @@ impl CaSchedule {
     }
 
     /// Takes the event for a renewal that has failed since the last call.
-    pub(crate) fn take_renewal_failure(&mut self) -> Option<Event> {
+    pub(crate) fn take_renewal_failure(&mut self) -> Option<Problem> {
         self.renewal_failure.take()
     }
 
@@ -508,7 +509,7 @@ impl CaSchedule {
     }
 
     /// Records whether the CA can reach this member. Returns the event to report if it cannot.
-    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Event> {
+    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Problem> {
         let addr = self.addr.as_ref()?;
         let is_reachable = outcome.is_reachable?;
         self.probed = Some(Probe { contact: addr.clone(), is_reachable });
@@ -517,7 +518,7 @@ impl CaSchedule {
             self.reached = Some(addr.clone());
             return None;
         }
-        Some(Event::AddressUnreachable {
+        Some(Problem::AddressUnreachable {
             addrs: addr.addrs().to_vec(),
             source: outcome.source,
             was_reachable: self.reached.as_ref() == Some(addr),
@@ -526,13 +527,13 @@ impl CaSchedule {
 
     /// Returns the event to report if the CA knows of other members, but has returned no contacts.
     /// There is none if the CA cannot reach this member, which is reported already.
-    pub(crate) fn isolation(&self) -> Option<Event> {
+    pub(crate) fn isolation(&self) -> Option<Problem> {
         if matches!(self.probed, Some(Probe { is_reachable: false, .. })) {
             return None;
         }
 
         let addr = self.addr.as_ref()?;
-        Some(Event::NoContacts { addrs: addr.addrs().to_vec() })
+        Some(Problem::NoContacts { addrs: addr.addrs().to_vec() })
     }
 
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most

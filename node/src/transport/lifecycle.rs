@@ -217,7 +217,7 @@ impl Transport {
     }
 
     /// Takes the event for the latest unreported rejection of the local certificate by a peer.
-    pub(crate) fn take_rejection(&mut self) -> Option<crate::Event> {
+    pub(crate) fn take_rejection(&mut self) -> Option<crate::Notice> {
         self.log.take_rejection()
     }
 

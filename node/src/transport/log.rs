@@ -5,7 +5,7 @@ use super::{
     link::{Link, Stage},
     tls::OWN_CERTIFICATE,
 };
-use crate::{Event, limits::LogThrottle};
+use crate::{Notice, limits::LogThrottle};
 use ifrit_core::MemberId;
 use quinn_proto::{ConnectionError, TransportErrorCode};
 use rustls::AlertDescription;
@@ -17,7 +17,7 @@ pub(super) struct LinkLog {
     failed_dials: LogThrottle,
     malformed: LogThrottle,
     /// The latest rejection of the local certificate that has not been reported.
-    rejection: Option<Event>,
+    rejection: Option<Notice>,
 }
 
 impl LinkLog {
@@ -35,7 +35,7 @@ impl LinkLog {
 
         // This is only the peer's claim, so it has no effect on readiness.
         if is_rejection(error) && !reason.contains("another network") {
-            self.rejection = Some(Event::CertificateRejected { addr, reason: reason.clone() });
+            self.rejection = Some(Notice::CertificateRejected { addr, reason: reason.clone() });
         }
 
         let (throttle, message) = match (link.stage(), link.is_incoming()) {
@@ -57,7 +57,7 @@ impl LinkLog {
         }
     }
 
-    pub(super) fn take_rejection(&mut self) -> Option<Event> {
+    pub(super) fn take_rejection(&mut self) -> Option<Notice> {
         self.rejection.take()
     }
 

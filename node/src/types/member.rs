@@ -112,6 +112,14 @@ impl Member {
         self.label().unwrap_or_else(|| self.id.short().to_string())
     }
 
+    /// Returns the label, if any, and the short id.
+    pub(super) fn full_name(&self) -> String {
+        match self.label() {
+            Some(name) => format!("{name} ({})", self.id.short()),
+            None => self.id.short().to_string(),
+        }
+    }
+
     /// Returns `true` if the CA has granted the member this role.
     pub fn has_role(&self, role: &str) -> bool {
         self.roles.contains(role)
@@ -120,12 +128,7 @@ impl Member {
 
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.label() {
-            Some(name) => write!(f, "{name} ({})", self.id.short())?,
-            None => write!(f, "{}", self.id.short())?,
-        }
-
-        write!(f, " is {}", self.state)?;
+        write!(f, "{} is {}", self.full_name(), self.state)?;
         if self.is_draining {
             f.write_str(" and draining")?;
         }

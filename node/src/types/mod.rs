@@ -6,6 +6,7 @@ pub(crate) mod event;
 pub(crate) mod flow;
 pub(crate) mod member;
 pub(crate) mod name;
+pub(crate) mod notice;
 pub(crate) mod problem;
 pub(crate) mod problems;
 pub(crate) mod summary;

@@ -1,66 +1,286 @@
-//! The kinds of lasting faults.
+//! Lasting faults.
 
+use super::{member::Member, text::format_duration};
 use serde::{Deserialize, Serialize};
-use strum::{EnumString, IntoStaticStr, VariantArray};
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 
-/// A lasting fault. It is reported by the [`Event`](crate::Event) of the same name, and ends with [`Event::Resolved`](crate::Event::Resolved).
+/// A fault that lasts, with its latest details. It begins with [`Event::Problem`](crate::Event::Problem) and ends
+/// with [`Event::Resolved`](crate::Event::Resolved). Displays as a sentence that says what to do.
 ///
-/// A problem with another member also ends, without that event, when the member ceases to be live.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    EnumString,
-    IntoStaticStr,
-    VariantArray,
+/// A problem with another member also ends, without an event, when the member ceases to be live.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, EnumDiscriminants)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+#[strum_discriminants(
+    name(ProblemKind),
+    doc = "A [`Problem`] without its details.",
+    derive(PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr, VariantArray),
+    serde(rename_all = "kebab-case"),
+    strum(serialize_all = "kebab-case"),
+    cfg_attr(all(), non_exhaustive)
 )]
-#[strum(serialize_all = "kebab-case")]
-#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Problem {
+    /// The local clock is wrong, according to a majority of the peers queried.
+    ///
     /// Ends when a majority of the peers agree with the clock.
-    ClockWrong,
+    ClockWrong {
+        /// Milliseconds by which the local clock is behind the peers' clocks; negative if it is
+        /// ahead.
+        behind_ms: i64,
+    },
+    /// The operating system refuses to send this member's datagrams.
+    ///
     /// Ends 20 s after the last failure.
-    SendFailed,
+    SendFailed {
+        /// The destination of one such datagram.
+        to: SocketAddr,
+        /// The error.
+        reason: String,
+        /// Whether the datagram was too large for the route, although QUIC needs its size.
+        is_too_large: bool,
+    },
+    /// The local member's event loop has been late, or short of CPU time, for five seconds. Repeated
+    /// every minute while that lasts.
+    ///
     /// Ends when the member's timers run at full speed.
-    Overloaded,
+    Overloaded {
+        /// The member waits up to this many times longer for its peers, and so detects crashes later.
+        slowdown: u32,
+    },
+    /// The member's state cannot be saved. It keeps running and retrying.
+    ///
     /// Ends when all pending state is saved.
-    SaveFailed,
+    SaveFailed {
+        /// The error.
+        reason: String,
+    },
+    /// A live member misses many of this member's pings. If it is the local member, most peers do.
+    ///
     /// Ends when at most one of the latest pings was missed, or when there will be no more pings:
     /// other members have taken over the monitoring, or no peer is left.
-    Lossy,
+    Lossy {
+        /// The member.
+        member: Member,
+        /// Percentage of the latest pings that were missed.
+        loss_percent: u32,
+        /// Whether `member` is the local member.
+        is_local: bool,
+    },
+    /// A live member answers probes, but every connection to it fails. Requests to it fail, and its
+    /// values may not arrive. The usual cause is an MTU that is too small for QUIC.
+    ///
     /// Ends with the next link, or two minutes after the last attempt to connect.
-    NoLink,
+    NoLink {
+        /// The member.
+        member: Member,
+    },
+    /// A live member does not answer this member's probes directly, but through a relay. Requests
+    /// to it may fail.
+    ///
     /// Ends when the member answers directly.
-    Unreachable,
+    Unreachable {
+        /// The member.
+        member: Member,
+    },
+    /// A live member's latest values have not arrived within the detection bound. Its instances count as
+    /// `unknown` until they do.
+    ///
     /// Ends when the values arrive.
-    ValuesMissing,
+    ValuesMissing {
+        /// The member.
+        member: Member,
+    },
+    /// No seed is responding. The member keeps retrying.
+    ///
     /// Ends when the member has a link or is ready.
     SeedsUnreachable,
+    /// Check-ins with the CA fail. The member keeps running, but cannot renew its certificate, and learns
+    /// of revocations only from its peers.
+    ///
     /// Ends with the CA's next response.
-    CaUnreachable,
+    CaUnreachable {
+        /// The latest error.
+        reason: String,
+    },
+    /// The CA refuses this member's check-ins.
+    ///
     /// Ends with the next successful check-in.
-    CaRefused,
+    CaRefused {
+        /// The CA's reason.
+        reason: String,
+    },
+    /// An attempt to renew the certificate has failed. The member keeps retrying.
+    ///
     /// Ends with a new certificate, or when a corrected clock shows that none is needed.
-    RenewalFailed,
+    RenewalFailed {
+        /// The error.
+        reason: String,
+        /// Milliseconds until the certificate expires, or 0 if it has.
+        expires_in_ms: u64,
+    },
+    /// The CA's probe of this member's advertised address was not answered.
+    ///
     /// Ends when the CA's probe is answered.
-    AddressUnreachable,
+    AddressUnreachable {
+        /// The advertised addresses.
+        addrs: Vec<SocketAddr>,
+        /// The address from which this member's check-ins arrive at the CA.
+        source: Option<IpAddr>,
+        /// Whether the CA has reached these addresses before, so that they are probably right.
+        was_reachable: bool,
+    },
+    /// The CA knows of other members, but has returned no contact with another address than this member's.
+    ///
     /// Ends when another member is live, or the CA returns contacts.
-    NoContacts,
+    NoContacts {
+        /// The advertised addresses.
+        addrs: Vec<SocketAddr>,
+    },
 }
 
 impl Problem {
-    /// All problems.
+    /// Returns the kind of problem.
+    pub fn kind(&self) -> ProblemKind {
+        self.into()
+    }
+
+    /// Returns the member that the problem concerns, if any.
+    pub fn member(&self) -> Option<&Member> {
+        match self {
+            Self::Lossy { member, .. }
+            | Self::NoLink { member }
+            | Self::Unreachable { member }
+            | Self::ValuesMissing { member } => Some(member),
+            Self::ClockWrong { .. }
+            | Self::SendFailed { .. }
+            | Self::Overloaded { .. }
+            | Self::SaveFailed { .. }
+            | Self::SeedsUnreachable
+            | Self::CaUnreachable { .. }
+            | Self::CaRefused { .. }
+            | Self::RenewalFailed { .. }
+            | Self::AddressUnreachable { .. }
+            | Self::NoContacts { .. } => None,
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = Member::full_name;
+        match self {
+            Self::Unreachable { member } => write!(
+                f,
+                "{} does not answer this member's probes, and is listed only because other members \
+                 reach it: check that its addresses are reachable from here",
+                name(member)
+            ),
+            Self::Lossy { member, loss_percent, is_local: false } => write!(
+                f,
+                "{} has missed {loss_percent} % of this member's pings: check its host and the path to it for \
+                 packet loss and overload",
+                name(member)
+            ),
+            Self::Lossy { member, loss_percent, is_local: true } => write!(
+                f,
+                "this member, {}, loses pings to several peers, {loss_percent} % to one of them: check this \
+                 host's network for packet loss",
+                name(member)
+            ),
+            Self::NoLink { member } => write!(
+                f,
+                "{} answers probes, which are small, but connections to it fail: {MTU_ADVICE}",
+                name(member)
+            ),
+            Self::ValuesMissing { member } => {
+                write!(
+                    f,
+                    "the values of {} have not arrived, so its instances get no traffic",
+                    name(member)
+                )
+            }
+            Self::ClockWrong { behind_ms } => write!(
+                f,
+                "this machine's clock is {} {} according to most of the peers queried: synchronise it (NTP)",
+                format_duration(Duration::from_millis(behind_ms.unsigned_abs())),
+                if *behind_ms > 0 { "behind" } else { "ahead" }
+            ),
+            Self::Overloaded { slowdown } => write!(
+                f,
+                "this member is slow, and takes up to {slowdown} times as long to detect a crash: \
+                 check for CPU limits, a busy machine, and code that blocks its event loop"
+            ),
+            Self::SeedsUnreachable => f.write_str(
+                "no seed is reachable, retrying: check their addresses, the firewalls and the MTU",
+            ),
+            Self::CaUnreachable { reason } => {
+                write!(f, "check-ins with the CA fail, so nothing can enrol or renew: {reason}")
+            }
+            Self::CaRefused { reason } => {
+                write!(f, "the CA has refused this member's request: {reason}")
+            }
+            Self::RenewalFailed { reason, expires_in_ms: 0 } => write!(
+                f,
+                "the certificate has expired and cannot be renewed, so peers remove this member: {reason}"
+            ),
+            Self::RenewalFailed { reason, expires_in_ms } => write!(
+                f,
+                "failed to renew the certificate, which expires in {}: {reason}",
+                format_duration(Duration::from_millis(*expires_in_ms))
+            ),
+            Self::AddressUnreachable { addrs, was_reachable: true, .. } => write!(
+                f,
+                "the CA no longer reaches this member at {}: check for packet loss, a changed firewall, \
+                 or a reduced MTU",
+                join(addrs)
+            ),
+            Self::AddressUnreachable { addrs, source, was_reachable: false } => {
+                write!(
+                    f,
+                    "the CA cannot reach this member at its advertised address {}",
+                    join(addrs)
+                )?;
+                if let Some(source) = source {
+                    write!(f, " (check-ins arrive from {source})")?;
+                }
+
+                f.write_str(": set --advertise to an address at which UDP packets reach it")?;
+                match addrs.first() {
+                    Some(addr) => write!(f, ", or open port {} in the firewall", addr.port()),
+                    None => Ok(()),
+                }
+            }
+            Self::NoContacts { addrs } => write!(
+                f,
+                "the CA returned no contacts, although other members exist: if they also advertise {}, as \
+                 containers do, set --advertise on each host to an address at which UDP packets reach it",
+                join(addrs)
+            ),
+            Self::SaveFailed { reason } => {
+                write!(f, "failed to save state, retrying while the member keeps running: {reason}")
+            }
+            Self::SendFailed { to, is_too_large: true, .. } => {
+                write!(f, "datagrams to {to} are too large for this host's route: {MTU_ADVICE}")
+            }
+            Self::SendFailed { to, reason, is_too_large: false } => write!(
+                f,
+                "this host cannot send any datagram, for example to {to} ({reason}): check its \
+                 interfaces, routes and firewall"
+            ),
+        }
+    }
+}
+
+impl ProblemKind {
+    /// All kinds of problem.
     pub const ALL: &[Self] = Self::VARIANTS;
 
-    /// Returns the problem's name, which is the [kind](crate::Event::kind) of its event.
+    /// Returns the name, as used in JSON.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
@@ -84,4 +304,11 @@ impl Problem {
             Self::NoContacts => "this member no longer lacks contacts",
         }
     }
+}
+
+/// QUIC needs 1,200 bytes of UDP payload, to which IPv6 and UDP add 48.
+pub(super) const MTU_ADVICE: &str = "check that the MTU is at least 1,248 bytes on the whole path";
+
+fn join(addrs: &[SocketAddr]) -> String {
+    Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(", ")
 }

@@ -6,7 +6,11 @@
 //!  a review of the view ─────┘       └─────► the list of open problems, for tools and metrics
 //! ```
 
-use super::{event::Event, member::Member, problem::Problem};
+use super::{
+    event::Event,
+    member::Member,
+    problem::{Problem, ProblemKind},
+};
 use ifrit_core::{
     MemberId, Mono,
     view::{Reachability, RecentPings, State, View},
@@ -23,21 +27,19 @@ const BLOCKED_DIALS: u32 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OpenProblem {
-    /// The kind of problem.
+    /// The problem, as it was last reported.
     pub problem: Problem,
     /// Time at which it was first reported.
     pub since: Mono,
-    /// The latest report.
-    pub event: Event,
 }
 
 /// The open problems of one member. There is at most one of each kind per known member.
 ///
 /// A [`Node`](crate::Node) maintains [its own](crate::Node::problems). An event loop around the bare core
-/// can pass each event to [`Problems::record`], and call [`Problems::review`] about once a second.
+/// can pass each [`Event::Problem`] to [`Problems::record`], and call [`Problems::review`] about once a second.
 #[derive(Clone, Debug, Default)]
 pub struct Problems {
-    open: BTreeMap<(Problem, Option<MemberId>), OpenProblem>,
+    open: BTreeMap<(ProblemKind, Option<MemberId>), OpenProblem>,
 }
 
 impl Problems {
@@ -46,18 +48,16 @@ impl Problems {
         self.open.values()
     }
 
-    /// Records the problem that an event reports, if any. Returns `true` if that problem is new.
-    pub fn record(&mut self, event: &Event, now: Mono) -> bool {
-        let Some(problem) = event.problem() else { return false };
-        let key = (problem, event.member().map(|member| member.id));
+    /// Records a problem, or its latest details. Returns `true` if the problem is new.
+    pub fn record(&mut self, problem: &Problem, now: Mono) -> bool {
+        let key = (problem.kind(), problem.member().map(|member| member.id));
 
         let since = self.open.get(&key).map_or(now, |open| open.since);
-        let previous = self.open.insert(key, OpenProblem { problem, since, event: event.clone() });
-        previous.is_none()
+        self.open.insert(key, OpenProblem { problem: problem.clone(), since }).is_none()
     }
 
     /// Ends a problem that concerns no member. Returns the event that says so, if the problem was open.
-    pub fn resolve(&mut self, problem: Problem) -> Option<Event> {
+    pub fn resolve(&mut self, problem: ProblemKind) -> Option<Event> {
         self.open.remove(&(problem, None))?;
         Some(Event::Resolved { problem, member: None })
     }
@@ -82,20 +82,20 @@ impl Problems {
             !has_ended
         });
 
-        for event in self.find_lossy(view).into_iter().chain(find_blocked(view)) {
-            let is_new = self.record(&event, now);
+        for problem in self.find_lossy(view).into_iter().chain(find_blocked(view)) {
+            let is_new = self.record(&problem, now);
             if is_new {
-                events.push(event);
+                events.push(problem.into());
             }
         }
         events
     }
 
     /// Returns the monitored members that miss many pings, or the local member if most of them do.
-    fn find_lossy(&self, view: &View<'_>) -> Vec<Event> {
+    fn find_lossy(&self, view: &View<'_>) -> Vec<Problem> {
         let pings = pings_of_live_members(view);
         let lossy = pings.iter().filter(|(_, pings)| is_lossy(pings));
-        let event = |id: MemberId, pings: &RecentPings| Event::Lossy {
+        let problem = |id: MemberId, pings: &RecentPings| Problem::Lossy {
             member: Member::in_view(id, view, State::Live),
             loss_percent: pings.loss_percent().unwrap_or_default(),
             is_local: id == view.me(),
@@ -105,12 +105,12 @@ impl Problems {
         // missed about half as many pings by the time the first one counts as lossy.
         let losing = pings.iter().filter(|(_, pings)| pings.missed() >= LOSSY_MISSES / 2).count();
         let is_local = (losing >= 2 && 2 * losing > pings.len())
-            || self.open.contains_key(&(Problem::Lossy, Some(view.me())));
+            || self.open.contains_key(&(ProblemKind::Lossy, Some(view.me())));
 
         if is_local {
-            lossy.take(1).map(|(_, pings)| event(view.me(), pings)).collect()
+            lossy.take(1).map(|(_, pings)| problem(view.me(), pings)).collect()
         } else {
-            lossy.map(|(id, pings)| event(*id, pings)).collect()
+            lossy.map(|(id, pings)| problem(*id, pings)).collect()
         }
     }
 }
@@ -121,10 +121,13 @@ fn pings_of_live_members(view: &View<'_>) -> Vec<(MemberId, RecentPings)> {
 }
 
 /// Returns the live members to which connections fail. Those that stay accused are no longer monitored.
-fn find_blocked(view: &View<'_>) -> Vec<Event> {
+fn find_blocked(view: &View<'_>) -> Vec<Problem> {
     let blocked = view.blocked().filter(|id| is_blocked(&view.reachability(id)));
     let members = blocked.map(|id| Member::in_view(id, view, State::Expired));
-    members.filter(|member| member.state.is_live()).map(|member| Event::NoLink { member }).collect()
+    members
+        .filter(|member| member.state.is_live())
+        .map(|member| Problem::NoLink { member })
+        .collect()
 }
 
 pub(super) fn is_lossy(pings: &RecentPings) -> bool {
@@ -144,34 +147,34 @@ pub(super) fn is_blocked(reachability: &Reachability) -> bool {
 /// Returns `true` if the view shows that a problem with `member` has ended.
 fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
     let reachability = view.reachability(&member);
-    match open.problem {
-        Problem::ClockWrong => !view.is_clock_wrong(),
-        Problem::Overloaded => view.params().slowdown == 1,
+    match open.problem.kind() {
+        ProblemKind::ClockWrong => !view.is_clock_wrong(),
+        ProblemKind::Overloaded => view.params().slowdown == 1,
         // A member without peers sends no pings that could show the end of the loss.
-        Problem::Lossy if view.live() <= 1 => true,
-        Problem::Lossy if member == view.me() => {
+        ProblemKind::Lossy if view.live() <= 1 => true,
+        ProblemKind::Lossy if member == view.me() => {
             let pings = pings_of_live_members(view);
             let clear = pings.iter().filter(|(_, pings)| is_clear(pings)).count();
             clear > 0 && 2 * clear >= pings.len()
         }
-        Problem::Lossy => {
+        ProblemKind::Lossy => {
             // Others have taken over as its monitors, so there will be no more pings.
             let is_handed_over = view.state_of(&member) == Some(State::Live)
                 && !view.monitored().any(|peer| peer.id == member);
             is_clear(&reachability.pings) || is_handed_over
         }
-        Problem::NoLink => !is_blocked(&reachability),
-        Problem::Unreachable => reachability.relay.is_none(),
-        Problem::ValuesMissing => !view.has_overdue_values(&member),
-        Problem::SeedsUnreachable => view.is_ready() || view.links().next().is_some(),
-        Problem::NoContacts => view.live() > 1,
+        ProblemKind::NoLink => !is_blocked(&reachability),
+        ProblemKind::Unreachable => reachability.relay.is_none(),
+        ProblemKind::ValuesMissing => !view.has_overdue_values(&member),
+        ProblemKind::SeedsUnreachable => view.is_ready() || view.links().next().is_some(),
+        ProblemKind::NoContacts => view.live() > 1,
         // Whoever has reported these also resolves them.
-        Problem::SendFailed
-        | Problem::SaveFailed
-        | Problem::CaUnreachable
-        | Problem::CaRefused
-        | Problem::RenewalFailed
-        | Problem::AddressUnreachable => false,
+        ProblemKind::SendFailed
+        | ProblemKind::SaveFailed
+        | ProblemKind::CaUnreachable
+        | ProblemKind::CaRefused
+        | ProblemKind::RenewalFailed
+        | ProblemKind::AddressUnreachable => false,
     }
 }
 
@@ -180,25 +183,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_problem_has_an_event_of_the_same_name() {
-        for problem in Problem::ALL {
-            assert!(Event::KINDS.contains(&problem.as_str()), "{problem:?}");
+    fn problems_and_notices_serialise_like_other_events() {
+        let events = [
+            (Event::Lagged { missed: 1 }, r#"{"event":"lagged","missed":1}"#),
+            (Problem::SeedsUnreachable.into(), r#"{"event":"seeds-unreachable"}"#),
+            (crate::Notice::Stalled { late_ms: 7 }.into(), r#"{"event":"stalled","late_ms":7}"#),
+        ];
+        for (event, json) in events {
+            assert_eq!(serde_json::to_string(&event).unwrap(), json);
+            assert_eq!(serde_json::from_str::<Event>(json).unwrap(), event);
+            assert!(json.contains(event.kind()) && Event::kinds().any(|kind| kind == event.kind()));
         }
     }
 
     #[test]
     fn problem_begins_and_ends_once_and_can_recur() {
         let mut problems = Problems::default();
-        let failure = |reason: &str| Event::SaveFailed { reason: reason.into() };
+        let failure = |reason: &str| Problem::SaveFailed { reason: reason.into() };
 
         for start in [Mono(1), Mono(5)] {
             assert!(problems.record(&failure("full"), start));
             assert!(!problems.record(&failure("read-only"), Mono(start.0 + 1)));
-            let open: Vec<_> = problems.iter().map(|open| (open.since, &open.event)).collect();
+            let open: Vec<_> = problems.iter().map(|open| (open.since, &open.problem)).collect();
             assert_eq!(open, [(start, &failure("read-only"))]);
 
-            assert!(problems.resolve(Problem::SaveFailed).is_some());
-            assert!(problems.resolve(Problem::SaveFailed).is_none());
+            assert!(problems.resolve(ProblemKind::SaveFailed).is_some());
+            assert!(problems.resolve(ProblemKind::SaveFailed).is_none());
         }
     }
 }

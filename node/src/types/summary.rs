@@ -1,7 +1,7 @@
 //! Explains one member's state in words. `ifrit explain`, recordings and the simulator all use this.
 
 use super::{
-    event::MTU_ADVICE,
+    problem::MTU_ADVICE,
     problems::{is_blocked, is_lossy},
     text::{format_duration, some_of},
 };

@@ -10,7 +10,6 @@ use super::{
     process::{Process, Program, WakeTimer},
     quic::{QuicNode, Stack, tls::TlsRng},
     state_machine::ProcessInit,
-    steps::StepTap,
 };
 use crate::rng::Decision;
 use core::net::SocketAddr;
@@ -147,12 +146,12 @@ impl World {
         };
 
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
-        let mut quic = QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng)?;
+        let steps = (node, Arc::clone(&self.steps));
+        let mut quic =
+            QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng, steps)?;
         if !self.setup.has_audits {
             quic.disable_audits();
         }
-        let tap = StepTap { member: node, log: Arc::clone(&self.steps) };
-        quic.with(|node| node.set_tap(Box::new(tap)));
         Some(quic)
     }
 

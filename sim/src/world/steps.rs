@@ -5,11 +5,10 @@ use ifrit_core::{
     recorder::{Decoded, Decoder},
     view::View,
 };
-use ifrit_node::internals::Tap;
 use std::{
     ops::RangeInclusive,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock,
+        Mutex, MutexGuard, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -84,21 +83,4 @@ impl StepLog {
 
 fn short_id(id: &MemberId) -> String {
     id.short().to_string()
-}
-
-/// Passes the steps of one member's node to the log.
-#[derive(Clone, Debug)]
-pub(super) struct StepTap {
-    pub(super) member: usize,
-    pub(super) log: Arc<StepLog>,
-}
-
-impl Tap for StepTap {
-    fn on_input(&mut self, view: View<'_>, input: &Input<'_>) {
-        self.log.on_input(self.member, view, input);
-    }
-
-    fn on_action(&mut self, view: View<'_>, action: &Action) {
-        self.log.on_action(self.member, view, action);
-    }
 }

@@ -6,7 +6,7 @@ use crate::{
     streams::{hold_open, open},
 };
 use futures_util::{StreamExt, future::BoxFuture};
-use ifrit_driver::{Client, Event, Handlers};
+use ifrit_driver::{Client, Event, Handlers, Notice};
 use std::{process::Command, sync::mpsc, thread, time::Duration};
 
 /// Starts a member on a runtime whose only thread then blocks, and checks that it stays live while
@@ -100,8 +100,9 @@ async fn stall<D: Driver>() {
     let mut events = member.events();
     let stall = Duration::from_secs(2);
     member.query(move |_| thread::sleep(stall)).await.expect("member is running");
-    let stalled =
-        events.by_ref().any(|event| async move { matches!(event, Event::Stalled { .. }) });
+    let stalled = events
+        .by_ref()
+        .any(|event| async move { matches!(event, Event::Notice(Notice::Stalled { .. })) });
     assert!(D::within("stall event", stalled).await);
     cluster.converge::<D>().await;
     cluster.stop::<D>().await;

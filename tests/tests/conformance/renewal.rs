@@ -7,7 +7,7 @@ use crate::{
 use ifrit_ca as ca;
 use ifrit_ca::{Server, wall};
 use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
-use ifrit_driver::{Client, ClientError, Event, Handlers, MessageStream};
+use ifrit_driver::{Client, ClientError, Event, Handlers, MessageStream, Notice, Problem};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -86,9 +86,9 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
             event,
             Event::Updated { .. }
                 | Event::Joined { .. }
-                | Event::Slow { .. }
-                | Event::Stalled { .. }
-                | Event::Overloaded { .. }
+                | Event::Notice(Notice::Slow { .. })
+                | Event::Notice(Notice::Stalled { .. })
+                | Event::Problem(Problem::Overloaded { .. })
         );
         assert!(is_expected, "{event:?}");
     }

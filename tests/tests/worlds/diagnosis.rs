@@ -1,6 +1,8 @@
 //! What a member says about a fault: each problem begins, ends, and can begin again.
 
-use ifrit_driver::{Builder, Client, Event, Events, Problem, StartError, driver::Runtime};
+use ifrit_driver::{
+    Builder, Client, Event, Events, Problem, ProblemKind, StartError, driver::Runtime,
+};
 use ifrit_sim::app::Network;
 use std::time::Duration;
 
@@ -26,13 +28,16 @@ fn next(net: &mut Network, events: &mut Events, is_wanted: impl Fn(&Event) -> bo
     }
 }
 
-fn is_open(net: &mut Network, member: &Client, problem: Problem) -> bool {
+fn is_open(net: &mut Network, member: &Client, problem: ProblemKind) -> bool {
     let open = net.run(member.problems()).expect("member is running");
-    open.iter().any(|open| open.problem == problem)
+    open.iter().any(|open| open.problem.kind() == problem)
 }
 
 /// Strikes twice with `fault`, whose flag says whether it begins or ends. Returns the first member's reports.
-fn strike_twice(problem: Problem, fault: impl Fn(&mut Network, bool)) -> (Vec<Client>, [Event; 2]) {
+fn strike_twice(
+    problem: ProblemKind,
+    fault: impl Fn(&mut Network, bool),
+) -> (Vec<Client>, [Event; 2]) {
     let mut net = Network::new(1);
     let members = net.start(5, member);
     let mut events = members[0].events();
@@ -40,7 +45,7 @@ fn strike_twice(problem: Problem, fault: impl Fn(&mut Network, bool)) -> (Vec<Cl
 
     let reports = [(); 2].map(|()| {
         fault(&mut net, true);
-        let report = next(&mut net, &mut events, |event| event.problem() == Some(problem));
+        let report = next(&mut net, &mut events, |event| event.kind() == problem.as_str());
         assert!(is_open(&mut net, &members[0], problem));
 
         fault(&mut net, false);
@@ -55,7 +60,7 @@ fn strike_twice(problem: Problem, fault: impl Fn(&mut Network, bool)) -> (Vec<Cl
 
 #[test]
 fn packet_loss_is_reported_until_it_ends() {
-    strike_twice(Problem::Lossy, |net, is_on| net.set_loss(if is_on { 0.25 } else { 0.0 }));
+    strike_twice(ProblemKind::Lossy, |net, is_on| net.set_loss(if is_on { 0.25 } else { 0.0 }));
 }
 
 #[test]
@@ -65,17 +70,19 @@ fn local_packet_loss_ends_with_the_last_peer() {
     let mut events = members[0].events();
 
     net.set_loss(0.35);
-    next(&mut net, &mut events, |event| matches!(event, Event::Lossy { is_local: true, .. }));
+    next(&mut net, &mut events, |event| {
+        matches!(event, Event::Problem(Problem::Lossy { is_local: true, .. }))
+    });
 
     (1..5).for_each(|peer| net.crash(peer));
     net.run_for(DEADLINE);
-    assert!(!is_open(&mut net, &members[0], Problem::Lossy));
+    assert!(!is_open(&mut net, &members[0], ProblemKind::Lossy));
 }
 
 #[test]
 fn wrong_clock_is_reported_until_it_is_set() {
     let skew = |net: &mut Network, is_on| net.skew(0, if is_on { 2 * 3600 * 1000 } else { 0 });
-    let (_, reports) = strike_twice(Problem::ClockWrong, skew);
+    let (_, reports) = strike_twice(ProblemKind::ClockWrong, skew);
 
     for report in reports {
         assert!(report.to_string().contains("ahead"), "{report}");
@@ -85,7 +92,7 @@ fn wrong_clock_is_reported_until_it_is_set() {
 #[test]
 fn member_behind_a_relay_is_reported_until_it_answers_directly() {
     let mute = |net: &mut Network, is_on| if is_on { net.mute(3, &[0]) } else { net.heal() };
-    let (members, reports) = strike_twice(Problem::Unreachable, mute);
+    let (members, reports) = strike_twice(ProblemKind::Unreachable, mute);
 
     for report in reports {
         assert_eq!(report.member().map(|member| member.id), Some(members[3].id()));
@@ -101,7 +108,7 @@ fn healthy_network_has_no_problems() {
 
     net.run_for(Duration::from_secs(600));
     while let Some(event) = events.try_next() {
-        assert_eq!(event.problem(), None, "{event}");
+        assert!(!matches!(event, Event::Problem(_)), "{event}");
     }
 }
 

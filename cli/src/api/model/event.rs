@@ -1,10 +1,11 @@
 //! Events and their signed evidence.
 
 use super::{ids::node, service::InstanceRow};
-use crate::output::{format_ms, timestamp};
+use crate::output::timestamp;
 use ifrit_core::Mono;
 use ifrit_tokio::{
-    Catalog, Completeness, DownReason, Event, Evidence, Instance, MemberId, OpenProblem, PastEvent,
+    Catalog, Completeness, DownReason, Event, Evidence, Instance, MemberId, Notice, OpenProblem,
+    PastEvent,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -105,9 +106,9 @@ pub(crate) struct ProblemRow {
 impl From<&OpenProblem> for ProblemRow {
     fn from(open: &OpenProblem) -> Self {
         Self {
-            problem: open.problem.as_str().to_owned(),
-            member: open.event.member().map(|member| member.id.to_string()),
-            message: open.event.to_string(),
+            problem: open.problem.kind().as_str().to_owned(),
+            member: open.problem.member().map(|member| member.id.to_string()),
+            message: open.problem.to_string(),
         }
     }
 }
@@ -184,7 +185,11 @@ impl EventRow {
     /// Returns all possible values of [`EventRow::event`].
     pub(crate) fn kinds() -> Vec<&'static str> {
         let problems = CatalogProblem::ALL.map(CatalogProblem::as_str);
-        [&[Self::WATCHING, Self::SERVICE_CHANGED], Event::KINDS, &problems].concat()
+        [Self::WATCHING, Self::SERVICE_CHANGED]
+            .into_iter()
+            .chain(Event::kinds())
+            .chain(problems)
+            .collect()
     }
 
     /// Creates the event for an instance that has appeared, changed or been removed.
@@ -264,10 +269,10 @@ fn epoch(event: &Event) -> Option<u64> {
         Event::Up { member } | Event::Rebutted { member } | Event::Updated { member } => {
             Some(member.epoch)
         }
-        Event::Equivocation { epoch, .. }
+        Event::Notice(Notice::Equivocation { epoch, .. })
         | Event::Down { reason: DownReason::Unanswered { epoch }, .. }
-        | Event::IdentityInUse { epoch }
-        | Event::EpochOverrun { epoch } => Some(*epoch),
+        | Event::Notice(Notice::IdentityInUse { epoch })
+        | Event::Notice(Notice::EpochOverrun { epoch }) => Some(*epoch),
         event => event.evidence().map(|evidence| evidence.epoch),
     }
 }
@@ -283,41 +288,34 @@ fn detail(event: &Event) -> Option<String> {
             ..
         } => reason.to_string(),
         Event::Revoked { .. } => "the CA has revoked this member".to_owned(),
-        Event::RootRotated { until_ms } => format!(
+        Event::Notice(Notice::RootRotated { until_ms }) => format!(
             "the network has a new root; certificates issued under the old root are valid until {}",
             timestamp(*until_ms)
         ),
-        Event::Equivocation { .. } => {
+        Event::Notice(Notice::Equivocation { .. }) => {
             "two different notes with the same epoch: this member is Byzantine, or its directory was restored or copied".to_owned()
         }
-        Event::ValuesEquivocation { number, .. } => {
+        Event::Notice(Notice::ValuesEquivocation { number, .. }) => {
             format!("two different sets of values with sequence number {number}: this member is Byzantine")
         }
-        Event::IdentityInUse { .. } => {
+        Event::Notice(Notice::IdentityInUse { .. }) => {
             "another process is using this member's key: stop one of them".to_owned()
         }
-        Event::Misbehaviour { what, .. } => what.clone(),
-        Event::ClockWrong { behind_ms } => format!(
-            "this machine's clock is {} {} according to most of the peers queried: synchronise it (NTP)",
-            format_ms(behind_ms.unsigned_abs()),
-            if *behind_ms > 0 { "behind" } else { "ahead" }
-        ),
-        Event::Slow { .. }
+        Event::Notice(Notice::Misbehaviour { what, .. }) => what.clone(),
+        Event::Problem(_)
         | Event::Resolved { .. }
-        | Event::CertificateRejected { .. }
-        | Event::TimingChanged { .. }
-        | Event::Flapping { .. }
-        | Event::Unreachable { .. }
-        | Event::ValuesMissing { .. }
-        | Event::NoteFlood { .. }
-        | Event::Stalled { .. }
-        | Event::Overloaded { .. }
-        | Event::SeedsUnreachable => event.to_string(),
-        Event::EpochOverrun { .. } => "the disk is too slow or full".to_owned(),
+        | Event::Notice(
+            Notice::Slow { .. }
+            | Notice::CertificateRejected { .. }
+            | Notice::TimingChanged { .. }
+            | Notice::Flapping { .. }
+            | Notice::NoteFlood { .. }
+            | Notice::Stalled { .. },
+        ) => event.to_string(),
+        Event::Notice(Notice::EpochOverrun { .. }) => "the disk is too slow or full".to_owned(),
         Event::Lagged { missed } => {
             format!("dropped {missed} events because the subscriber was too slow")
         }
-        _ if event.problem().is_some() => event.to_string(),
         _ => return None,
     })
 }

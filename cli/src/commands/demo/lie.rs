@@ -87,7 +87,7 @@ impl Lie {
         let expected = hex(self.accusation.signed().bytes());
         let received = async {
             while let Some(event) = events.next().await {
-                if matches!(event, Event::AccusedMyself { evidence } if evidence.signed == expected)
+                if matches!(event, Event::Notice(ifrit_tokio::Notice::AccusedMyself { evidence }) if evidence.signed == expected)
                 {
                     return Ok(true);
                 }

@@ -257,7 +257,7 @@ impl<R: Runtime> Builder<R> {
     /// nothing about a hung application: check that with a request. The loop can still be stalled
     /// by a CPU quota on the whole process, by closures that run on it ([`Client::query`],
     /// [`Client::wait_for`], [`Client::among`]), and by a `tracing` subscriber that blocks. A stall
-    /// is reported as [`Event::Stalled`](super::Event::Stalled).
+    /// is reported as [`Notice::Stalled`](super::Notice::Stalled).
     ///
     /// Enable this option for tests with paused time, or to run many members in one process. A task
     /// that blocks the runtime for longer than the network's patience then takes the member down.

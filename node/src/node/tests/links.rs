@@ -286,9 +286,7 @@ fn seed_link_that_a_relay_cuts_is_replaced_without_an_accusation() {
 fn refusal_as_a_duplicate_is_only_the_claim_of_that_peer() {
     let mut world = World::joined(2);
     let identity_alarms = |world: &World, n: u8| {
-        let is_alarm = |event: &&NodeEvent| {
-            matches!(event, NodeEvent::Member(Notification::IdentityInUse { .. }))
-        };
+        let is_alarm = |event: &&NodeEvent| matches!(event, NodeEvent::Event(event) if event.kind() == "identity-in-use");
         world.ends[&n].events.iter().filter(is_alarm).count()
     };
 

@@ -311,8 +311,10 @@ fn different_minor_versions_interoperate() {
         assert!(world.all_live(3));
     }
     let is_unexpected = |event: &NodeEvent| match event {
-        NodeEvent::Member(Notification::Down { member, .. }) => *member != id(2),
-        NodeEvent::Member(Notification::Misbehaviour { .. }) => true,
+        NodeEvent::Event(event) => match &**event {
+            crate::Event::Down { member, .. } => member.id != id(2),
+            event => event.kind() == "misbehaviour",
+        },
         _ => false,
     };
     assert!(!world.ends.values().flat_map(|end| &end.events).any(is_unexpected));

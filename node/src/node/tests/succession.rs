@@ -68,7 +68,8 @@ fn r14_members_adopt_new_root_renew_and_reconnect() {
         world.until(|world| world.all_live(3));
     }
 
-    let is_down = |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::Down { .. }));
+    let is_down =
+        |event: &NodeEvent| matches!(event, NodeEvent::Event(event) if event.kind() == "down");
     assert!(!world.ends.values().flat_map(|end| &end.events).any(is_down));
     assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
 }
@@ -90,8 +91,7 @@ fn r14_returning_member_learns_new_root_from_peers() {
     world.until(|world| world.all_live(3) && trusts(world, 3, &next));
     assert_eq!(world.shared.roots[&3], next.root().bundle());
 
-    let is_rotation =
-        |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::RootRotated { .. }));
+    let is_rotation = |event: &NodeEvent| matches!(event, NodeEvent::Event(event) if event.kind() == "root-rotated");
     assert_eq!(world.ends[&3].events.iter().filter(|event| is_rotation(event)).count(), 1);
 
     renew(&mut world, 3, &next);

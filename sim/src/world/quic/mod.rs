@@ -4,11 +4,19 @@ pub(crate) mod tls;
 
 use self::tls::TlsRng;
 use super::disk::{DiskWrite, Records};
+use super::steps::StepLog;
 use core::net::SocketAddr;
-use ifrit_core::{Mono, Notification, Now};
-use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
+use ifrit_core::{Action, Mono, Notification, Now, view::View};
+use ifrit_node::{
+    Event, Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save, internals::Tap,
+};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Instant};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt,
+    sync::{Arc, Mutex},
+    time::Instant,
+};
 
 /// The protocol stack that the simulated processes run.
 ///
@@ -61,6 +69,7 @@ pub(super) struct QuicNode {
     sent: BTreeMap<SocketAddr, u64>,
     /// Events not yet consumed by the application, excluding membership notifications.
     events: Vec<NodeEvent>,
+    notifications: Arc<Notifications>,
 }
 
 /// An action that a node requests from the world.
@@ -92,6 +101,42 @@ pub(super) fn origin() -> Instant {
     Instant::now()
 }
 
+/// The core's notifications about members, which the world has not taken yet.
+#[derive(Debug, Default)]
+struct Notifications(Mutex<VecDeque<Notification>>);
+
+impl Notifications {
+    fn push(&self, notification: Notification) {
+        self.0.lock().expect("mutex is not poisoned").push_back(notification);
+    }
+
+    fn pop(&self) -> Option<Notification> {
+        self.0.lock().expect("mutex is not poisoned").pop_front()
+    }
+}
+
+#[derive(Debug)]
+struct NodeTap {
+    member: usize,
+    log: Arc<StepLog>,
+    notifications: Arc<Notifications>,
+}
+
+impl Tap for NodeTap {
+    fn on_input(&mut self, view: View<'_>, input: &ifrit_core::Input<'_>) {
+        self.log.on_input(self.member, view, input);
+    }
+
+    fn on_action(&mut self, view: View<'_>, action: &Action) {
+        self.log.on_action(self.member, view, action);
+        if let Action::Notify(notification) = action
+            && Event::new(notification, &view).is_some()
+        {
+            self.notifications.push(notification.clone());
+        }
+    }
+}
+
 impl QuicNode {
     /// Starts a node. Returns `None` if its persisted state shows that the CA has revoked it (R14).
     pub(super) fn start(
@@ -99,13 +144,26 @@ impl QuicNode {
         origin: Instant,
         now: Now,
         mut tls_rng: TlsRng,
+        (member, log): (usize, Arc<StepLog>),
     ) -> Option<Self> {
         let provider = Arc::new(tls::provider());
         match tls_rng.scope(|| Node::with_provider(config, origin, now, provider)) {
             Err(NodeError::Config(error)) if super::state_machine::is_refusal(&error) => None,
             node => {
-                let node = node.expect("simulated configuration is valid");
-                Some(Self { node, tls_rng, sent: BTreeMap::new(), events: Vec::new() })
+                let mut node = node.expect("simulated configuration is valid");
+                let notifications = Arc::default();
+                node.set_tap(Box::new(NodeTap {
+                    member,
+                    log,
+                    notifications: Arc::clone(&notifications),
+                }));
+                Some(Self {
+                    node,
+                    tls_rng,
+                    sent: BTreeMap::new(),
+                    events: Vec::new(),
+                    notifications,
+                })
             }
         }
     }
@@ -139,6 +197,10 @@ impl QuicNode {
 
     fn next_step(&mut self, now: Now) -> Step {
         loop {
+            if let Some(notification) = self.notifications.pop() {
+                return Step::Notify(notification);
+            }
+
             match self.node.poll(now) {
                 Output::Datagram { to, ecn, segment, bytes, .. } => {
                     let segment = segment.unwrap_or(bytes.len()).max(1);
@@ -160,7 +222,8 @@ impl QuicNode {
                 }
                 // The world supplies each incarnation with the most recently renewed certificate.
                 Output::Persist { .. } => {}
-                Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
+                // The tap has the notification from which the event was made.
+                Output::Notify(NodeEvent::Event(_)) => {}
                 Output::Notify(NodeEvent::Message { from, body }) => {
                     return Step::Notify(Notification::Message { from, bytes: body[..].into() });
                 }

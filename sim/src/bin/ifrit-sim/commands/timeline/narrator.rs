@@ -61,7 +61,9 @@ impl Narrator {
         let event = Event::new(notification, view)?;
         let subject = notification.subject().unwrap_or_else(|| view.me());
         self.history.entry(subject).or_default().push((now, notification.clone()));
-        self.problems.record(&event, now);
+        if let Event::Problem(problem) = &event {
+            self.problems.record(problem, now);
+        }
         Some(event)
     }
 
