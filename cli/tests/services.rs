@@ -80,7 +80,7 @@ impl Attacker {
             .data_dir(site.world.path("attacker"))
             .bind((Ipv4Addr::LOCALHOST, 0).into())
             .invite(site.ca.invite(&site.world, &["--role", "cache"]))
-            .name("web-0");
+            .declared_name("web-0");
         let client = runtime.block_on(builder.start()).unwrap();
         let tags = [
             "public",

@@ -221,7 +221,7 @@ pub use self::{
     },
     limits::{
         ADDRS_MAX, BROADCAST_MAX, DATAGRAM_MAX, FRAME_MAX, GRANT_MAX, MEMBER_NAME_MAX, MESSAGE_MAX,
-        NAME_MAX, SEEDS_MAX, TAGS_MAX, VALUE_KEY_MAX, VALUES_MAX,
+        SEEDS_MAX, TAGS_MAX, TOPIC_MAX, VALUE_KEY_MAX, VALUES_MAX,
     },
     protocol::{Protocol, view},
     types::{

@@ -14,8 +14,8 @@ pub(crate) const NOTE_FIELDS_MAX: usize = 256;
 /// Maximum broadcast size in bytes. Every member stores and forwards broadcasts, so use streams for
 /// larger data.
 pub const BROADCAST_MAX: usize = 64 * 1024;
-/// Maximum length in bytes of the name to which a request, stream or broadcast is addressed.
-pub const NAME_MAX: usize = 64;
+/// Maximum length in bytes of the topic to which a request, stream or broadcast is addressed.
+pub const TOPIC_MAX: usize = 64;
 /// Maximum certificate size in bytes. Certificates issued by the CA take about 450, and members
 /// cannot modify them.
 pub(crate) const CERTIFICATE_MAX: usize = 1024;

@@ -125,7 +125,7 @@ impl Records {
             succession: vec![0x30, 0],
         };
         let succession = succession.sign(&network, &mut signer).expect("list is within limits");
-        let run_id = RunId { author: ME, run: EPOCH + 15, name: [0; 8] };
+        let run_id = RunId { author: ME, run: EPOCH + 15, topic: [0; 8] };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
         let broadcast =
             BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), ("chat", b"hello"), &mut sign);

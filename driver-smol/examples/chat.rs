@@ -26,7 +26,7 @@ async fn chat() -> Result<(), Error> {
     let [dir, name] = &args[..] else { return Err("usage: chat DIR NAME".into()) };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
-    let me = builder().data_dir(dir).invite(invite).name(name).start().await?;
+    let me = builder().data_dir(dir).invite(invite).declared_name(name).start().await?;
     let broadcasts = me.broadcasts();
     let events = me.events();
     me.joined().await?;

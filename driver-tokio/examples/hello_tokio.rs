@@ -17,7 +17,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let network = testing::network_with(NAMES.len(), |n, builder| {
         let name = NAMES[n];
         let greet = move |_context, _body| async move { Ok(format!("hello from {name}")) };
-        builder.name(name).handlers(Handlers::new().on_request(greet))
+        builder.declared_name(name).handlers(Handlers::new().on_request(greet))
     })
     .await?;
     let [alice, bob, carol] = network.members() else { unreachable!("there are three names") };

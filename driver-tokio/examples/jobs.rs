@@ -10,7 +10,7 @@
 //! member's identity is in DIR.
 
 use ifrit_tokio::{
-    Bytes, Change, Client, Context, Failure, Handlers, Live, Member, MemberId, RequestError,
+    Bytes, Change, Client, Context, Failure, Handlers, Member, MemberId, RequestError, Snapshot,
     builder,
 };
 use sha2::{Digest, Sha256};
@@ -94,7 +94,7 @@ impl Scheduler {
 
             tokio::select! {
                 biased; // a random order would make simulated runs irreproducible
-                live = watch.next() => self.on_changes(live.ok_or("the member has stopped")?),
+                snapshot = watch.next() => self.on_changes(snapshot.ok_or("the member has stopped")?),
                 Some(joined) = self.requests.join_next() => {
                     // An error means that the request was cancelled.
                     if let Ok(outcome) = joined {
@@ -119,8 +119,8 @@ impl Scheduler {
         Ok(())
     }
 
-    fn on_changes(&mut self, live: Live) {
-        for change in live.changes {
+    fn on_changes(&mut self, snapshot: Snapshot) {
+        for change in snapshot.changes {
             match change {
                 Change::Added(member) if member.tag("role") == Some("worker") => {
                     self.idle.insert(member.id);

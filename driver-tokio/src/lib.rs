@@ -35,7 +35,7 @@
 //! - [`builder`] takes a data directory and, on first start, an invite. [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
 //! - [`Client::peers`] lists the live members, [`Client::watch`] tracks changes to that list, and [`Client::events`] streams membership events. [`Client::explain`] returns the reason for a member's state, with any signed evidence.
 //! - [`Client::owner`] returns the member responsible for a key, consistently across members.
-//! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::named`]. Each handler receives a [`Context`].
+//! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::topic`]. Each handler receives a [`Context`].
 //! - All log output, including that of your handlers, is emitted in a `tracing` span that identifies the member. With the `metrics` feature, `Client::metrics` exports the same metrics as `ifrit agent` to your Prometheus registry. Restrict the `quinn_proto` log target to errors, because it warns about every malformed packet, even from unknown peers.
 //! - If your application uses rustls with its default provider, disable the default features of every Ifrit dependency and enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
 //! - With the `ca` feature, `ca::serve` runs an embedded certificate authority and `testing::network` starts an in-process network for tests.

@@ -32,7 +32,7 @@
 //! | request | none | completes exactly once; after an error, see [`RequestError::may_have_run`] | the handler runs at most once |
 //! | message stream | in order, per direction | complete while the link is up. If the link is lost, both ends get an error, and the last messages may be lost. After a successful finish, the peer's transport has received everything | none |
 //! | gossip | none; only the current content is sent | once per interval (Δ by default) to the current ring neighbours, without retries; late replies are dropped | the same content is sent again in every round |
-//! | broadcast | in order, per name and run of an author | to every correct member that has joined and is connected through correct members, while one of its ring neighbours stores the broadcast (in memory, so not across a restart: 10 minutes, 4 MiB and 4 runs per author). A gap is reported when a later broadcast of the same name and run arrives, so the loss of the last ones is not. If an author equivocates, members may receive different payloads | none, unless the receiver crashes, or restarts without storage and asks for history: it then receives the stored broadcasts again |
+//! | broadcast | in order, per topic and run of an author | to every correct member that has joined and is connected through correct members, while one of its ring neighbours stores the broadcast (in memory, so not across a restart: 10 minutes, 4 MiB and 4 runs per author). A gap is reported when a later broadcast of the same topic and run arrives, so the loss of the last ones is not. If an author equivocates, members may receive different payloads | none, unless the receiver crashes, or restarts without storage and asks for history: it then receives the stored broadcasts again |
 //!
 //! # Custom event loops
 //!
@@ -81,12 +81,12 @@ pub use self::{
         code::Code,
         event::{DownReason, Event, Evidence},
         member::Member,
-        name::{Name, NameTooLong},
         notice::Notice,
         problem::{Problem, ProblemKind},
         problems::{OpenProblem, Problems},
         summary::Summary,
         tags::{TagError, Tags},
+        topic::{Topic, TopicTooLong},
     },
 };
 pub use ifrit_core;

@@ -26,7 +26,7 @@ FRAMES = {
 DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping", 4: "packet"}
 LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
 STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "relay", 5: "echo", 6: "credit"}
-STREAMS |= {128 + number: f"named-{STREAMS[number]}" for number in (1, 2)}
+STREAMS |= {128 + number: f"topic-{STREAMS[number]}" for number in (1, 2)}
 ANSWERS = {0: "body", 1: "failure", 2: "too-large", 3: "continue"}
 RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered", 9: "ask-age", 10: "age"}
 PRESETS = {1: "lan", 2: "wan", 3: "local"}
@@ -112,7 +112,7 @@ def record(r, key):
         for name in ["run", "sequence", "time"]:
             r.number(8, name)
         r.take(r.number(4, "length"), "content")
-        r.text(end - r.at, "name")
+        r.text(end - r.at, "topic")
     elif domain == "application":
         r.take(32, "id")
         r.take(r.number(8, "length"), "content")
@@ -328,8 +328,8 @@ def packet(r):
 
 def stream(r):
     kind = STREAMS[r.number(1, "stream", STREAMS)]
-    if kind.startswith("named-"):
-        r.text(r.number(1, "length"), "name")
+    if kind.startswith("topic-"):
+        r.text(r.number(1, "length"), "topic")
     if kind.endswith(("request", "gossip", "echo")):
         size = r.number(4, "size")
         if size < 1 << 31:
@@ -360,7 +360,7 @@ def relay(r):
         if kind in ("range", "pull", "confirm", "delivered"):
             r.take(32, "author")
             r.number(8, "run")
-            r.take(8, "name")
+            r.take(8, "topic")
         if kind in ("range", "pull"):
             r.number(8, "first")
         if kind in ("range", "pull", "delivered"):

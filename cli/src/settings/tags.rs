@@ -24,7 +24,7 @@ pub(crate) struct Name(String);
 
 impl Name {
     pub(crate) fn new(text: &str) -> Option<Self> {
-        Tags::new().name(text).encode().is_ok().then(|| Self(text.to_owned()))
+        Tags::new().declared_name(text).encode().is_ok().then(|| Self(text.to_owned()))
     }
 
     pub(crate) fn as_str(&self) -> &str {
@@ -34,7 +34,7 @@ impl Name {
 
 /// Combines a name and tags into the library's [`Tags`] type.
 pub(crate) fn combine(name: Option<&Name>, tags: &[Tag]) -> Tags {
-    let named = name.iter().fold(Tags::new(), |tags, name| tags.name(name.as_str()));
+    let named = name.iter().fold(Tags::new(), |tags, name| tags.declared_name(name.as_str()));
     let pairs = tags.iter().filter_map(|tag| tag.0.split_once('='));
     pairs.fold(named, |tags, (key, value)| tags.tag(key, value))
 }
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn tag_matches_by_key_or_key_value_pair() {
         let tags = ["role=db", "zone=eu=west"].map(|tag| Tag::new(tag).expect("valid tag"));
-        let Tags { name, tags, .. } = combine(Name::new("web-1").as_ref(), &tags);
+        let Tags { declared_name: name, tags, .. } = combine(Name::new("web-1").as_ref(), &tags);
         assert_eq!(name.as_deref(), Some("web-1"));
         assert!(
             matches(&tags, "role=db") && matches(&tags, "zone") && matches(&tags, "zone=eu=west")

@@ -4,13 +4,13 @@ use crate::{
     MemberId, Wall,
     codes::{BODY_BROADCAST, BODY_VERSION},
     crypto::{Signature, Signed, hash},
-    limits::{BROADCAST_MAX, NAME_MAX},
+    limits::{BROADCAST_MAX, TOPIC_MAX},
     params::NetworkParams,
     util::read::Reader,
 };
 use alloc::vec::Vec;
 
-/// Identifies the broadcasts to one name in one run of an author's process. They are numbered
+/// Identifies the broadcasts to one topic in one run of an author's process. They are numbered
 /// from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RunId {
@@ -18,24 +18,24 @@ pub struct RunId {
     pub author: MemberId,
     /// An epoch from this run, higher than the epochs of all earlier runs (R15).
     pub run: u64,
-    /// The [hash](RunId::name_hash) of the name.
-    pub name: [u8; 8],
+    /// The [hash](RunId::topic_hash) of the topic.
+    pub topic: [u8; 8],
 }
 
 impl RunId {
-    /// Returns the first 8 bytes of the name's SHA-256 hash, or zeros for the default name.
-    pub fn name_hash(name: &str) -> [u8; 8] {
-        if name.is_empty() {
+    /// Returns the first 8 bytes of the topic's SHA-256 hash, or zeros for the default topic.
+    pub fn topic_hash(topic: &str) -> [u8; 8] {
+        if topic.is_empty() {
             return [0; 8];
         }
-        hash(b"", &[name.as_bytes()]).as_chunks().0[0]
+        hash(b"", &[topic.as_bytes()]).as_chunks().0[0]
     }
 }
 
 /// A well-formed broadcast for this network. The signature is not necessarily valid.
 ///
 /// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time
-/// `u64`, length `u32`, bytes, and the name (UTF-8, possibly empty) up to the end. Integers are
+/// `u64`, length `u32`, bytes, and the topic (UTF-8, possibly empty) up to the end. Integers are
 /// big-endian.
 ///
 /// The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not
@@ -70,16 +70,16 @@ const BYTES_AT: usize = 2 + 8 + 32 + 8 + 8 + 8 + 4;
 
 impl BroadcastMessage {
     /// Maximum encoded size in bytes.
-    pub const MAX: usize = BYTES_AT + BROADCAST_MAX + NAME_MAX + Signed::SIGNATURE;
+    pub const MAX: usize = BYTES_AT + BROADCAST_MAX + TOPIC_MAX + Signed::SIGNATURE;
 
     /// Creates a broadcast of at most [`BROADCAST_MAX`] bytes with timestamp `at`, addressed to a
-    /// name of at most [`NAME_MAX`] bytes. `sign` is called with the body.
+    /// topic of at most [`TOPIC_MAX`] bytes. `sign` is called with the body.
     pub fn new(
         network: &NetworkParams,
         run_id: RunId,
         sequence: u64,
         at: Wall,
-        (name, bytes): (&str, &[u8]),
+        (topic, bytes): (&str, &[u8]),
         sign: impl FnOnce(&[u8]) -> Signature,
     ) -> Self {
         let mut out = Vec::with_capacity(BYTES_AT + bytes.len() + Signed::SIGNATURE);
@@ -91,13 +91,13 @@ impl BroadcastMessage {
         out.extend(at.0.to_be_bytes());
         out.extend((bytes.len() as u32).to_be_bytes());
         out.extend_from_slice(bytes);
-        out.extend_from_slice(name.as_bytes());
+        out.extend_from_slice(topic.as_bytes());
 
         let signature = sign(&out);
         out.extend(signature.0);
         let signed = Signed::from_bytes(&out).expect("buffer includes a signature");
 
-        let run_id = RunId { name: RunId::name_hash(name), ..run_id };
+        let run_id = RunId { topic: RunId::topic_hash(topic), ..run_id };
         Self { run_id, sequence, at, len: bytes.len(), signed }
     }
 
@@ -137,12 +137,12 @@ impl BroadcastMessage {
 
         let len = u32::from_be_bytes(reader.array()?) as usize;
         reader.take(len)?;
-        let name = core::str::from_utf8(reader.rest()).ok()?;
-        if len > BROADCAST_MAX || name.len() > NAME_MAX {
+        let topic = core::str::from_utf8(reader.rest()).ok()?;
+        if len > BROADCAST_MAX || topic.len() > TOPIC_MAX {
             return None;
         }
 
-        let run_id = RunId { author, run, name: RunId::name_hash(name) };
+        let run_id = RunId { author, run, topic: RunId::topic_hash(topic) };
         Some(Self { run_id, sequence, at, len, signed })
     }
 
@@ -151,7 +151,7 @@ impl BroadcastMessage {
         self.run_id
     }
 
-    /// Returns the sequence number within the run and name.
+    /// Returns the sequence number within the run and topic.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
@@ -166,8 +166,8 @@ impl BroadcastMessage {
         &self.signed.body()[BYTES_AT..][..self.len]
     }
 
-    /// Returns the name to which the broadcast is addressed, which is empty by default.
-    pub fn name(&self) -> &str {
+    /// Returns the topic to which the broadcast is addressed, which is empty by default.
+    pub fn topic(&self) -> &str {
         // Both constructors guarantee valid UTF-8.
         core::str::from_utf8(&self.signed.body()[BYTES_AT + self.len..]).unwrap_or_default()
     }
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn broadcast_encoding_is_canonical_and_domain_separated() {
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
-        let run_id = RunId { author: MemberId([1; 32]), run: 9, name: [0; 8] };
+        let run_id = RunId { author: MemberId([1; 32]), run: 9, topic: [0; 8] };
         for bytes in [vec![], vec![5], vec![5; BROADCAST_MAX]] {
             let message =
                 BroadcastMessage::new(&network(1), run_id, 3, Wall(5), ("chat", &bytes), |body| {

@@ -1,42 +1,42 @@
-//! Application handlers, and the names to which they are bound.
+//! Application handlers, and the topics to which they are bound.
 
 use super::{Broadcast, Bytes, Client, Context, MessageStream, WeakClient, context::ClientSlot};
 use crate::driver::inbox::{AsyncFn, Call, HandlerError, HandlerResult, Message, Registration};
 use futures_channel::oneshot;
 use futures_util::FutureExt;
-use ifrit_node::{Code, Failure, Name, NameTooLong};
+use ifrit_node::{Code, Failure, Topic, TopicTooLong};
 use std::{fmt, future::Future, sync::Arc};
 
-/// A group of handlers for one name. Pass it to [`Builder::handlers`](super::Builder::handlers), or
+/// A group of handlers for one topic. Pass it to [`Builder::handlers`](super::Builder::handlers), or
 /// to [`Client::register`] once the member is running.
 ///
-/// Names let independent components share a member. Callers address them with [`Client::named`].
+/// Topics let independent components share a member. Callers address them with [`Client::topic`].
 ///
 /// ```
 /// # use ifrit_driver::{Client, Handlers, MemberId};
 /// # async fn example(me: Client, peer: MemberId) -> Result<(), Box<dyn std::error::Error>> {
-/// me.register(Handlers::named("stock").on_request(|_, item| async move { Ok(item) })).await?;
-/// let reply = me.named("stock")?.request(peer, "apples").await?;
+/// me.register(Handlers::for_topic("stock").on_request(|_, item| async move { Ok(item) })).await?;
+/// let reply = me.topic("stock")?.request(peer, "apples").await?;
 /// # Ok(()) }
 /// ```
 #[must_use = "handlers do nothing until they are registered"]
 pub struct Handlers {
-    name: Result<Name, NameTooLong>,
+    topic: Result<Topic, TopicTooLong>,
     client: ClientSlot,
     list: Vec<Registration>,
 }
 
 impl Handlers {
-    /// Creates an empty group for the default name, which [`Client::request`],
+    /// Creates an empty group for the default topic, which [`Client::request`],
     /// [`Client::open_stream`] and [`Client::broadcast`] address.
     pub fn new() -> Self {
-        Self::named("")
+        Self::for_topic("")
     }
 
-    /// Creates an empty group for the requests, streams and broadcasts addressed to `name`, which
-    /// must be a valid [`Name`].
-    pub fn named(name: impl Into<String>) -> Self {
-        Self { name: Name::new(name), client: ClientSlot::default(), list: Vec::new() }
+    /// Creates an empty group for the requests, streams and broadcasts addressed to `topic`, which
+    /// must be a valid [`Topic`].
+    pub fn for_topic(topic: impl Into<String>) -> Self {
+        Self { topic: Topic::new(topic), client: ClientSlot::default(), list: Vec::new() }
     }
 
     /// Sets the handler for requests from other members.
@@ -72,7 +72,7 @@ impl Handlers {
         Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
         Reply: Into<Bytes> + 'static,
     {
-        self.list.push(Registration::Request(self.name(), self.responding(handler)));
+        self.list.push(Registration::Request(self.topic(), self.responding(handler)));
         self
     }
 
@@ -105,7 +105,7 @@ impl Handlers {
                 .map(|result| result.map_err(handler_failure))
                 .boxed()
         };
-        self.list.push(Registration::Stream(self.name(), Arc::new(handler)));
+        self.list.push(Registration::Stream(self.topic(), Arc::new(handler)));
         self
     }
 
@@ -122,11 +122,11 @@ impl Handlers {
     {
         let client = self.client.clone();
         let handler = move |broadcast| handler(client.client(), broadcast).boxed();
-        self.list.push(Registration::Broadcast(self.name(), Arc::new(handler)));
+        self.list.push(Registration::Broadcast(self.topic(), Arc::new(handler)));
         self
     }
 
-    /// Sets the handler for one-way messages (see [`Client::send`]). Only for the default name.
+    /// Sets the handler for one-way messages (see [`Client::send`]). Only for the default topic.
     ///
     /// The handler is called sequentially. If it falls behind, senders wait; no message is dropped.
     /// After a panic, processing continues with the next message. Without a handler, messages are
@@ -147,7 +147,7 @@ impl Handlers {
 
     /// Sets the handler for gossip from neighbours (see [`Client::set_gossip`]). The handler
     /// receives the sender and the gossip content, and runs like the [`Handlers::on_request`]
-    /// handler. Failures are not reported to the sender. Only for the default name.
+    /// handler. Failures are not reported to the sender. Only for the default topic.
     pub fn on_gossip<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -160,7 +160,7 @@ impl Handlers {
 
     /// Sets the handler for neighbours' replies to this member's gossip. The handler receives the
     /// replying member and its reply, and runs like the [`Handlers::on_request`] handler. Only for
-    /// the default name.
+    /// the default topic.
     pub fn on_gossip_reply<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -171,9 +171,9 @@ impl Handlers {
         self
     }
 
-    /// Returns the name. An invalid one is reported on registration.
-    fn name(&self) -> Name {
-        self.name.clone().unwrap_or_default()
+    /// Returns the topic. An invalid one is reported on registration.
+    fn topic(&self) -> Topic {
+        self.topic.clone().unwrap_or_default()
     }
 
     /// Adapts a handler that returns a reply to the form that the event loop calls.
@@ -202,11 +202,11 @@ impl Handlers {
             }
         });
 
-        let name = self.name?;
-        if !name.is_default()
+        let topic = self.topic?;
+        if !topic.is_default()
             && let Some(kind) = unnamed_kind
         {
-            return Err(HandlerError::CannotBeNamed(kind));
+            return Err(HandlerError::NeedsDefaultTopic(kind));
         }
         Ok((self.list, self.client))
     }
@@ -220,7 +220,7 @@ impl Default for Handlers {
 
 impl fmt::Debug for Handlers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handlers").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Handlers").field("topic", &self.topic).finish_non_exhaustive()
     }
 }
 
@@ -239,7 +239,7 @@ impl Client {
     /// [`Builder::start_unannounced`](super::Builder::start_unannounced).
     ///
     /// # Errors
-    /// Fails without adding any handler if one of the same kind and name exists.
+    /// Fails without adding any handler if one of the same kind and topic exists.
     ///
     /// # Cancel safety
     /// If cancelled, the handlers are added either all or not at all.

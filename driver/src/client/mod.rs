@@ -13,13 +13,13 @@ mod events;
 mod handlers;
 #[cfg(feature = "metrics")]
 mod metrics;
-mod named;
 mod note;
 mod owners;
 mod services;
 mod shutdown;
 mod stream;
 mod timers;
+mod topic;
 mod values;
 mod watch;
 
@@ -31,13 +31,13 @@ pub use self::{
     error::{ClientError, JoinError, MessageError, ShutdownError, StartError, Stopped},
     events::{Broadcasts, Events},
     handlers::Handlers,
-    named::Named,
     owners::Among,
     services::{LookupError, ServiceWatch, Services},
     shutdown::Shutdown,
     stream::{MessageStream, StreamReceiver, StreamSender},
+    topic::TopicClient,
     values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
-    watch::{Change, Live, Watch},
+    watch::{Change, Snapshot, Watch},
 };
 // Re-export everything else that applications need, so that a driver crate can expose the whole API
 // in one line.
@@ -59,9 +59,9 @@ pub use ifrit_core::{
     view::{Explanation, Readiness, State, View},
 };
 pub use ifrit_node::{
-    Broadcast, BroadcastError, Code, DownReason, Event, Evidence, Failure, Member, Name,
-    NameTooLong, Notice, OpenProblem, Problem, ProblemKind, RequestError, StreamError, Summary,
-    TagError, Tags, Unfinished, Verdict,
+    Broadcast, BroadcastError, Code, DownReason, Event, Evidence, Failure, Member, Notice,
+    OpenProblem, Problem, ProblemKind, RequestError, StreamError, Summary, TagError, Tags, Topic,
+    TopicTooLong, Unfinished, Verdict,
     pki::{Identity, PlatformToken},
 };
 
@@ -431,7 +431,7 @@ impl Client {
     /// 60 s. Any other
     /// subscription receives only subsequent events.
     pub fn events(&self) -> Events {
-        Events(self.shared.member.events.subscribe_with_backlog(Name::default()))
+        Events(self.shared.member.events.subscribe_with_backlog(Topic::default()))
     }
 
     /// Sends a request to a member and waits up to [`REQUEST_TIMEOUT`] for the response.
@@ -471,7 +471,7 @@ impl Client {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        self.default_name().request_with(to, body, timeout).await
+        self.default_topic().request_with(to, body, timeout).await
     }
 
     /// Sends the same request to several members, up to 64 at a time, and
@@ -495,7 +495,7 @@ impl Client {
         members: impl IntoIterator<Item = MemberId>,
         body: impl Into<Bytes>,
     ) -> Responses {
-        self.default_name().request_each(members, body)
+        self.default_topic().request_each(members, body)
     }
 
     /// Checks whether a member is responsive, dialling it if there is no link. The reply comes from
@@ -510,7 +510,7 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn ping(&self, to: MemberId, timeout: Duration) -> Result<(), RequestError> {
-        self.send_request(Target::Echo(to), Name::default(), Bytes::new(), timeout).await.map(drop)
+        self.send_request(Target::Echo(to), Topic::default(), Bytes::new(), timeout).await.map(drop)
     }
 
     /// Sends a request to whichever member is listening on `addr` and waits up to
@@ -539,19 +539,20 @@ impl Client {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
-        self.send_request(Target::Addr(dialable(addr)), Name::default(), body.into(), timeout).await
+        self.send_request(Target::Addr(dialable(addr)), Topic::default(), body.into(), timeout)
+            .await
     }
 
     async fn send_request(
         &self,
         to: Target,
-        name: Name,
+        topic: Topic,
         body: Bytes,
         timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
         let (reply, response) = oneshot::channel();
-        self.call(Call::Request { ticket, to, name, body, timeout, reply })
+        self.call(Call::Request { ticket, to, topic, body, timeout, reply })
             .await
             .map_err(|_| RequestError::Stopped)?;
 
@@ -599,14 +600,14 @@ impl Client {
     }
 
     /// Broadcasts `body` to all other members and returns its sequence number within the current
-    /// run and name. Each member receives the broadcast once, in send order for each name; the sender does not.
+    /// run and topic. Each member receives the broadcast once, in send order for each topic; the sender does not.
     /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes.
     ///
     /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
     /// broadcasts, and save how far it has received those of others. Broadcasts are stored in memory only, so
     /// one is lost if all members that have it stop before the others fetch it. **After a crash**, the
     /// sender's last broadcasts may be lost. A receiver that has crashed receives the broadcasts of the
-    /// last ten minutes again, back to its last clean stop and including its own; it can recognise them by author, run, name and
+    /// last ten minutes again, back to its last clean stop and including its own; it can recognise them by author, run, topic and
     /// sequence number.
     ///
     /// A member receives nothing from before its first start, unless it asks for
@@ -629,17 +630,17 @@ impl Client {
     /// This method is not cancel safe: if it is cancelled, the broadcast may still be sent, but
     /// never in part.
     pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
-        self.default_name().broadcast(body).await
+        self.default_topic().broadcast(body).await
     }
 
     /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
     ///
-    /// The first subscription or handler for a name receives all broadcasts since startup if it is
+    /// The first subscription or handler for a topic receives all broadcasts since startup if it is
     /// created within 60 s.
     /// Any other subscription receives
     /// only subsequent broadcasts.
     pub fn broadcasts(&self) -> Broadcasts {
-        self.default_name().broadcasts()
+        self.default_topic().broadcasts()
     }
 
     /// Signs application data with this member's key. Runs in the caller's task and takes about 0.1
@@ -705,7 +706,7 @@ impl Client {
         to: MemberId,
         timeout: Duration,
     ) -> Result<MessageStream, StreamError> {
-        self.default_name().open_stream_with(to, timeout).await
+        self.default_topic().open_stream_with(to, timeout).await
     }
 
     /// Installs a renewed certificate (DER) with the same id and key (R14), for use on new links

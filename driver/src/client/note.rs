@@ -13,7 +13,7 @@ impl Client {
     /// # use ifrit_driver::{Client, ClientError, Tags};
     /// # async fn ready(me: &Client) -> Result<(), ClientError> {
     /// me.set_tags([("role", "db"), ("ready", "yes")]).await?;
-    /// me.set_tags(Tags::new().name("db-1").tag("role", "db")).await
+    /// me.set_tags(Tags::new().declared_name("db-1").tag("role", "db")).await
     /// # }
     /// ```
     ///

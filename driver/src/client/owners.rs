@@ -6,7 +6,7 @@
 //! 8 bytes of SHA-256(key) XOR first 8 bytes of the id)`, big-endian, where `mix` is the SplitMix64
 //! finaliser.
 
-use super::{Client, Live, Stopped};
+use super::{Client, Snapshot, Stopped};
 use ifrit_core::MemberId;
 use ifrit_node::{Member, Node};
 use sha2::{Digest, Sha256};
@@ -152,13 +152,13 @@ impl fmt::Debug for Among {
     }
 }
 
-impl Live {
-    /// Returns the [owner](Client::owner) of `key` in this snapshot, which may be [`Live::me`].
+impl Snapshot {
+    /// Returns the [owner](Client::owner) of `key` in this snapshot, which may be [`Snapshot::me`].
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
         self.owner_among(key, |_| true)
     }
 
-    /// Like [`Live::owner`], but [among](Client::among) the members that match `filter`.
+    /// Like [`Snapshot::owner`], but [among](Client::among) the members that match `filter`.
     pub fn owner_among(
         &self,
         key: impl AsRef<[u8]>,
@@ -172,7 +172,7 @@ impl Live {
         self.owners_among(key, count, |_| true)
     }
 
-    /// Like [`Live::owners`], but [among](Client::among) the members that match `filter`.
+    /// Like [`Snapshot::owners`], but [among](Client::among) the members that match `filter`.
     pub fn owners_among(
         &self,
         key: impl AsRef<[u8]>,

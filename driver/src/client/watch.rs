@@ -20,7 +20,7 @@ use std::{
 /// A snapshot of the live members, excluding the local member, and the changes since the previous
 /// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Live {
+pub struct Snapshot {
     /// The other live members, except those that are [draining](Member::is_draining). The map is shared with the [`Watch`], which clones it only if a
     /// snapshot is still in use when the next change occurs.
     pub members: Arc<BTreeMap<MemberId, Member>>,
@@ -71,15 +71,15 @@ pub struct Watch {
 
 impl Client {
     /// Watches the live members and the state of the local member. A snapshot follows every change
-    /// to either, and therefore every change of a key's [owner](Live::owner).
+    /// to either, and therefore every change of a key's [owner](Snapshot::owner).
     ///
     /// ```
     /// # use ifrit_driver::{Change, Client, Stopped};
     /// async fn balance(me: Client) -> Result<(), Stopped> {
     ///     let mut watch = me.watch().await?;
-    ///     while let Some(live) = watch.next().await {
-    ///         println!("{} other members are live", live.members.len());
-    ///         for change in &live.changes {
+    ///     while let Some(snapshot) = watch.next().await {
+    ///         println!("{} other members are live", snapshot.members.len());
+    ///         for change in &snapshot.changes {
     ///             if let Change::Removed(member) = change {
     ///                 println!("{member}: reassigning its work");
     ///             }
@@ -139,11 +139,11 @@ impl Watch {
     ///
     /// # Cancel safety
     /// This method is cancel safe: if it is cancelled, no item is lost.
-    pub async fn next(&mut self) -> Option<Live> {
+    pub async fn next(&mut self) -> Option<Snapshot> {
         poll_fn(|cx| self.poll(cx)).await
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Live>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Snapshot>> {
         loop {
             if let Some(refresh) = &mut self.refresh {
                 let result = ready!(refresh.poll_unpin(cx));
@@ -192,9 +192,9 @@ impl Watch {
     }
 
     /// Returns the current state, with the changes since the previous snapshot.
-    fn take_snapshot(&mut self) -> Live {
+    fn take_snapshot(&mut self) -> Snapshot {
         self.is_due = false;
-        Live {
+        Snapshot {
             members: self.members.clone(),
             me: self.me.clone(),
             is_ready: self.is_ready,
@@ -260,9 +260,9 @@ impl Watch {
 }
 
 impl Stream for Watch {
-    type Item = Live;
+    type Item = Snapshot;
 
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Live>> {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Snapshot>> {
         self.poll(cx)
     }
 }

@@ -3,7 +3,7 @@
 
 use super::limits::{EVENT_BYTES_MAX, EVENTS_MAX, Limits};
 use ifrit_core::MemberId;
-use ifrit_node::{Broadcast, Event, Name};
+use ifrit_node::{Broadcast, Event, Topic};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
@@ -25,15 +25,15 @@ pub(crate) trait Publish: Clone {
     fn lagged(missed: u64, source: &Source) -> Self;
 }
 
-/// The author and name of a broadcast. Items without a source concern every name.
-type Source = Option<(MemberId, Name)>;
+/// The author and topic of a broadcast. Items without a source concern every topic.
+type Source = Option<(MemberId, Topic)>;
 
 fn author(source: &Source) -> Option<MemberId> {
     source.as_ref().map(|(author, _)| *author)
 }
 
-fn is_for(source: &Source, wanted: &Name) -> bool {
-    source.as_ref().is_none_or(|(_, name)| name == wanted)
+fn is_for(source: &Source, wanted: &Topic) -> bool {
+    source.as_ref().is_none_or(|(_, topic)| topic == wanted)
 }
 
 impl Publish for Event {
@@ -50,10 +50,11 @@ impl Publish for Event {
 
 impl Publish for Broadcast {
     fn source(&self) -> Source {
-        let (Self::Message { author, name, .. } | Self::Missed { author, name, .. }) = self else {
+        let (Self::Message { author, topic, .. } | Self::Missed { author, topic, .. }) = self
+        else {
             return None;
         };
-        Some((*author, name.clone()))
+        Some((*author, topic.clone()))
     }
 
     fn bytes(&self) -> usize {
@@ -98,7 +99,7 @@ const ITEM_COST: usize = EVENT_BYTES_MAX / EVENTS_MAX;
 /// item of the [largest source](Self::largest_source).
 #[derive(Debug)]
 struct EventQueue<T> {
-    name: Name,
+    topic: Topic,
     sources: BTreeMap<Source, SourceQueue<T>>,
     shares: Shares,
     /// The source that was served last.
@@ -119,9 +120,9 @@ struct SourceQueue<T> {
 }
 
 impl<T: Publish> EventQueue<T> {
-    fn new(name: Name, ended: bool, limits: Limits) -> Self {
+    fn new(topic: Topic, ended: bool, limits: Limits) -> Self {
         Self {
-            name,
+            topic,
             sources: BTreeMap::new(),
             shares: Shares::default(),
             served: None,
@@ -187,7 +188,7 @@ impl<T: Publish> EventQueue<T> {
     /// Returns the largest source of the author that has the largest share.
     fn largest_source(&self) -> Option<Source> {
         let &(_, largest_author) = self.shares.by_size.last()?;
-        let first_source = largest_author.map(|author| (author, Name::default()));
+        let first_source = largest_author.map(|author| (author, Topic::default()));
 
         self.sources
             .range(first_source..)
@@ -262,10 +263,10 @@ struct Subscribers<T> {
 /// The items published since startup. The event loop starts before the application can subscribe.
 #[derive(Debug)]
 struct Backlog<T> {
-    /// The items for all names.
+    /// The items for all topics.
     queue: EventQueue<T>,
-    /// The names whose first subscriber has received the backlog.
-    claimed: BTreeSet<Name>,
+    /// The topics whose first subscriber has received the backlog.
+    claimed: BTreeSet<Topic>,
 }
 
 impl<T: Publish> Publisher<T> {
@@ -277,7 +278,7 @@ impl<T: Publish> Publisher<T> {
     /// Starts retaining items for [`Publisher::subscribe_with_backlog`].
     pub(crate) fn start_backlog(&self) {
         let mut subscribers = lock(&self.subscribers);
-        let queue = EventQueue::new(Name::default(), false, subscribers.limits);
+        let queue = EventQueue::new(Topic::default(), false, subscribers.limits);
         subscribers.backlog = Some(Backlog { queue, claimed: BTreeSet::new() });
     }
 
@@ -285,21 +286,21 @@ impl<T: Publish> Publisher<T> {
         lock(&self.subscribers).backlog = None;
     }
 
-    /// Subscribes to the subsequent items for the default name.
+    /// Subscribes to the subsequent items for the default topic.
     pub(crate) fn subscribe(&self) -> Subscription<T> {
-        lock(&self.subscribers).add(Name::default())
+        lock(&self.subscribers).add(Topic::default())
     }
 
-    /// Subscribes to the items for `name`. The first such subscription also receives the backlog.
-    pub(crate) fn subscribe_with_backlog(&self, name: Name) -> Subscription<T> {
+    /// Subscribes to the items for `topic`. The first such subscription also receives the backlog.
+    pub(crate) fn subscribe_with_backlog(&self, topic: Topic) -> Subscription<T> {
         let mut subscribers = lock(&self.subscribers);
-        let subscription = subscribers.add(name.clone());
+        let subscription = subscribers.add(topic.clone());
 
         let Some(backlog) = &mut subscribers.backlog else { return subscription };
-        let is_first = backlog.claimed.insert(name.clone());
+        let is_first = backlog.claimed.insert(topic.clone());
         if is_first {
             let mut queue = lock(&subscription.0);
-            let sources = backlog.queue.sources.iter().filter(|(source, _)| is_for(source, &name));
+            let sources = backlog.queue.sources.iter().filter(|(source, _)| is_for(source, &topic));
             for (source, stored) in sources {
                 queue.source(source.clone()).missed = stored.missed;
                 for item in &stored.items {
@@ -319,7 +320,7 @@ impl<T: Publish> Publisher<T> {
 
         let source = item.source();
         subscribers.for_each_queue(|queue| {
-            if is_for(&source, &queue.name) {
+            if is_for(&source, &queue.topic) {
                 queue.push(item.clone());
             }
         });
@@ -334,8 +335,8 @@ impl<T: Publish> Publisher<T> {
 }
 
 impl<T: Publish> Subscribers<T> {
-    fn add(&mut self, name: Name) -> Subscription<T> {
-        let queue = Arc::new(Mutex::new(EventQueue::new(name, self.ended, self.limits)));
+    fn add(&mut self, topic: Topic) -> Subscription<T> {
+        let queue = Arc::new(Mutex::new(EventQueue::new(topic, self.ended, self.limits)));
         self.queues.retain(|queue| queue.strong_count() > 0);
         self.queues.push(Arc::downgrade(&queue));
         Subscription(queue)
@@ -411,7 +412,7 @@ mod tests {
                 run: 1,
                 sequence,
                 timestamp: Wall(0),
-                name: Name::default(),
+                topic: Topic::default(),
                 body: body.clone(),
             });
         }
@@ -428,37 +429,37 @@ mod tests {
         assert_eq!(broadcasts.try_next(), None);
     }
 
-    fn message(author: u8, name: &str, len: usize) -> Broadcast {
+    fn message(author: u8, topic: &str, len: usize) -> Broadcast {
         Broadcast::Message {
             author: MemberId([author; 32]),
             run: 1,
             sequence: 0,
             timestamp: Wall(0),
-            name: Name::new(name).expect("name is valid"),
+            topic: Topic::new(topic).expect("topic is valid"),
             body: vec![0; len].into(),
         }
     }
 
     #[test]
-    fn many_names_do_not_increase_an_authors_share() {
+    fn many_topics_do_not_increase_an_authors_share() {
         let publisher = Publisher::new(Limits::default());
         publisher.start_backlog();
         (0..1_000).for_each(|_| publisher.publish(&message(2, "", 1)));
         (0..2 * EVENTS_MAX)
             .for_each(|n| publisher.publish(&message(1, &format!("n{}", n % 64), 1)));
-        let broadcasts = publisher.subscribe_with_backlog(Name::default());
+        let broadcasts = publisher.subscribe_with_backlog(Topic::default());
         assert_eq!(std::iter::from_fn(|| broadcasts.try_next()).count(), 1_000);
     }
 
     #[test]
-    fn flood_displaces_and_delays_no_other_author_or_name() {
-        for (flooder, name, len) in [(1, "", 1), (1, "", 60_000), (2, "bulk", 1)] {
+    fn flood_displaces_and_delays_no_other_author_or_topic() {
+        for (flooder, topic, len) in [(1, "", 1), (1, "", 60_000), (2, "bulk", 1)] {
             let publisher = Publisher::new(Limits::default());
             publisher.start_backlog();
             publisher.publish(&message(2, "", 1));
-            let flood = message(flooder, name, len);
+            let flood = message(flooder, topic, len);
             (0..2 * EVENTS_MAX).for_each(|_| publisher.publish(&flood));
-            let broadcasts = publisher.subscribe_with_backlog(Name::default());
+            let broadcasts = publisher.subscribe_with_backlog(Topic::default());
             let first: Vec<_> = std::iter::from_fn(|| broadcasts.try_next()).take(2).collect();
             assert_eq!(first.last(), Some(&message(2, "", 1)));
             let is_gap = |it: &Broadcast| matches!(it, Broadcast::Lagged { author, .. } if *author == Some(MemberId([1; 32])));
@@ -490,10 +491,10 @@ mod tests {
                 assert!(lock(&publisher.subscribers).queues.is_empty());
             }
             assert_eq!(
-                publisher.subscribe_with_backlog(Name::default()).try_next(),
+                publisher.subscribe_with_backlog(Topic::default()).try_next(),
                 (!is_late).then_some(NOTICE)
             );
-            assert_eq!(publisher.subscribe_with_backlog(Name::default()).try_next(), None);
+            assert_eq!(publisher.subscribe_with_backlog(Topic::default()).try_next(), None);
         }
     }
 

@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::MemberId;
 use ifrit_node::{
-    Code, Failure, Name,
+    Code, Failure, Topic,
     internals::{Budget, RoundRobin},
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -20,20 +20,20 @@ use std::{collections::BTreeMap, time::Duration};
 pub(super) struct Job {
     pub(super) id: JobId,
     /// The topic of a request, or `None` for gossip.
-    pub(super) name: Option<Name>,
+    pub(super) topic: Option<Topic>,
     pub(super) handler: AsyncFn<Message, HandlerResult>,
     pub(super) message: Message,
 }
 
 /// The topic and the sender of a job.
-type Source = (Option<Name>, MemberId);
+type Source = (Option<Topic>, MemberId);
 
 pub(super) struct HandlerPool {
     timeout: Duration,
     jobs: BTreeMap<JobId, (Source, JobState)>,
     /// The jobs that have a task. A cancelled job keeps its slot until its task has ended; otherwise a peer
     /// could pile up tasks on a busy runtime by cancelling each request.
-    slots: Budget<Option<Name>, MemberId>,
+    slots: Budget<Option<Topic>, MemberId>,
     /// The node bounds these, because it counts a request until it is answered or cancelled.
     waiting: RoundRobin<Source, JobId>,
 }
@@ -63,7 +63,7 @@ impl HandlerPool {
     /// Starts a job as soon as its topic and sender have a share of the limit.
     pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) {
         let (peer, _) = &job.message;
-        let source = (job.name.clone(), peer.id);
+        let source = (job.topic.clone(), peer.id);
 
         if self.admits(&source) && self.waiting.first_of(&source).is_none() {
             self.spawn(tasks, source, job);
@@ -76,8 +76,8 @@ impl HandlerPool {
         }
     }
 
-    fn admits(&self, (name, from): &Source) -> bool {
-        self.slots.admits(name, from)
+    fn admits(&self, (topic, from): &Source) -> bool {
+        self.slots.admits(topic, from)
     }
 
     /// Starts as many of one source's waiting jobs as its share allows.
@@ -143,7 +143,7 @@ impl HandlerPool {
 
         while !self.slots.is_full()
             && let Some((_, id)) =
-                self.waiting.next_admitted(|(name, from)| self.slots.admits(name, from))
+                self.waiting.next_admitted(|(topic, from)| self.slots.admits(topic, from))
         {
             self.resume(tasks, id);
         }
@@ -169,10 +169,10 @@ mod tests {
         JobId::Request(ifrit_node::RequestToken(id))
     }
 
-    fn stuck(id: u64, name: &str, from: u8) -> Job {
+    fn stuck(id: u64, topic: &str, from: u8) -> Job {
         Job {
             id: request(id),
-            name: Name::new(name).ok(),
+            topic: Topic::new(topic).ok(),
             handler: Arc::new(|_| pending().boxed()),
             message: (peer(MemberId([from; 32])), Bytes::new()),
         }
@@ -189,7 +189,7 @@ mod tests {
     fn call_now(handler: AsyncFn<Message, HandlerResult>) -> HandlerResult {
         let (tasks, results) = Tasks::immediate();
         let job =
-            Job { id: JobId::Reply(0), name: None, handler, message: (peer(PEER), "hi".into()) };
+            Job { id: JobId::Reply(0), topic: None, handler, message: (peer(PEER), "hi".into()) };
         let mut pool = HandlerPool::new(Limits::default());
         pool.start(&tasks, job);
         let Ok(TaskResult::Responded { response, .. }) = results.try_recv() else {
@@ -271,14 +271,14 @@ mod tests {
         let (tasks, _results) = Tasks::immediate();
         let mut pool = pool(800);
         let mut ids = 0..;
-        for (name, from) in
-            ["a", "b", "c"].into_iter().flat_map(|name| (0..20).map(move |from| (name, from)))
+        for (topic, from) in
+            ["a", "b", "c"].into_iter().flat_map(|topic| (0..20).map(move |from| (topic, from)))
         {
             let first = ids.start;
             for id in ids.by_ref().take(300) {
-                pool.start(&tasks, stuck(id, name, from));
+                pool.start(&tasks, stuck(id, topic, from));
             }
-            assert!(is_running(&pool, first), "member {from} should get a handler for {name}");
+            assert!(is_running(&pool, first), "member {from} should get a handler for {topic}");
         }
     }
 }

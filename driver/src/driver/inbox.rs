@@ -7,8 +7,8 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
 use ifrit_node::{
-    Broadcast, BroadcastError, CaResponse, Code, Event, Failure, Name, NameTooLong, Node,
-    RequestError, RequestToken, Save, StreamError, StreamId, Target, Unfinished,
+    Broadcast, BroadcastError, CaResponse, Code, Event, Failure, Node, RequestError, RequestToken,
+    Save, StreamError, StreamId, Target, Topic, TopicTooLong, Unfinished,
 };
 use std::{
     collections::VecDeque,
@@ -46,7 +46,7 @@ pub(crate) enum Call {
     Request {
         ticket: Ticket,
         to: Target,
-        name: Name,
+        topic: Topic,
         body: Bytes,
         timeout: Duration,
         reply: RequestReply,
@@ -54,12 +54,12 @@ pub(crate) enum Call {
     Cancel(Ticket),
     OpenStream {
         to: MemberId,
-        name: Name,
+        topic: Topic,
         timeout: Duration,
         reply: StreamReply<StreamHalves>,
     },
     Send(MemberId, Bytes, MessageReply),
-    Broadcast(Name, Bytes, BroadcastReply),
+    Broadcast(Topic, Bytes, BroadcastReply),
     Register(Vec<Registration>, oneshot::Sender<Result<(), HandlerError>>),
     /// Evaluates a condition after each notification and at the given interval.
     WaitFor(Condition, Duration, oneshot::Sender<()>),
@@ -97,9 +97,9 @@ pub(crate) type Message = (Peer, Bytes);
 /// An application handler, and what it handles.
 #[derive(Clone)]
 pub(crate) enum Registration {
-    Request(Name, AsyncFn<Message, HandlerResult>),
-    Stream(Name, StreamHandler),
-    Broadcast(Name, AsyncFn<Broadcast>),
+    Request(Topic, AsyncFn<Message, HandlerResult>),
+    Stream(Topic, StreamHandler),
+    Broadcast(Topic, AsyncFn<Broadcast>),
     Message(AsyncFn<Message>),
     Gossip(AsyncFn<Message, HandlerResult>),
     GossipReply(AsyncFn<Message, HandlerResult>),
@@ -109,22 +109,22 @@ pub(crate) enum Registration {
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandlerError {
-    /// There is already a handler of this kind for this name.
+    /// There is already a handler of this kind for this topic.
     #[error(
-        "duplicate {kind} handler for {name}: give each component its own name with `Handlers::named`"
+        "duplicate {kind} handler for {topic}: give each component its own topic with `Handlers::for_topic`"
     )]
     Duplicate {
         /// The kind of handler, such as `request`.
         kind: &'static str,
-        /// The name.
-        name: Name,
+        /// The topic.
+        topic: Topic,
     },
-    /// Messages and gossip are not addressed to a name.
-    #[error("a {0} handler cannot have a name: register it with `Handlers::new`")]
-    CannotBeNamed(&'static str),
-    /// The name is too long.
+    /// Messages and gossip are not addressed to a topic.
+    #[error("a {0} handler cannot have a topic: register it with `Handlers::new`")]
+    NeedsDefaultTopic(&'static str),
+    /// The topic is too long.
     #[error(transparent)]
-    Name(#[from] NameTooLong),
+    Topic(#[from] TopicTooLong),
     /// The member has stopped.
     #[error("the member has stopped: start a new one")]
     Stopped,
@@ -196,15 +196,15 @@ pub(crate) enum TaskResult {
     Stream(StreamId, StreamCall),
     StreamHandled {
         from: MemberId,
-        name: Name,
+        topic: Topic,
     },
     /// A handler has ended. `response` is `None` if it was cancelled.
     Responded {
         id: JobId,
         response: Option<HandlerResult>,
     },
-    /// The handler for the broadcasts to this name has emptied its queue.
-    BroadcastsHandled(Name),
+    /// The handler for the broadcasts to this topic has emptied its queue.
+    BroadcastsHandled(Topic),
     MessagesHandled,
     /// The application's runtime has shut down.
     RuntimeGone,

@@ -78,8 +78,8 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
-    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Name, Node, NodeEvent, Output,
-    Problem, ProblemKind, RequestError, StreamError, Unfinished,
+    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Node, NodeEvent, Output,
+    Problem, ProblemKind, RequestError, StreamError, Topic, Unfinished,
 };
 use std::{
     pin::Pin,
@@ -542,9 +542,9 @@ impl<R: Runtime> Driver<R> {
                 self.events.publish(&event);
             }
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
-            NodeEvent::Request { token, from, name, body } => {
-                let handler = self.registry.requests.get(&name).cloned();
-                self.start_handler(now, JobId::Request(token), handler, Some(name), from, body);
+            NodeEvent::Request { token, from, topic, body } => {
+                let handler = self.registry.requests.get(&topic).cloned();
+                self.start_handler(now, JobId::Request(token), handler, Some(topic), from, body);
             }
             NodeEvent::Cancelled { token } => self.handlers.cancel(JobId::Request(token)),
             NodeEvent::Gossip { token, from, content } => {
@@ -585,18 +585,18 @@ impl<R: Runtime> Driver<R> {
         now: Now,
         id: JobId,
         handler: Option<AsyncFn<Message, HandlerResult>>,
-        name: Option<Name>,
+        topic: Option<Topic>,
         from: MemberId,
         body: Bytes,
     ) {
         let Some(handler) = handler else {
-            let text = format!("no handler is registered for {}", name.unwrap_or_default());
+            let text = format!("no handler is registered for {}", topic.unwrap_or_default());
             self.respond(now, id, Err(Failure::new(Code::NoHandler, text)));
             return;
         };
 
         let message = (Peer::new(from, &self.node), body);
-        self.handlers.start(&self.tasks, Job { id, name, handler, message });
+        self.handlers.start(&self.tasks, Job { id, topic, handler, message });
     }
 
     fn respond(&mut self, now: Now, id: JobId, response: HandlerResult) {
@@ -641,7 +641,7 @@ impl<R: Runtime> Driver<R> {
                 self.feed(now, Input::Resolved { seed, addrs });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
-            TaskResult::StreamHandled { from, name } => self.mux.handler_returned(&from, &name),
+            TaskResult::StreamHandled { from, topic } => self.mux.handler_returned(&from, &topic),
             TaskResult::CaResponded(response) => self.feed(now, Input::Ca(response)),
             TaskResult::Responded { id, response } => {
                 self.handlers.on_finished(&self.tasks, id);
@@ -649,10 +649,10 @@ impl<R: Runtime> Driver<R> {
                     self.respond(now, id, response);
                 }
             }
-            TaskResult::BroadcastsHandled(name) => {
-                if let Some(worker) = self.registry.broadcasts.get_mut(&name) {
+            TaskResult::BroadcastsHandled(topic) => {
+                if let Some(worker) = self.registry.broadcasts.get_mut(&topic) {
                     worker.on_idle();
-                    worker.run(&name, &self.tasks);
+                    worker.run(&topic, &self.tasks);
                 }
             }
             TaskResult::MessagesHandled => {
@@ -692,8 +692,8 @@ impl<R: Runtime> Driver<R> {
             }
             // Dropping the reply channel reports that the member has stopped.
             Call::Send(..) | Call::Broadcast(..) if self.is_winding_down() => {}
-            Call::Request { ticket, to, name, body, timeout, reply } => {
-                let id = self.node.requests(now).send_named(to, name, body, timeout);
+            Call::Request { ticket, to, topic, body, timeout, reply } => {
+                let id = self.node.requests(now).send_on_topic(to, topic, body, timeout);
                 self.requests.add(id, ticket, reply);
             }
             Call::Cancel(ticket) => {
@@ -701,12 +701,12 @@ impl<R: Runtime> Driver<R> {
                     self.node.requests(now).cancel(id);
                 }
             }
-            Call::OpenStream { to, name, timeout, reply } => {
-                self.mux.open(now, &mut self.node, to, name, timeout, reply)
+            Call::OpenStream { to, topic, timeout, reply } => {
+                self.mux.open(now, &mut self.node, to, topic, timeout, reply)
             }
             Call::Send(to, body, reply) => self.messages.send(now, &mut self.node, to, body, reply),
-            Call::Broadcast(name, body, done) => {
-                self.pending_broadcasts.add(name, body, done);
+            Call::Broadcast(topic, body, done) => {
+                self.pending_broadcasts.add(topic, body, done);
                 self.pending_broadcasts.send(now, &mut self.node);
             }
             Call::Register(handlers, done) => {

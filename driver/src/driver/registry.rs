@@ -1,4 +1,4 @@
-//! The application's handlers, by kind and name.
+//! The application's handlers, by kind and topic.
 
 use super::{
     events::Publisher,
@@ -7,15 +7,15 @@ use super::{
     tasks::Tasks,
     workers::{BroadcastWorker, MessageWorker},
 };
-use ifrit_node::{Broadcast, Name};
+use ifrit_node::{Broadcast, Topic};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(crate) struct Registry {
     taken: BTreeSet<Key>,
-    pub(super) requests: BTreeMap<Name, AsyncFn<Message, HandlerResult>>,
-    pub(super) streams: BTreeMap<Name, StreamHandler>,
-    pub(super) broadcasts: BTreeMap<Name, BroadcastWorker>,
+    pub(super) requests: BTreeMap<Topic, AsyncFn<Message, HandlerResult>>,
+    pub(super) streams: BTreeMap<Topic, StreamHandler>,
+    pub(super) broadcasts: BTreeMap<Topic, BroadcastWorker>,
     pub(super) messages: Option<MessageWorker>,
     pub(super) gossip: Option<AsyncFn<Message, HandlerResult>>,
     pub(super) gossip_reply: Option<AsyncFn<Message, HandlerResult>>,
@@ -31,7 +31,7 @@ impl Registry {
         let mut keys = BTreeSet::new();
         for key in handlers.iter().map(Key::of) {
             if self.taken.contains(&key) || keys.contains(&key) {
-                return Err(HandlerError::Duplicate { kind: key.kind, name: key.name });
+                return Err(HandlerError::Duplicate { kind: key.kind, topic: key.topic });
             }
             keys.insert(key);
         }
@@ -39,11 +39,11 @@ impl Registry {
 
         for handler in handlers.iter().cloned() {
             match handler {
-                Registration::Request(name, handler) => _ = self.requests.insert(name, handler),
-                Registration::Stream(name, handler) => _ = self.streams.insert(name, handler),
-                Registration::Broadcast(name, handler) => {
-                    let queue = broadcasts.subscribe_with_backlog(name.clone());
-                    self.broadcasts.insert(name, BroadcastWorker::new(handler, queue));
+                Registration::Request(topic, handler) => _ = self.requests.insert(topic, handler),
+                Registration::Stream(topic, handler) => _ = self.streams.insert(topic, handler),
+                Registration::Broadcast(topic, handler) => {
+                    let queue = broadcasts.subscribe_with_backlog(topic.clone());
+                    self.broadcasts.insert(topic, BroadcastWorker::new(handler, queue));
                 }
                 Registration::Message(handler) => self.messages = Some(MessageWorker::new(handler)),
                 Registration::Gossip(handler) => self.gossip = Some(handler),
@@ -55,8 +55,8 @@ impl Registry {
 
     /// Starts the broadcast handlers that have input and are idle.
     pub(super) fn run_broadcast_handlers<R: Runtime>(&mut self, tasks: &Tasks<R>) {
-        for (name, worker) in &mut self.broadcasts {
-            worker.run(name, tasks);
+        for (topic, worker) in &mut self.broadcasts {
+            worker.run(topic, tasks);
         }
     }
 
@@ -71,19 +71,19 @@ impl Registry {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     kind: &'static str,
-    name: Name,
+    topic: Topic,
 }
 
 impl Key {
     fn of(handler: &Registration) -> Self {
-        let (kind, name) = match handler {
-            Registration::Request(name, _) => ("request", name.clone()),
-            Registration::Stream(name, _) => ("stream", name.clone()),
-            Registration::Broadcast(name, _) => ("broadcast", name.clone()),
-            Registration::Message(_) => ("message", Name::default()),
-            Registration::Gossip(_) => ("gossip", Name::default()),
-            Registration::GossipReply(_) => ("gossip reply", Name::default()),
+        let (kind, topic) = match handler {
+            Registration::Request(topic, _) => ("request", topic.clone()),
+            Registration::Stream(topic, _) => ("stream", topic.clone()),
+            Registration::Broadcast(topic, _) => ("broadcast", topic.clone()),
+            Registration::Message(_) => ("message", Topic::default()),
+            Registration::Gossip(_) => ("gossip", Topic::default()),
+            Registration::GossipReply(_) => ("gossip reply", Topic::default()),
         };
-        Self { kind, name }
+        Self { kind, topic }
     }
 }

@@ -15,7 +15,7 @@ use async_channel::Sender;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Now};
 use ifrit_node::{
-    Code, Name, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId,
+    Code, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId, Topic,
     internals::{Budget, STREAMS_TOTAL},
 };
 use std::{
@@ -159,7 +159,7 @@ async fn handle(handler: StreamHandler, peer: Peer, halves: StreamHalves) {
 /// All message streams of one member.
 pub(crate) struct StreamMux {
     /// The running handlers, which may outlive their streams.
-    running: Budget<MemberId, Name>,
+    running: Budget<MemberId, Topic>,
     opening: BTreeMap<StreamId, (MemberId, StreamReply<StreamHalves>)>,
     streams: BTreeMap<StreamId, Waiters>,
     results: Sender<TaskResult>,
@@ -181,11 +181,11 @@ impl StreamMux {
         now: Now,
         node: &mut Node,
         to: MemberId,
-        name: Name,
+        topic: Topic,
         timeout: Duration,
         reply: StreamReply<StreamHalves>,
     ) {
-        let id = node.open_named_stream(now, to, name, timeout);
+        let id = node.open_stream_on_topic(now, to, topic, timeout);
         self.opening.insert(id, (to, reply));
     }
 
@@ -253,10 +253,10 @@ impl StreamMux {
                 // If the caller was dropped, the halves are dropped too, which releases the stream.
                 _ = reply.send(halves);
             }
-            StreamEvent::Incoming { id, from, name } => {
-                let handler = registry.streams.get(&name);
+            StreamEvent::Incoming { id, from, topic } => {
+                let handler = registry.streams.get(&topic);
                 let peer = Peer::new(from, node);
-                if let Err(code) = self.accept(tasks, handler, id, peer, name) {
+                if let Err(code) = self.accept(tasks, handler, id, peer, topic) {
                     let mut stream = node.stream(now, id);
                     stream.reset(code);
                     stream.stop(code);
@@ -311,21 +311,21 @@ impl StreamMux {
         handler: Option<&StreamHandler>,
         id: StreamId,
         peer: Peer,
-        name: Name,
+        topic: Topic,
     ) -> Result<(), Code> {
         let from = peer.id;
         let handler = handler.cloned().ok_or(Code::NoHandler)?;
-        if !self.running.admits(&from, &name) {
+        if !self.running.admits(&from, &topic) {
             return Err(Code::Busy);
         }
-        self.running.take(&from, &name, 1);
+        self.running.take(&from, &topic, 1);
 
         let stream = self.register(id, from, true);
-        spawn(tasks, handle(handler, peer, stream), TaskResult::StreamHandled { from, name });
+        spawn(tasks, handle(handler, peer, stream), TaskResult::StreamHandled { from, topic });
         Ok(())
     }
 
-    pub(crate) fn handler_returned(&mut self, from: &MemberId, name: &Name) {
-        self.running.release(from, name, 1);
+    pub(crate) fn handler_returned(&mut self, from: &MemberId, topic: &Topic) {
+        self.running.release(from, topic, 1);
     }
 }

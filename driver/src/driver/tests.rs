@@ -140,7 +140,7 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     let request = Call::Request {
         ticket: 0,
         to: Target::Addr(PEER),
-        name: Name::default(),
+        topic: Topic::default(),
         body: vec![7; 1000].into(),
         timeout: Duration::MAX,
         reply,
@@ -228,8 +228,8 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
 
     let (reply, _response) = oneshot::channel();
     let to = Target::Addr(PEER);
-    let (name, body) = Default::default();
-    let request = Call::Request { ticket: 0, to, name, body, timeout: Duration::MAX, reply };
+    let (topic, body) = Default::default();
+    let request = Call::Request { ticket: 0, to, topic, body, timeout: Duration::MAX, reply };
     assert!(calls.try_send(request).is_ok());
     for _ in 0..100 {
         driver.turn(WakeReason::Ready);

@@ -4,7 +4,7 @@ use super::inbox::{BroadcastReply, Condition, MessageReply, RequestReply, Ticket
 use bytes::Bytes;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
-use ifrit_node::{BroadcastError, Name, Node, RequestError, RequestId, internals::RoundRobin};
+use ifrit_node::{BroadcastError, Node, RequestError, RequestId, Topic, internals::RoundRobin};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -221,7 +221,7 @@ impl Conditions {
 /// Callers whose broadcasts wait until the local member may send again. Topics take turns.
 #[derive(Default)]
 pub(crate) struct PendingBroadcasts {
-    order: RoundRobin<Name, u64>,
+    order: RoundRobin<Topic, u64>,
     queued: BTreeMap<u64, QueuedBroadcast>,
     next: u64,
     /// Number of broadcasts at which those whose callers were dropped are next removed.
@@ -231,19 +231,19 @@ pub(crate) struct PendingBroadcasts {
 }
 
 struct QueuedBroadcast {
-    name: Name,
+    topic: Topic,
     body: Bytes,
     done: BroadcastReply,
 }
 
 impl PendingBroadcasts {
-    pub(crate) fn add(&mut self, name: Name, body: Bytes, done: BroadcastReply) {
+    pub(crate) fn add(&mut self, topic: Topic, body: Bytes, done: BroadcastReply) {
         // Waiting for the queue to double keeps the cost per broadcast constant.
         if self.queued.len() >= self.purge_at {
             self.queued.retain(|id, queued| {
                 let is_dropped = queued.done.is_canceled();
                 if is_dropped {
-                    self.order.remove(&queued.name, *id);
+                    self.order.remove(&queued.topic, *id);
                 }
                 !is_dropped
             });
@@ -251,8 +251,8 @@ impl PendingBroadcasts {
         }
 
         self.next += 1;
-        self.order.push(name.clone(), self.next);
-        self.queued.insert(self.next, QueuedBroadcast { name, body, done });
+        self.order.push(topic.clone(), self.next);
+        self.queued.insert(self.next, QueuedBroadcast { topic, body, done });
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -273,7 +273,7 @@ impl PendingBroadcasts {
 
         while let Some((id, queued)) = self.take_next() {
             if !queued.done.is_canceled() {
-                let result = node.broadcast_named(now, &queued.name, &queued.body);
+                let result = node.broadcast_on_topic(now, &queued.topic, &queued.body);
                 if let Err(BroadcastError::Busy { wait }) = result {
                     self.due = Some(now.mono + wait);
                     self.queued.insert(id, queued);
@@ -282,8 +282,8 @@ impl PendingBroadcasts {
                 _ = queued.done.send(result);
             }
 
-            self.order.remove(&queued.name, id);
-            self.order.end_turn(&queued.name);
+            self.order.remove(&queued.topic, id);
+            self.order.end_turn(&queued.topic);
         }
     }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::{Inbox, internals::MESSAGE_OVERHEAD};
-use ifrit_node::{Broadcast, Name};
+use ifrit_node::{Broadcast, Topic};
 use std::{future::Future, panic::AssertUnwindSafe};
 
 /// Bytes of messages queued for the handler at which the inbox is paused. Resuming adds at most one
@@ -39,7 +39,7 @@ impl BroadcastWorker {
     }
 
     /// Starts a task if there are broadcasts and no task is running.
-    pub(super) fn run<R: Runtime>(&mut self, name: &Name, tasks: &Tasks<R>) {
+    pub(super) fn run<R: Runtime>(&mut self, topic: &Topic, tasks: &Tasks<R>) {
         if self.is_running || self.queue.len() == 0 {
             return;
         }
@@ -48,7 +48,7 @@ impl BroadcastWorker {
         let queue = self.queue.clone();
         let broadcasts = std::iter::from_fn(move || queue.try_next());
         let handling = handle_each(self.handler.clone(), broadcasts);
-        spawn(tasks, handling, TaskResult::BroadcastsHandled(name.clone()));
+        spawn(tasks, handling, TaskResult::BroadcastsHandled(topic.clone()));
     }
 }
 

@@ -266,10 +266,12 @@ pub enum BroadcastError {
         /// The size limit in bytes.
         limit: usize,
     },
-    /// This member has broadcast to too many different names since it started.
-    #[error("cannot broadcast to more than {limit} names: put the topic in the body instead")]
-    TooManyNames {
-        /// Maximum number of names.
+    /// This member has broadcast to too many different topics since it started.
+    #[error(
+        "cannot broadcast to more than {limit} topics: use fewer, and distinguish the messages by their bodies"
+    )]
+    TooManyTopics {
+        /// Maximum number of topics.
         limit: usize,
     },
     /// The broadcast would exceed the per-author rate limit that other members enforce

@@ -1,7 +1,7 @@
 //! Events for the application.
 
 use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
-use crate::types::{event::Event, name::Name};
+use crate::types::{event::Event, topic::Topic};
 use bytes::Bytes;
 use ifrit_core::{MemberId, SendError, Wall};
 
@@ -26,8 +26,8 @@ pub enum NodeEvent {
         token: RequestToken,
         /// The authenticated requester.
         from: MemberId,
-        /// The name to which the request is addressed.
-        name: Name,
+        /// The topic to which the request is addressed.
+        topic: Topic,
         /// The request body.
         body: Bytes,
     },
@@ -95,8 +95,8 @@ pub enum StreamEvent {
         id: StreamId,
         /// The authenticated peer.
         from: MemberId,
-        /// The name to which the stream is addressed.
-        name: Name,
+        /// The topic to which the stream is addressed.
+        topic: Topic,
     },
     /// [`Stream::recv`](crate::Stream::recv) may make progress again.
     Readable {
@@ -136,18 +136,18 @@ pub enum StreamEvent {
 #[non_exhaustive]
 pub enum Broadcast {
     /// The next message from an author. Messages are delivered exactly once, and in order within a
-    /// run and name.
+    /// run and topic.
     Message {
         /// The message's author, whose signature has been verified.
         author: MemberId,
         /// The author's run. Later runs have higher numbers.
         run: u64,
-        /// The sequence number within the run and name, starting at 0.
+        /// The sequence number within the run and topic, starting at 0.
         sequence: u64,
         /// Time at which it was sent, by the author's clock.
         timestamp: Wall,
-        /// The name to which the message is addressed.
-        name: Name,
+        /// The topic to which the message is addressed.
+        topic: Topic,
         /// The message body.
         body: Bytes,
     },
@@ -157,8 +157,8 @@ pub enum Broadcast {
         author: MemberId,
         /// The author's run.
         run: u64,
-        /// The name to which they were addressed.
-        name: Name,
+        /// The topic to which they were addressed.
+        topic: Topic,
         /// The first missed sequence number.
         from: u64,
         /// The end of the missed range (exclusive).

@@ -53,7 +53,7 @@ use crate::{
     },
     limits::*,
     transport::{LinkEvent, LinkKey, Read, Reset, StreamKey, Transport},
-    types::name::Name,
+    types::topic::Topic,
 };
 use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono, Now};
@@ -308,21 +308,26 @@ impl<'a> Session<'a> {
     }
 
     /// Opens a message stream. Exactly one [`StreamEvent::Connected`] follows.
-    pub(crate) fn open_stream(&mut self, to: MemberId, name: Name, timeout: Duration) -> StreamId {
+    pub(crate) fn open_stream(
+        &mut self,
+        to: MemberId,
+        topic: Topic,
+        timeout: Duration,
+    ) -> StreamId {
         if to == self.io.transport.me() && !self.parts.is_closed {
-            return self.parts.local_streams.open(to, name, self.io.events);
+            return self.parts.local_streams.open(to, topic, self.io.events);
         }
 
-        let id = self.parts.messages.open(to, name, timeout, self.parts.is_closed, &mut self.io);
+        let id = self.parts.messages.open(to, topic, timeout, self.parts.is_closed, &mut self.io);
         self.open_ready();
         id
     }
 
-    pub(crate) fn broadcast(&mut self, name: &Name, body: &[u8]) -> Result<u64, BroadcastError> {
+    pub(crate) fn broadcast(&mut self, topic: &Topic, body: &[u8]) -> Result<u64, BroadcastError> {
         if self.parts.is_closed {
             return Err(BroadcastError::Stopped);
         }
-        self.parts.relay.publish(&mut self.io, name, body)
+        self.parts.relay.publish(&mut self.io, topic, body)
     }
 
     /// Starts a turn: handles expired timers and resumes the streams deferred when the previous

@@ -1,6 +1,6 @@
 //! Stream types, which are identified by the first byte of a stream.
 
-use crate::types::{flow::Flow, name::Name};
+use crate::types::{flow::Flow, topic::Topic};
 use bytes::Bytes;
 
 /// A request and its response.
@@ -25,8 +25,8 @@ pub(super) const REPLY_TOO_LARGE: u8 = 2;
 /// Byte that precedes the response to a request that waits: the body may follow.
 pub(super) const REPLY_CONTINUE: u8 = 3;
 
-/// Flag in a stream type. The type is followed by a length (u8) and a name.
-const FLAG_NAMED: u8 = 0x80;
+/// Flag in a stream type. The type is followed by a length (u8) and a topic.
+const FLAG_TOPIC: u8 = 0x80;
 /// Flag in the length of a request's body. The body follows only after [`REPLY_CONTINUE`].
 const FLAG_WAITS: u32 = 1 << 31;
 
@@ -47,15 +47,15 @@ impl Header {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let Flow { stream_type, name } = &self.flow;
-        let name = name.as_str().as_bytes();
+        let Flow { stream_type, topic } = &self.flow;
+        let topic = topic.as_str().as_bytes();
 
-        let mut header = Vec::with_capacity(6 + name.len());
-        if name.is_empty() {
+        let mut header = Vec::with_capacity(6 + topic.len());
+        if topic.is_empty() {
             header.push(*stream_type);
         } else {
-            header.extend([stream_type | FLAG_NAMED, name.len() as u8]);
-            header.extend(name);
+            header.extend([stream_type | FLAG_TOPIC, topic.len() as u8]);
+            header.extend(topic);
         }
 
         if is_request(*stream_type) {
@@ -68,27 +68,27 @@ impl Header {
     /// Returns the number of bytes to read next to complete `header`.
     pub(super) fn missing(header: &[u8]) -> usize {
         let (first, start) = match *header {
-            [first, ..] if first & FLAG_NAMED == 0 => (first, 1),
+            [first, ..] if first & FLAG_TOPIC == 0 => (first, 1),
             [] | [_] => return 1,
-            [first, len, ..] => (first & !FLAG_NAMED, 2 + usize::from(len)),
+            [first, len, ..] => (first & !FLAG_TOPIC, 2 + usize::from(len)),
         };
 
         let len = if is_request(first) { start + 4 } else { start };
         len - header.len()
     }
 
-    /// Decodes a complete header. Returns `None` if the name is invalid.
+    /// Decodes a complete header. Returns `None` if the topic is invalid.
     pub(super) fn parse(header: &[u8]) -> Option<Self> {
-        let stream_type = header.first()? & !FLAG_NAMED;
+        let stream_type = header.first()? & !FLAG_TOPIC;
         let (start, word) = if is_request(stream_type) {
             header.split_last_chunk().map(|(start, word)| (start, u32::from_be_bytes(*word)))?
         } else {
             (header, 0)
         };
 
-        let name = Name::new(str::from_utf8(start.get(2..).unwrap_or_default()).ok()?).ok()?;
+        let topic = Topic::new(str::from_utf8(start.get(2..).unwrap_or_default()).ok()?).ok()?;
         let len = (word & !FLAG_WAITS) as usize;
-        Some(Self { flow: Flow { stream_type, name }, len, waits: word & FLAG_WAITS != 0 })
+        Some(Self { flow: Flow { stream_type, topic }, len, waits: word & FLAG_WAITS != 0 })
     }
 }
 

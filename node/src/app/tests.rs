@@ -8,7 +8,7 @@ use super::{
     streams::encode_grant,
 };
 use crate::{
-    Name, limits::REQUEST_MAX, transport::tests::wire::assert_wire_vector, types::flow::Flow,
+    Topic, limits::REQUEST_MAX, transport::tests::wire::assert_wire_vector, types::flow::Flow,
 };
 use bytes::Bytes;
 use ifrit_core::{MemberId, records::RunId};
@@ -22,15 +22,15 @@ impl Session<'_> {
 
 #[test]
 fn stream_encodings_match_wire_md() {
-    let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015, name: [0; 8] };
+    let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015, topic: [0; 8] };
     let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
-    let header = |stream_type, name, waits| {
-        let flow = Flow { stream_type, name: Name::new(name).expect("name is valid") };
+    let header = |stream_type, topic, waits| {
+        let flow = Flow { stream_type, topic: Topic::new(topic).expect("topic is valid") };
         Header { flow, len: 5, waits }.encode()
     };
-    let request = |stream_type, name| [&header(stream_type, name, false)[..], b"hello"].concat();
+    let request = |stream_type, topic| [&header(stream_type, topic, false)[..], b"hello"].concat();
     assert_wire_vector("stream request", &request(stream_type::REQUEST, ""));
-    assert_wire_vector("stream named-request", &request(stream_type::REQUEST, "stock"));
+    assert_wire_vector("stream topic-request", &request(stream_type::REQUEST, "stock"));
     assert_wire_vector("stream gossip", &request(stream_type::GOSSIP, ""));
     assert_wire_vector("stream echo", &request(stream_type::ECHO, ""));
     assert_wire_vector("stream waiting-request", &header(stream_type::REQUEST, "", true));

@@ -95,15 +95,15 @@ pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of runs tracked per author, in case an author restarts before all members have
 /// caught up.
 pub(crate) const BROADCAST_RUNS_MAX: usize = 4;
-/// Maximum number of names to which a member broadcasts in one run. Every receiver keeps a position
+/// Maximum number of topics to which a member broadcasts in one run. Every receiver keeps a position
 /// for each.
-pub(crate) const BROADCAST_NAMES_MAX: usize = 64;
+pub(crate) const BROADCAST_TOPICS_MAX: usize = 64;
 /// Bytes of broadcasts after which the response to one request ends: a second at the maximum rate.
 pub(crate) const BROADCAST_PULL_BYTES: usize = BROADCAST_RATE as usize;
 /// Maximum bytes of broadcasts buffered out of order. Beyond this, each run buffers only its
 /// lowest broadcast.
 pub(crate) const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of broadcast offers tracked per neighbour (one per run and name). Excess offers
+/// Maximum number of broadcast offers tracked per neighbour (one per run and topic). Excess offers
 /// are dropped and requested again later.
 pub(crate) const BROADCAST_OFFERS_PER_PEER: usize = 512;
 /// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as

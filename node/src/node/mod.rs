@@ -34,7 +34,7 @@ use crate::{
     pki::verifier::RingVerifier,
     renewal::{CaRequest, CaSchedule, Contacts},
     transport::{self, Packet, provider},
-    types::{addr::own_addrs, name::Name, problems::Problems},
+    types::{addr::own_addrs, problems::Problems, topic::Topic},
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -504,18 +504,18 @@ impl Node {
     /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. If the member refuses the stream, the
     /// first send or receive fails.
     pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
-        self.open_named_stream(now, to, Name::default(), timeout)
+        self.open_stream_on_topic(now, to, Topic::default(), timeout)
     }
 
-    /// Like [`Node::open_stream`], but addressed to a name on the recipient.
-    pub fn open_named_stream(
+    /// Like [`Node::open_stream`], but addressed to a topic on the recipient.
+    pub fn open_stream_on_topic(
         &mut self,
         now: Now,
         to: MemberId,
-        name: Name,
+        topic: Topic,
         timeout: Duration,
     ) -> StreamId {
-        self.session(now).open_stream(to, name, timeout)
+        self.session(now).open_stream(to, topic, timeout)
     }
 
     /// Returns a handle to a message stream.
@@ -544,8 +544,8 @@ impl Node {
         self.app.signer().verify(id, self.view().key(id), bytes, signature)
     }
 
-    /// Broadcasts `body` to all members and returns its sequence number within this run and name. Each
-    /// member receives this member's broadcasts once and in order for each name, provided that a path of correct
+    /// Broadcasts `body` to all members and returns its sequence number within this run and topic. Each
+    /// member receives this member's broadcasts once and in order for each topic, provided that a path of correct
     /// members connects the two. Members that were partitioned or restarted receive the broadcasts
     /// that are still retained. `body` is limited to
     /// [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives no event for
@@ -555,23 +555,23 @@ impl Node {
     /// # Errors
     /// If an error is returned, nothing was sent.
     pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
-        self.broadcast_named(now, &Name::default(), body)
+        self.broadcast_on_topic(now, &Topic::default(), body)
     }
 
-    /// Like [`Node::broadcast`], but addressed to a name.
+    /// Like [`Node::broadcast`], but addressed to a topic.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
-    pub fn broadcast_named(
+    pub fn broadcast_on_topic(
         &mut self,
         now: Now,
-        name: &Name,
+        topic: &Topic,
         body: &[u8],
     ) -> Result<u64, BroadcastError> {
         if self.ca.is_leaving() {
             return Err(BroadcastError::Stopped);
         }
-        self.session(now).broadcast(name, body)
+        self.session(now).broadcast(topic, body)
     }
 
     /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per

@@ -1,6 +1,6 @@
 //! The classes of traffic that share a link fairly.
 
-use super::name::Name;
+use super::topic::Topic;
 use crate::limits::SMALL_MAX;
 use std::ops::{Index, IndexMut};
 
@@ -9,13 +9,13 @@ use std::ops::{Index, IndexMut};
 pub(crate) struct Flow {
     /// The first byte of the flow's streams, without flags.
     pub(crate) stream_type: u8,
-    pub(crate) name: Name,
+    pub(crate) topic: Topic,
 }
 
 impl Flow {
     /// Returns the flow of a stream type that has no topics.
     pub(crate) fn of_type(stream_type: u8) -> Self {
-        Self { stream_type, name: Name::default() }
+        Self { stream_type, topic: Topic::default() }
     }
 }
 

@@ -86,7 +86,7 @@ impl Member {
     /// Decodes a member of a view.
     pub fn new(member: MemberView) -> Self {
         let MemberView { id, state, is_draining, addrs, epoch, run, grant, tags, .. } = member;
-        let Tags { name: declared_name, tags } = Tags::decode(&tags).unwrap_or_default();
+        let Tags { declared_name, tags } = Tags::decode(&tags).unwrap_or_default();
         Self {
             id,
             state,

@@ -21,15 +21,15 @@ const NAME: &str = "name";
 /// ```
 /// use ifrit_node::Tags;
 ///
-/// let tags = Tags::new().name("web-1").tag("role", "db").tag("zone", "eu");
+/// let tags = Tags::new().declared_name("web-1").tag("role", "db").tag("zone", "eu");
 /// assert_eq!(Tags::decode(&tags.encode()?), Some(tags));
-/// assert!(Tags::new().name("two words").encode().is_err());
+/// assert!(Tags::new().declared_name("two words").encode().is_err());
 /// # Ok::<(), ifrit_node::TagError>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tags {
     /// The name. It does not prove identity, since another member may use the same name.
-    pub name: Option<String>,
+    pub declared_name: Option<String>,
     /// The tags by key.
     pub tags: BTreeMap<String, String>,
 }
@@ -66,8 +66,8 @@ impl Tags {
 
     /// Sets the name.
     #[must_use]
-    pub fn name(mut self, name: impl Into<String>) -> Self {
-        self.name = Some(name.into());
+    pub fn declared_name(mut self, name: impl Into<String>) -> Self {
+        self.declared_name = Some(name.into());
         self
     }
 
@@ -89,7 +89,7 @@ impl Tags {
     /// Fails if the name or a tag is invalid, or if their combined size exceeds the limit.
     pub fn encode(&self) -> Result<Vec<u8>, TagError> {
         let mut text = String::new();
-        if let Some(name) = &self.name {
+        if let Some(name) = &self.declared_name {
             if !is_member_name(name) {
                 return Err(TagError::Name(name.clone()));
             }
@@ -118,8 +118,8 @@ impl Tags {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
         let mut tags = text.lines().map(decode_line).collect::<Option<BTreeMap<_, _>>>()?;
-        let name = tags.remove(NAME);
-        Some(Self { name, tags })
+        let declared_name = tags.remove(NAME);
+        Some(Self { declared_name, tags })
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn tags_round_trip() {
-        let tags = Tags::new().name("web-1").tag("role", "db").tag("zone", "eu=west");
+        let tags = Tags::new().declared_name("web-1").tag("role", "db").tag("zone", "eu=west");
         assert_eq!(Tags::decode(&tags.encode().expect("tags should be valid")), Some(tags.clone()));
         assert!(tags.has("zone", "eu=west") && !tags.has("role", "web") && !tags.has("rack", ""));
         assert_eq!(Tags::decode(b""), Some(Tags::new()));
@@ -216,7 +216,7 @@ mod tests {
             "w\u{435}b-1",
             "<b>",
         ] {
-            assert!(Tags::new().name(invalid).encode().is_err(), "{invalid:?}");
+            assert!(Tags::new().declared_name(invalid).encode().is_err(), "{invalid:?}");
             assert_eq!(Tags::decode(format!("name={invalid}\n").as_bytes()), None, "{invalid:?}");
         }
         for invalid in ["db zone=eu", "db\u{a0}", "\u{202e}bd"] {

@@ -96,7 +96,7 @@ fn check_broadcast(bytes: &[u8]) {
         message.run_id(),
         message.sequence(),
         message.at(),
-        (message.name(), message.bytes()),
+        (message.topic(), message.bytes()),
         |_| signature,
     );
     assert_eq!(rebuilt.signed().bytes(), bytes);

@@ -37,7 +37,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
     let ((started, has_started), (release, released)) = (bounded(1), bounded::<()>(1));
-    let handlers = Handlers::named("slow").on_request(move |_, _| {
+    let handlers = Handlers::for_topic("slow").on_request(move |_, _| {
         let (started, released) = (started.clone(), released.clone());
         async move {
             _ = started.send(()).await;
@@ -46,7 +46,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
         }
     });
     server.register(handlers).await.expect("name is free");
-    let (id, slow) = (server.id(), client.named("slow").expect("name is valid"));
+    let (id, slow) = (server.id(), client.topic("slow").expect("name is valid"));
     let leave = async {
         has_started.recv().await.expect("handler starts");
         let release_when_draining = async {

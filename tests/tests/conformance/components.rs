@@ -12,11 +12,11 @@ use ifrit_driver::{
 };
 use std::{net::UdpSocket, time::Duration};
 
-/// Returns handlers for `name` that respond with the name.
-fn component(name: &'static str) -> Handlers {
-    Handlers::named(name).on_request(move |_, _| async move { Ok(name) }).on_stream(
+/// Returns handlers for `topic` that respond with the topic.
+fn component(topic: &'static str) -> Handlers {
+    Handlers::for_topic(topic).on_request(move |_, _| async move { Ok(topic) }).on_stream(
         move |_, mut stream| async move {
-            stream.send(name).await?;
+            stream.send(topic).await?;
             Ok(stream.finish().await?)
         },
     )
@@ -27,18 +27,18 @@ pub(crate) async fn requests_and_streams_reach_the_named_handler<D: Driver>() {
     let peer = cluster.add::<D>(|builder| builder).await;
     let server = cluster.add::<D>(|builder| builder.handlers(component("stock"))).await;
     cluster.converge::<D>().await;
-    server.register(component("orders")).await.expect("name is free");
-    server.register(component("")).await.expect("name is free");
+    server.register(component("orders")).await.expect("topic is free");
+    server.register(component("")).await.expect("topic is free");
     for client in [&peer, &server] {
-        for name in ["stock", "orders", ""] {
-            let named = client.named(name).expect("name is valid");
-            assert_eq!(named.request(server.id(), "").await, Ok(name.into()));
-            let mut stream = named.open_stream(server.id()).await.expect("stream opens");
-            assert_eq!(D::within("message", stream.recv()).await, Ok(Some(name.into())));
+        for topic in ["stock", "orders", ""] {
+            let handle = client.topic(topic).expect("topic is valid");
+            assert_eq!(handle.request(server.id(), "").await, Ok(topic.into()));
+            let mut stream = handle.open_stream(server.id()).await.expect("stream opens");
+            assert_eq!(D::within("message", stream.recv()).await, Ok(Some(topic.into())));
             assert_eq!(D::within("end of stream", stream.recv()).await, Ok(None));
         }
-        let unknown = client.named("unknown").expect("name is valid");
-        let error = unknown.request(server.id(), "").await.expect_err("name is unknown");
+        let unknown = client.topic("unknown").expect("topic is valid");
+        let error = unknown.request(server.id(), "").await.expect_err("topic is unknown");
         assert!(matches!(&error, RequestError::Remote(failure) if failure.code == Code::NoHandler));
         assert!(!error.may_have_run());
         let mut stream = unknown.open_stream(server.id()).await.expect("stream opens");
@@ -55,7 +55,7 @@ pub(crate) async fn duplicate_handler_is_an_error<D: Driver>() {
     let member = cluster.add::<D>(|builder| builder.handlers(component("stock"))).await;
     let result = member.register(component("stock")).await;
     assert!(matches!(result, Err(HandlerError::Duplicate { .. })), "{result:?}");
-    assert!(member.register(Handlers::named("x".repeat(1000))).await.is_err());
+    assert!(member.register(Handlers::for_topic("x".repeat(1000))).await.is_err());
     let index = cluster.enrol();
     let twice = cluster.builder::<D>(index).handlers(component("a")).handlers(component("a"));
     assert!(matches!(twice.start().await, Err(StartError::Handlers(_))));
@@ -64,15 +64,15 @@ pub(crate) async fn duplicate_handler_is_an_error<D: Driver>() {
 
 pub(crate) async fn broadcasts_reach_only_their_name<D: Driver>() {
     let cluster = Cluster::joined::<D>(3).await;
-    let names = ["stock", "", "orders"];
-    let named = |index: usize, name| cluster.members[index].named(name).expect("name is valid");
-    let listeners = names.map(|name| named(1, name).broadcasts());
-    for name in names.repeat(2) {
-        named(0, name).broadcast(name).await.expect("broadcast succeeds");
+    let topics = ["stock", "", "orders"];
+    let handle = |index: usize, topic| cluster.members[index].topic(topic).expect("topic is valid");
+    let listeners = topics.map(|topic| handle(1, topic).broadcasts());
+    for topic in topics.repeat(2) {
+        handle(0, topic).broadcast(topic).await.expect("broadcast succeeds");
     }
-    for (name, listener) in names.into_iter().zip(listeners) {
+    for (topic, listener) in topics.into_iter().zip(listeners) {
         for next in D::within("broadcasts", listener.take(2).collect::<Vec<_>>()).await {
-            assert!(matches!(&next, Broadcast::Message { body, .. } if body == name), "{next:?}");
+            assert!(matches!(&next, Broadcast::Message { body, .. } if body == topic), "{next:?}");
         }
     }
     cluster.stop::<D>().await;
@@ -153,7 +153,7 @@ pub(crate) async fn host_name_is_resolved_and_advertised<D: Driver>() {
 
 pub(crate) async fn own_tags_are_read_back_and_changed_singly<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(1).await;
-    let member = cluster.add::<D>(|builder| builder.name("db-1").tag("old", "tag")).await;
+    let member = cluster.add::<D>(|builder| builder.declared_name("db-1").tag("old", "tag")).await;
     let id = member.id();
     for key in ["a", "b", "c"] {
         member.set_tag(key, "1").await.expect("tag is valid");
@@ -174,15 +174,20 @@ pub(crate) async fn late_broadcast_handler_receives_startup_broadcasts<D: Driver
     let cluster = Cluster::joined::<D>(2).await;
     let (author, member) = (&cluster.members[0], &cluster.members[1]);
     let mut unnamed = member.broadcasts();
-    author.named("stock").expect("name is valid").broadcast("early").await.expect("broadcast fits");
+    author
+        .topic("stock")
+        .expect("topic is valid")
+        .broadcast("early")
+        .await
+        .expect("broadcast fits");
     author.broadcast("later").await.expect("broadcast fits");
     D::within("broadcast", unnamed.next()).await;
     let (sender, received) = bounded(1);
-    let handlers = Handlers::named("stock").on_broadcast(move |_, broadcast| {
+    let handlers = Handlers::for_topic("stock").on_broadcast(move |_, broadcast| {
         _ = sender.try_send(broadcast);
         async {}
     });
-    member.register(handlers).await.expect("name is free");
+    member.register(handlers).await.expect("topic is free");
     let first = D::within("broadcast", received.recv()).await;
     assert!(matches!(first, Ok(Broadcast::Message { body, .. }) if body == "early"));
     cluster.stop::<D>().await;

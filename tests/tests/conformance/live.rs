@@ -17,7 +17,7 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     let mut watch = one.watch().await.expect("member is running");
     let first = D::within("initial snapshot", watch.next()).await.expect("member is running");
     assert!(first.members.keys().eq([&two.id()]) && first.changes.len() == 1, "{first:?}");
-    let three = cluster.add::<D>(|builder| builder.name("three")).await.id();
+    let three = cluster.add::<D>(|builder| builder.declared_name("three")).await.id();
     let added = D::within("new member", watch.next()).await.expect("member is running");
     assert!(matches!(&added.changes[..], [Change::Added(row), ..] if row.id == three), "{added:?}");
     assert_eq!(added.members[&three].declared_name.as_deref(), Some("three"));

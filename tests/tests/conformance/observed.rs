@@ -68,7 +68,9 @@ pub(crate) async fn log_lines_identify_member<D: Driver>() {
             Ok("")
         };
         cluster
-            .add::<D>(|builder| builder.name(name).handlers(Handlers::new().on_request(handler)))
+            .add::<D>(|builder| {
+                builder.declared_name(name).handlers(Handlers::new().on_request(handler))
+            })
             .await;
     }
     cluster.converge::<D>().await;

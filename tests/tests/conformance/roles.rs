@@ -20,7 +20,7 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
             .data_dir(dir.path().join(name))
             .invite(invite.expect("grant is valid"))
             .tags([("role", "admin")])
-            .name("admin-1")
+            .declared_name("admin-1")
             .renew(name != "admin")
             .handlers(Handlers::new().on_request(|context, body| async move {
                 context.require_role("admin")?;

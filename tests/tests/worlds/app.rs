@@ -303,7 +303,7 @@ fn restarted_member_waits_for_the_neighbour_that_can_fill_its_gap() {
 #[test]
 fn bulky_name_does_not_displace_a_quiet_one() {
     let (mut net, members) = joined(1, 3);
-    let named = |member: usize, name| members[member].named(name).expect("name is valid");
+    let named = |member: usize, name| members[member].topic(name).expect("name is valid");
     let mut config = named(2, "config").broadcasts();
     net.cut(&[2]);
     net.run(named(0, "config").broadcast("v2")).expect("member is running");

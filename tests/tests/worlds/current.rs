@@ -3,8 +3,8 @@
 
 use ifrit_core::MemberId;
 use ifrit_driver::{
-    Bytes, Client, Event, Events, Failure, Handlers, Limits, Live, Member, RequestError,
-    ShutdownError, State, ValueChange, ValueWatch, Watch,
+    Bytes, Client, Event, Events, Failure, Handlers, Limits, Member, RequestError, ShutdownError,
+    Snapshot, State, ValueChange, ValueWatch, Watch,
 };
 use ifrit_sim::app::Network;
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -37,7 +37,7 @@ const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 struct Follower {
     client: Client,
     watch: Watch,
-    live: Live,
+    live: Snapshot,
     events: Events,
     from_events: BTreeMap<MemberId, Member>,
     /// Set if events were dropped, after which only the watches are accurate.

@@ -37,7 +37,7 @@ impl Peer {
 
         // With port 0, a member reuses its previous port unless another process has taken it.
         let client = ifrit_tokio::builder()
-            .name(&name)
+            .declared_name(&name)
             .data_dir(&dir)
             .bind((Ipv4Addr::LOCALHOST, 0).into())
             .invite(invite)

@@ -192,8 +192,8 @@ impl<R: Runtime> Builder<R> {
     }
 
     /// Declares a name, such as `web-1`, which all members see as `declared_name`. See [`Tags`].
-    pub fn name(mut self, name: impl Into<String>) -> Self {
-        self.tags = self.tags.name(name);
+    pub fn declared_name(mut self, name: impl Into<String>) -> Self {
+        self.tags = self.tags.declared_name(name);
         self
     }
 
@@ -228,7 +228,7 @@ impl<R: Runtime> Builder<R> {
     }
 
     /// Adds handlers, which are in place before the member accepts any traffic. Starting fails if
-    /// two handlers have the same kind and name. To add handlers later, use [`Client::register`].
+    /// two handlers have the same kind and topic. To add handlers later, use [`Client::register`].
     pub fn handlers(mut self, handlers: Handlers) -> Self {
         self.handlers.push(handlers);
         self
@@ -303,7 +303,7 @@ impl<R: Runtime> Builder<R> {
     pub async fn start(self) -> Result<Client, StartError> {
         // Use the error level so that the span is enabled whenever any of its events is. The field
         // is called `label` because JSON output uses `name` for the span name.
-        let label = self.tags.name.as_deref();
+        let label = self.tags.declared_name.as_deref();
         let span = tracing::error_span!(parent: None, "member", id = Empty, label);
         self.launch(span.clone()).instrument(span).await
     }

@@ -8,7 +8,7 @@ use super::{
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
 use std::{collections::BTreeSet, ops::Range};
 
-/// The local member's broadcasts to one name.
+/// The local member's broadcasts to one topic.
 #[derive(Debug, Default)]
 pub(super) struct Published {
     /// The end of the range that has been sent to any neighbour, and when it was sent.
@@ -73,12 +73,12 @@ pub(crate) struct Quorum {
     pub(crate) peers: usize,
 }
 
-/// Size of a saved position: the author, its floor, the run, the next sequence number and the name.
+/// Size of a saved position: the author, its floor, the run, the next sequence number and the topic.
 const POSITION_LEN: usize = 64;
 
 fn encode(Position { run_id, floor, next }: Position) -> Vec<u8> {
     let numbers = [floor, run_id.run, next].map(u64::to_be_bytes);
-    [&run_id.author.0[..], numbers.as_flattened(), &run_id.name].concat()
+    [&run_id.author.0[..], numbers.as_flattened(), &run_id.topic].concat()
 }
 
 impl BroadcastState {
@@ -162,7 +162,7 @@ impl BroadcastState {
     }
 
     /// Encodes the positions of the broadcasts that this process has sent. Appended to earlier
-    /// [`Self::positions`], they replace those of the same run and name.
+    /// [`Self::positions`], they replace those of the same run and topic.
     pub(crate) fn own_positions(&self) -> impl Iterator<Item = u8> {
         let is_own = |position: &Position| self.published.contains_key(&position.run_id);
         self.store.positions().filter(is_own).flat_map(encode)
@@ -195,9 +195,9 @@ impl BroadcastState {
 
         let positions = positions.chunks_exact(POSITION_LEN);
         for (author, rest) in positions.filter_map(<[u8]>::split_first_chunk) {
-            let (&[floor, run, next, name], _) = rest.as_chunks() else { continue };
+            let (&[floor, run, next, topic], _) = rest.as_chunks() else { continue };
             let [floor, run, next] = [floor, run, next].map(u64::from_be_bytes);
-            let run_id = RunId { author: MemberId(*author), run, name };
+            let run_id = RunId { author: MemberId(*author), run, topic };
             self.store.restore(now.mono, Position { run_id, floor, next });
         }
     }

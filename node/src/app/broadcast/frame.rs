@@ -145,7 +145,7 @@ impl Fields<'_> {
     }
 
     fn run_id(&mut self) -> Result<RunId, Malformed> {
-        Ok(RunId { author: MemberId(self.array()?), run: self.number()?, name: self.array()? })
+        Ok(RunId { author: MemberId(self.array()?), run: self.number()?, topic: self.array()? })
     }
 
     fn tips(&mut self) -> Vec<Tip> {
@@ -195,7 +195,7 @@ impl FrameReader {
 
 /// Encodes a run id followed by sequence numbers.
 fn encode_run(run_id: &RunId, numbers: &[u64]) -> Vec<u8> {
-    let mut out = [&run_id.author.0[..], &run_id.run.to_be_bytes(), &run_id.name].concat();
+    let mut out = [&run_id.author.0[..], &run_id.run.to_be_bytes(), &run_id.topic].concat();
     for number in numbers {
         out.extend(number.to_be_bytes());
     }
@@ -220,7 +220,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn frames() -> Vec<RelayFrame> {
-        let run_id = RunId { author: MemberId([7; 32]), run: 9, name: [3; 8] };
+        let run_id = RunId { author: MemberId([7; 32]), run: 9, topic: [3; 8] };
         vec![
             RelayFrame::Range { run_id, first: 3, next: 5, tip: [1; 8], is_start: true },
             RelayFrame::Body(9, vec![1, 2, 3]),
@@ -257,7 +257,7 @@ mod tests {
     fn malformed_frames_are_rejected_early() {
         let too_long =
             [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 5).to_be_bytes()].concat();
-        let run_id = RunId { author: MemberId([7; 32]), run: 9, name: [3; 8] };
+        let run_id = RunId { author: MemberId([7; 32]), run: 9, topic: [3; 8] };
         let backwards =
             RelayFrame::Range { run_id, first: 5, next: 4, tip: [0; 8], is_start: false }.encode();
         let mut short = RelayFrame::Pull { run_id, first: 4, next: 32 }.encode();

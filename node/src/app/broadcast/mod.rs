@@ -1,5 +1,5 @@
-//! Reliable broadcast: every correct member delivers an author's broadcasts to each name exactly
-//! once and in order. Names are independent, so a *run* here is one name in one run of an author.
+//! Reliable broadcast: every correct member delivers an author's broadcasts to each topic exactly
+//! once and in order. Topics are independent, so a *run* here is one topic in one run of an author.
 //!
 //! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a
 //! broadcast but not alter it. Each member announces the sequence numbers it stores for each run to
@@ -135,7 +135,7 @@ pub(crate) enum BroadcastEvent {
     /// The next broadcast of a run.
     Delivered(BroadcastMessage),
     /// Broadcasts of a run that are no longer available from any member.
-    Missed { run_id: RunId, name: String, numbers: Range<u64> },
+    Missed { run_id: RunId, topic: String, numbers: Range<u64> },
     /// The author signed two bodies with the same sequence number. Reported once per run.
     Equivocation { run_id: RunId, ours: Signed, theirs: Signed },
     /// A relay sent a malformed broadcast or one with an invalid signature.
@@ -145,7 +145,7 @@ pub(crate) enum BroadcastEvent {
 impl BroadcastEvent {
     /// Reports a gap in the run of `message`.
     fn missed(message: &BroadcastMessage, numbers: Range<u64>) -> Self {
-        Self::Missed { run_id: message.run_id(), name: message.name().into(), numbers }
+        Self::Missed { run_id: message.run_id(), topic: message.topic().into(), numbers }
     }
 }
 
@@ -228,13 +228,13 @@ impl BroadcastState {
         &mut self,
         Now { mono: now, wall }: Now,
         run: u64,
-        (name, bytes): (&str, &[u8]),
+        (topic, bytes): (&str, &[u8]),
         sign: impl FnOnce(&[u8]) -> Signature,
         validator: &impl Validator,
     ) -> Result<u64, BroadcastError> {
         let run = self.published.keys().next().map_or(run, |run_id| run_id.run);
-        let run_id = RunId { author: self.me, run, name: RunId::name_hash(name) };
-        let too_many = BroadcastError::TooManyNames { limit: BROADCAST_NAMES_MAX };
+        let run_id = RunId { author: self.me, run, topic: RunId::topic_hash(topic) };
+        let too_many = BroadcastError::TooManyTopics { limit: BROADCAST_TOPICS_MAX };
         let sequence = self.store.next(run_id).ok_or(too_many)?;
 
         let quota = self.store.quota(now, self.me);
@@ -251,7 +251,7 @@ impl BroadcastState {
 
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
         let message =
-            BroadcastMessage::new(&self.network, run_id, sequence, wall, (name, bytes), sign);
+            BroadcastMessage::new(&self.network, run_id, sequence, wall, (topic, bytes), sign);
         published.unsent_bytes += size(&message);
 
         // Opening the run may end an earlier local run, but no broadcasts are lost.
@@ -351,7 +351,7 @@ impl BroadcastState {
                 self.active.insert(from);
             }
             RelayFrame::Confirm { run_id } => {
-                if peer.to_report.len() < BROADCAST_NAMES_MAX {
+                if peer.to_report.len() < BROADCAST_TOPICS_MAX {
                     peer.to_report.insert(run_id);
                 }
                 self.active.insert(from);

@@ -117,7 +117,7 @@ impl PeerState {
     /// Counts a new offer if there is capacity, half of which is reserved for authors with few
     /// offers. Returns `true` if the offer was added.
     pub(super) fn admit_offer(&mut self, run_id: RunId) -> bool {
-        let mut from_author = self.offers.range(RunId { run: 0, name: [0; 8], ..run_id }..);
+        let mut from_author = self.offers.range(RunId { run: 0, topic: [0; 8], ..run_id }..);
         let has_many = from_author
             .nth(BROADCAST_RUNS_MAX - 1)
             .is_some_and(|offer| offer.author == run_id.author);

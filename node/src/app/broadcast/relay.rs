@@ -18,7 +18,7 @@ use crate::{
     limits::{BROADCAST_CHECK_COST, BROADCAST_PENALTY_MAX, CONFIRM_INTERVAL},
     pki::verifier::RingVerifier,
     transport::{LinkKey, Read, Reset, StreamKey},
-    types::{flow::Flow, name::Name},
+    types::{flow::Flow, topic::Topic},
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -154,7 +154,7 @@ impl Relay {
     pub(crate) fn publish(
         &mut self,
         io: &mut Io<'_>,
-        name: &Name,
+        topic: &Topic,
         bytes: &[u8],
     ) -> Result<u64, BroadcastError> {
         if bytes.len() > BROADCAST_MAX {
@@ -166,7 +166,7 @@ impl Relay {
         let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);
         let published =
-            self.broadcasts.publish(io.now, run, (name.as_str(), bytes), sign, &validator);
+            self.broadcasts.publish(io.now, run, (topic.as_str(), bytes), sign, &validator);
 
         self.flush(io);
         published
@@ -394,15 +394,15 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
                 run: run_id.run,
                 sequence,
                 timestamp: message.at(),
-                name: Name::new(message.name()).unwrap_or_default(),
+                topic: Topic::new(message.topic()).unwrap_or_default(),
                 body,
             })
         }
-        BroadcastEvent::Missed { run_id, name, numbers } => {
+        BroadcastEvent::Missed { run_id, topic, numbers } => {
             NodeEvent::Broadcast(Broadcast::Missed {
                 author: run_id.author,
                 run: run_id.run,
-                name: Name::new(&name).unwrap_or_default(),
+                topic: Topic::new(&topic).unwrap_or_default(),
                 from: numbers.start,
                 to: numbers.end,
             })

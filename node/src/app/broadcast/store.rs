@@ -142,7 +142,7 @@ impl MessageStore {
     }
 
     /// Returns the next expected sequence number, or `None` if the run has ended or has too many
-    /// names.
+    /// topics.
     pub(super) fn next(&self, run_id: RunId) -> Option<u64> {
         let Some(author) = self.authors.get(&run_id.author) else { return Some(0) };
         if let Some(run) = author.runs.get(&run_id) {
@@ -152,9 +152,9 @@ impl MessageStore {
             return None;
         }
 
-        let with_name = |byte| RunId { name: [byte; 8], ..run_id };
-        let names = author.runs.range(with_name(0)..=with_name(u8::MAX)).count();
-        (names < BROADCAST_NAMES_MAX).then_some(0)
+        let with_topic = |byte| RunId { topic: [byte; 8], ..run_id };
+        let topics = author.runs.range(with_topic(0)..=with_topic(u8::MAX)).count();
+        (topics < BROADCAST_TOPICS_MAX).then_some(0)
     }
 
     /// Returns a run's range of stored sequence numbers and its tip.
@@ -203,7 +203,7 @@ impl MessageStore {
 
     /// Starts tracking a run whose first message has been verified. If the author has then
     /// restarted too often, ends its oldest run, and returns the next sequence number of each of
-    /// its names.
+    /// its topics.
     pub(super) fn open(&mut self, now: Mono, run_id: RunId) -> Vec<(RunId, u64)> {
         let author = self.author(now, run_id.author);
         let Entry::Vacant(entry) = author.runs.entry(run_id) else { return Vec::new() };
@@ -319,7 +319,7 @@ impl MessageStore {
         }
     }
 
-    /// Drops the oldest message of the author's largest run, so that one name cannot displace
+    /// Drops the oldest message of the author's largest run, so that one topic cannot displace
     /// another.
     fn drop_oldest_of(&mut self, author: MemberId) {
         let largest = self.authors[&author].runs.iter().max_by_key(|(_, run)| run.bytes);

@@ -218,7 +218,7 @@ fn broadcasts_are_fetched_once_author_becomes_known() {
 #[test]
 fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
-    let run_id = RunId { author: id(7), run: 1, name: [0; 8] };
+    let run_id = RunId { author: id(7), run: 1, topic: [0; 8] };
     let signed_message = |text: &[u8]| {
         BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", text), |body| sign(id(7), body))
     };
@@ -252,7 +252,7 @@ fn store_respects_configured_capacity() {
     for capacity in [20_000, 100_000] {
         let mut state = BroadcastState::new(network(), id(0), capacity);
         for author in 10..60u8 {
-            let run_id = RunId { author: id(author), run: 1, name: [0; 8] };
+            let run_id = RunId { author: id(author), run: 1, topic: [0; 8] };
             state.open(Mono(0), run_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
@@ -275,7 +275,7 @@ fn offer_overflow_triggers_resync() {
     // Exceed the per-neighbour offer limit: 150 authors with 4 runs each.
     for author in 10..160u8 {
         for run in 1..=BROADCAST_RUNS_MAX as u64 {
-            let run_id = RunId { author: id(author), run, name: [0; 8] };
+            let run_id = RunId { author: id(author), run, topic: [0; 8] };
             state.open(net.now, run_id);
             let message =
                 BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", b"x"), |body| {
@@ -354,11 +354,11 @@ fn newcomer_is_told_of_lost_broadcasts_but_not_of_expired_history() {
 
 #[test]
 fn positions_survive_restarts() {
-    let run_id = RunId { author: id(7), run: 3, name: [9; 8] };
+    let run_id = RunId { author: id(7), run: 3, topic: [9; 8] };
     let first_start = 0_u64.to_be_bytes();
     let numbers = [1, 3, 5].map(u64::to_be_bytes);
     let mut saved =
-        [&first_start[..], &run_id.author.0, numbers.as_flattened(), &run_id.name].concat();
+        [&first_start[..], &run_id.author.0, numbers.as_flattened(), &run_id.topic].concat();
 
     for _ in 0..2 {
         let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
@@ -372,26 +372,26 @@ fn positions_survive_restarts() {
 }
 
 #[test]
-fn names_are_numbered_separately_and_limited() {
+fn topics_are_numbered_separately_and_limited() {
     let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
-    let mut publish = |name: usize| {
+    let mut publish = |topic: usize| {
         state.publish(
             clocks(Mono(MS)),
             1,
-            (&name.to_string(), b""),
+            (&topic.to_string(), b""),
             |body| sign(id(0), body),
             &Known(1),
         )
     };
-    assert!((0..BROADCAST_NAMES_MAX).all(|name| publish(name) == Ok(0)));
-    let too_many = BroadcastError::TooManyNames { limit: BROADCAST_NAMES_MAX };
-    assert_eq!((publish(BROADCAST_NAMES_MAX), publish(0)), (Err(too_many), Ok(1)));
+    assert!((0..BROADCAST_TOPICS_MAX).all(|topic| publish(topic) == Ok(0)));
+    let too_many = BroadcastError::TooManyTopics { limit: BROADCAST_TOPICS_MAX };
+    assert_eq!((publish(BROADCAST_TOPICS_MAX), publish(0)), (Err(too_many), Ok(1)));
 }
 
 /// Generates frames from a hostile neighbour.
 fn hostile() -> impl Strategy<Value = RelayFrame> {
     let run_id =
-        (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run, name: [0; 8] });
+        (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run, topic: [0; 8] });
     let number = prop_oneof![0..100u64, Just(u64::MAX), Just(u64::MAX - 1), any::<u64>()];
     let range = (run_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>()).prop_map(
         |(run_id, a, b, tip)| RelayFrame::Range {
@@ -501,7 +501,7 @@ proptest! {
             let run = net.ends[&author].run;
             for (n, end) in net.ends.iter().filter(|(n, _)| **n != author && **n < 100) {
                 let got = end.events.iter().filter(|event| {
-                    matches!(event, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run, name: [0; 8] })
+                    matches!(event, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run, topic: [0; 8] })
                 });
                 prop_assert_eq!(got.count() as u64, count, "author {}, member {}", author, n);
             }
@@ -516,7 +516,7 @@ fn lower_offer_of_a_relay_does_not_turn_history_into_a_gap() {
     net.run(LONG);
     add_newcomer(&mut net, 9, &[1]);
     net.publish(0, b"new");
-    let (now, run_id) = (net.now, RunId { author: id(0), run: 1, name: RunId::name_hash("") });
+    let (now, run_id) = (net.now, RunId { author: id(0), run: 1, topic: RunId::topic_hash("") });
     let message = net.end(0).state.store.get(run_id, 1).expect("broadcast is stored").clone();
     let state = &mut net.end(9).state;
     state.add_peer(id(0));

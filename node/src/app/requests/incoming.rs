@@ -261,7 +261,7 @@ impl IncomingRequests {
 
         let body = Bytes::from(body);
         let event = match Purpose::of(&flow) {
-            Purpose::Request => NodeEvent::Request { token, from, name: flow.name, body },
+            Purpose::Request => NodeEvent::Request { token, from, topic: flow.topic, body },
             Purpose::Gossip => NodeEvent::Gossip { token, from, content: body },
             Purpose::Echo => {
                 self.respond(token, Ok(body), io);

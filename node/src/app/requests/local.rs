@@ -8,7 +8,7 @@ use crate::{
         io::Io,
     },
     limits::{CALL_OVERHEAD, REQUEST_TIMEOUT_MAX},
-    types::name::Name,
+    types::topic::Topic,
 };
 use bytes::Bytes;
 use ifrit_core::Mono;
@@ -42,7 +42,7 @@ impl LocalRequests {
     pub(super) fn send(
         &mut self,
         id: RequestId,
-        (purpose, name): (Purpose, Name),
+        (purpose, topic): (Purpose, Topic),
         body: Bytes,
         timeout: Duration,
         io: &mut Io<'_>,
@@ -61,7 +61,7 @@ impl LocalRequests {
         self.deadlines.insert((deadline, id));
 
         let token = RequestToken(id.0 | LOCAL);
-        io.events.push_back(NodeEvent::Request { token, from, name, body });
+        io.events.push_back(NodeEvent::Request { token, from, topic, body });
         Ok(())
     }
 

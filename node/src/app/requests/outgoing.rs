@@ -15,7 +15,7 @@ use crate::{
     transport::{Read, Reset, StreamKey},
     types::{
         flow::{BySize, Flow, Size},
-        name::Name,
+        topic::Topic,
     },
 };
 use bytes::{Buf, Bytes};
@@ -76,14 +76,14 @@ impl Requests<'_> {
     /// [`Limits::outgoing_bytes`](crate::Limits::outgoing_bytes), it fails at once with [`RequestError::Busy`].
     /// That is back-pressure: send it again after the next reply.
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
-        self.send_named(to, Name::default(), body, timeout)
+        self.send_on_topic(to, Topic::default(), body, timeout)
     }
 
-    /// Like [`Requests::send`], but addressed to a name on the recipient.
-    pub fn send_named(
+    /// Like [`Requests::send`], but addressed to a topic on the recipient.
+    pub fn send_on_topic(
         &mut self,
         to: impl Into<Target>,
-        name: Name,
+        topic: Topic,
         body: Bytes,
         timeout: Duration,
     ) -> RequestId {
@@ -103,9 +103,9 @@ impl Requests<'_> {
         } else if body.len() > purpose.max() {
             Err(RequestError::TooLarge { limit: purpose.max() })
         } else if to.member() == Some(io.transport.me()) {
-            parts.local_requests.send(id, (purpose, name), body, timeout, io)
+            parts.local_requests.send(id, (purpose, topic), body, timeout, io)
         } else {
-            let flow = Flow { stream_type: purpose.stream_type(), name };
+            let flow = Flow { stream_type: purpose.stream_type(), topic };
             parts.outgoing.enqueue(id, to, flow, body, timeout, io)
         };
         if let Err(error) = queued {

@@ -1,7 +1,7 @@
 //! Tests of requests between a few members, in virtual time.
 
 use crate::{
-    Name,
+    Topic,
     app::{
         stream_type::{Header, REPLY_BODY},
         *,
@@ -25,8 +25,8 @@ fn header(stream_type: u8, len: usize) -> Vec<u8> {
 }
 
 fn send_to_topic(world: &mut World, from: u8, topic: &str, len: usize) -> RequestId {
-    let topic = Name::new(topic).expect("topic is valid");
-    world.session(from).requests().send_named(id(2), topic, vec![7; len].into(), LONG * 10)
+    let topic = Topic::new(topic).expect("topic is valid");
+    world.session(from).requests().send_on_topic(id(2), topic, vec![7; len].into(), LONG * 10)
 }
 
 /// Sends a request that lacks its last byte. There must be no link yet, so that nothing has been sent.

@@ -7,7 +7,7 @@ use crate::{
         event::{NodeEvent, StreamEvent},
     },
     limits::{STREAM_INITIAL_WINDOW, STREAM_MESSAGE_MAX, STREAMS_PER_PEER},
-    types::name::Name,
+    types::topic::Topic,
 };
 use bytes::Bytes;
 use ifrit_core::MemberId;
@@ -53,7 +53,7 @@ impl LocalStreams {
         id.0 & LOCAL != 0
     }
 
-    pub(crate) fn open(&mut self, me: MemberId, name: Name, events: &mut Events) -> StreamId {
+    pub(crate) fn open(&mut self, me: MemberId, topic: Topic, events: &mut Events) -> StreamId {
         let id = StreamId(LOCAL | self.next);
         self.next += 2;
 
@@ -65,7 +65,7 @@ impl LocalStreams {
             let accepted = other_end(id);
             self.pipes.insert(id, Pipe::default());
             self.pipes.insert(accepted, Pipe::default());
-            let incoming = StreamEvent::Incoming { id: accepted, from: me, name };
+            let incoming = StreamEvent::Incoming { id: accepted, from: me, topic };
             events.push_back(NodeEvent::Stream(incoming));
         }
         id

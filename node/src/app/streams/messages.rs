@@ -18,7 +18,7 @@ use crate::{
     },
     limits::{fair::Budget, *},
     transport::{Read, Reset, StreamKey},
-    types::{flow::Flow, name::Name},
+    types::{flow::Flow, topic::Topic},
 };
 use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono};
@@ -179,12 +179,12 @@ impl Messages {
     pub(crate) fn open(
         &mut self,
         to: MemberId,
-        name: Name,
+        topic: Topic,
         timeout: Duration,
         is_closed: bool,
         io: &mut Io<'_>,
     ) -> StreamId {
-        let flow = Flow { stream_type: stream_type::MESSAGES, name };
+        let flow = Flow { stream_type: stream_type::MESSAGES, topic };
         let error = if is_closed {
             Some(StreamError::Stopped)
         } else if !self.outgoing.admits(&to, &flow) {
@@ -258,13 +258,13 @@ impl Messages {
             return None;
         }
 
-        let name = flow.name.clone();
+        let topic = flow.topic.clone();
         let id = self.add(from, flow, LinkUse::RemoteStream, Some(key));
         io.uses.begin(key.link, LinkUse::RemoteStream, io.transport);
 
         tracing::trace!(?id, %from, "accepted stream");
         io.counters.streams_in += 1;
-        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from, name }));
+        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from, topic }));
         Some(Owner::Messages(id))
     }
 

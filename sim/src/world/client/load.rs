@@ -14,8 +14,8 @@ use futures_util::{
 };
 use ifrit_core::{MemberId, Mono};
 use ifrit_driver::{
-    Builder, Bytes, Client, Context, Failure, Handlers, Live, Member, MessageStream, Named,
-    RequestError, Runtime, StreamError, Watch,
+    Builder, Bytes, Client, Context, Failure, Handlers, Member, MessageStream, RequestError,
+    Runtime, Snapshot, StreamError, TopicClient, Watch,
 };
 use ifrit_node::REQUEST_MAX;
 use std::{pin::pin, sync::Arc};
@@ -38,7 +38,7 @@ pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
     for number in 0..Load::TOPICS {
         let for_requests = builder.runtime();
         let for_streams = builder.runtime();
-        let handlers = Handlers::named(topic(number))
+        let handlers = Handlers::for_topic(topic(number))
             .on_request(move |_, body| respond(for_requests.clone(), body).map(Ok))
             .on_stream(move |context, stream| serve(for_streams.clone(), context, stream));
         builder = builder.handlers(handlers);
@@ -98,7 +98,7 @@ struct Loop {
     time: Virtual,
     /// The key of the latest call.
     key: u64,
-    watch: Option<(Watch, Live)>,
+    watch: Option<(Watch, Snapshot)>,
     client: Client,
 }
 
@@ -135,7 +135,7 @@ impl Loop {
     }
 
     /// Returns the latest snapshot of this loop's watch.
-    async fn snapshot(&mut self) -> Option<&Live> {
+    async fn snapshot(&mut self) -> Option<&Snapshot> {
         if self.watch.is_none() {
             let mut watch = self.client.watch().await.ok()?;
             let first = watch.next().await?;
@@ -150,7 +150,7 @@ impl Loop {
     }
 
     fn call(&self, to: Option<MemberId>) -> impl Future<Output = Result<(), CallError>> + use<> {
-        let topic = self.client.named(topic(self.load.topic)).expect("the topic is short");
+        let topic = self.client.topic(topic(self.load.topic)).expect("the topic is short");
         call(topic, to, self.body.clone(), Arc::clone(&self.load), self.time.clone())
     }
 
@@ -164,7 +164,7 @@ impl Loop {
 }
 
 async fn call(
-    topic: Named,
+    topic: TopicClient,
     to: Option<MemberId>,
     body: Bytes,
     load: Arc<Load>,
@@ -192,7 +192,7 @@ async fn call(
 
 /// Sends `body` on a new stream, and returns the response.
 async fn exchange(
-    topic: Named,
+    topic: TopicClient,
     to: MemberId,
     body: Bytes,
     time: Virtual,

@@ -39,7 +39,7 @@ pub fn enrol(count: usize, dir: &Path) -> Result<()> {
 
 pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
     let dir = dir.join(me.to_string());
-    let mut builder = builder().data_dir(&dir).bind(addr(me)).name(me.to_string());
+    let mut builder = builder().data_dir(&dir).bind(addr(me)).declared_name(me.to_string());
     if me > 0 {
         builder = builder.seed_addr(addr(0));
     }

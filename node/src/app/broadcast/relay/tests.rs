@@ -30,7 +30,7 @@ fn open_relay(end: &mut End) -> Option<StreamKey> {
 fn publish(world: &mut World, n: u8, bytes: &[u8]) -> u64 {
     world
         .session(n)
-        .broadcast(&Name::default(), bytes)
+        .broadcast(&Topic::default(), bytes)
         .expect("broadcast should be within the rate limit")
 }
 
@@ -99,7 +99,7 @@ fn broadcast_size_limit_is_enforced() {
     assert_eq!(received(&mut world, 3, 1)[1].1, vec![7; BROADCAST_MAX]);
     let now = world.at();
     let end = world.end(1);
-    let result = end.session(now).broadcast(&Name::default(), &vec![7; BROADCAST_MAX + 1]);
+    let result = end.session(now).broadcast(&Topic::default(), &vec![7; BROADCAST_MAX + 1]);
     assert_eq!(result, Err(BroadcastError::TooLarge { limit: BROADCAST_MAX }));
 }
 
@@ -232,7 +232,7 @@ fn pull_of_unavailable_broadcasts_gets_single_response() {
     let broadcasts = &mut end.app.parts.relay.broadcasts;
     let mut responses = Vec::new();
     for author in [1, 9] {
-        let run_id = RunId { author: id(author), run: 8, name: [0; 8] };
+        let run_id = RunId { author: id(author), run: 8, topic: [0; 8] };
         broadcasts.receive(now, id(2), RelayFrame::Pull { run_id, first: 5, next: 65 }, &validator);
         responses.extend(std::iter::from_fn(|| broadcasts.next_content(now, &id(2))));
     }

@@ -5,7 +5,7 @@ use super::{net::*, *};
 use std::cell::Cell;
 
 fn run_of(author: u8, run: u64) -> RunId {
-    RunId { author: id(author), run, name: [0; 8] }
+    RunId { author: id(author), run, topic: [0; 8] }
 }
 
 fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    Name,
+    Topic,
     app::{App, NodeEvent, Parts, StreamEvent, streams::messages::StreamRead},
     transport::tests::world::{World, id},
 };
@@ -23,7 +23,7 @@ fn open_and_accept(world: &mut World) -> (StreamId, StreamId) {
     };
     let (now, before) = (world.at(), incoming(world).len());
     let end = world.end(1);
-    let local = end.session(now).open_stream(id(2), Name::default(), LONG);
+    let local = end.session(now).open_stream(id(2), Topic::default(), LONG);
     world.until(|world| incoming(world).len() > before);
     (local, incoming(world)[before])
 }

@@ -10,7 +10,7 @@ const LONG: Duration = Duration::from_secs(30);
 const OPEN_MAX: usize = STREAMS_PER_PEER / 2;
 
 fn open(world: &mut World, from: u8, to: u8) -> StreamId {
-    world.session(from).open_stream(id(to), Name::default(), LONG)
+    world.session(from).open_stream(id(to), Topic::default(), LONG)
 }
 
 /// Opens a stream, waits until it is accepted, and returns the id on each side.
@@ -349,7 +349,7 @@ fn failure_to_open_is_reported_once() {
     let now = world.at();
     let end = world.end(1);
     let short = Duration::from_secs(2);
-    let silent = end.session(now).open_stream(id(3), Name::default(), short);
+    let silent = end.session(now).open_stream(id(3), Topic::default(), short);
     world.until(|world| {
         connect_result(world, 1, unreachable).is_some()
             && connect_result(world, 1, silent).is_some()

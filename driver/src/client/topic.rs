@@ -1,9 +1,9 @@
-//! Requests, streams and broadcasts addressed to a name.
+//! Requests, streams and broadcasts addressed to a topic.
 
 use super::{
-    BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, Name, NameTooLong,
-    REQUEST_EACH_CONCURRENCY, REQUEST_TIMEOUT, RequestError, Responses, STREAM_OPEN_TIMEOUT,
-    Stopped, StreamError,
+    BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, REQUEST_EACH_CONCURRENCY,
+    REQUEST_TIMEOUT, RequestError, Responses, STREAM_OPEN_TIMEOUT, Stopped, StreamError, Topic,
+    TopicTooLong,
 };
 use crate::driver::inbox::Call;
 use futures_channel::oneshot;
@@ -12,33 +12,33 @@ use ifrit_core::BROADCAST_MAX;
 use ifrit_node::Target;
 use std::time::Duration;
 
-/// A [`Client`] whose requests, streams and broadcasts go to the [handlers](super::Handlers::named)
-/// for one name. Created by [`Client::named`]. It keeps the member running.
+/// A [`Client`] whose requests, streams and broadcasts go to the [handlers](super::Handlers::for_topic)
+/// for one topic. Created by [`Client::topic`]. It keeps the member running.
 ///
-/// A request to a member without a handler for the name fails with
+/// A request to a member without a handler for the topic fails with
 /// [`Code::NoHandler`](super::Code::NoHandler), and so does the first receive on a stream. Members
-/// relay all broadcasts, and ignore those for names that they do not use.
+/// relay all broadcasts, and ignore those for topics that they do not use.
 #[derive(Clone, Debug)]
-pub struct Named {
+pub struct TopicClient {
     client: Client,
-    name: Name,
+    topic: Topic,
 }
 
 impl Client {
-    /// Returns a handle that addresses `name` on other members.
+    /// Returns a handle that addresses `topic` on other members.
     ///
     /// # Errors
-    /// Fails if the name is not a valid [`Name`].
-    pub fn named(&self, name: impl Into<String>) -> Result<Named, NameTooLong> {
-        Ok(Named { client: self.clone(), name: Name::new(name)? })
+    /// Fails if the topic is not a valid [`Topic`].
+    pub fn topic(&self, topic: impl Into<String>) -> Result<TopicClient, TopicTooLong> {
+        Ok(TopicClient { client: self.clone(), topic: Topic::new(topic)? })
     }
 
-    pub(super) fn default_name(&self) -> Named {
-        Named { client: self.clone(), name: Name::default() }
+    pub(super) fn default_topic(&self) -> TopicClient {
+        TopicClient { client: self.clone(), topic: Topic::default() }
     }
 }
 
-impl Named {
+impl TopicClient {
     /// See [`Client::request`].
     ///
     /// # Cancel safety
@@ -65,7 +65,7 @@ impl Named {
     ) -> Result<Bytes, RequestError> {
         let target = Target::Member(to);
         let (_, response) =
-            self.client.send_request(target, self.name.clone(), body.into(), timeout).await?;
+            self.client.send_request(target, self.topic.clone(), body.into(), timeout).await?;
         Ok(response)
     }
 
@@ -75,14 +75,14 @@ impl Named {
         members: impl IntoIterator<Item = MemberId>,
         body: impl Into<Bytes>,
     ) -> Responses {
-        let named = self.clone();
+        let topic = self.clone();
         let body = body.into();
         let members = Vec::from_iter(members);
 
         let send = move |member| {
-            let named = named.clone();
+            let topic = topic.clone();
             let body = body.clone();
-            async move { (member, named.request(member, body).await) }
+            async move { (member, topic.request(member, body).await) }
         };
         futures_util::stream::iter(members)
             .map(send)
@@ -108,7 +108,7 @@ impl Named {
         timeout: Duration,
     ) -> Result<MessageStream, StreamError> {
         let (reply, opened) = oneshot::channel();
-        let call = Call::OpenStream { to, name: self.name.clone(), timeout, reply };
+        let call = Call::OpenStream { to, topic: self.topic.clone(), timeout, reply };
         self.client.call(call).await.map_err(|Stopped| StreamError::Stopped)?;
         opened.await.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
     }
@@ -125,13 +125,13 @@ impl Named {
         }
 
         let (done, sent) = oneshot::channel();
-        let call = Call::Broadcast(self.name.clone(), body, done);
+        let call = Call::Broadcast(self.topic.clone(), body, done);
         self.client.call(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
         sent.await.unwrap_or(Err(BroadcastError::Stopped))
     }
 
     /// See [`Client::broadcasts`].
     pub fn broadcasts(&self) -> Broadcasts {
-        Broadcasts(self.client.shared.member.broadcasts.subscribe_with_backlog(self.name.clone()))
+        Broadcasts(self.client.shared.member.broadcasts.subscribe_with_backlog(self.topic.clone()))
     }
 }
