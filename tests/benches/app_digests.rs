@@ -65,7 +65,7 @@ fn requests(net: &mut Network, members: &[Client]) {
             assert_eq!(me.request(peer, payload(len)).await, Ok(payload(len)));
         }
         assert!(me.request(peer, "fail").await.is_err());
-        assert!(me.request_with(peer, "late", Duration::from_millis(10)).await.is_err());
+        assert!(me.request(peer, "late").timeout(Duration::from_millis(10)).await.is_err());
         assert!(
             tokio::time::timeout(Duration::from_millis(10), me.request(peer, "dropped"))
                 .await
@@ -75,8 +75,8 @@ fn requests(net: &mut Network, members: &[Client]) {
         me.request_addr(members[2].local_addr(), "by address")
             .await
             .expect("a member listens at this address");
-        assert!(me.request_addr_with(([10, 0, 0, 99], 7000).into(), "", SECOND).await.is_err());
-        me.ping(peer, SECOND * 10).await.expect("the peer responds");
+        assert!(me.request_addr(([10, 0, 0, 99], 7000).into(), "").timeout(SECOND).await.is_err());
+        me.ping(peer).timeout(SECOND * 10).await.expect("the peer responds");
     });
 }
 
@@ -121,7 +121,7 @@ fn gossip(net: &mut Network, members: &[Client]) {
 
 fn lifecycle(net: &mut Network, members: &[Client]) {
     net.crash(1);
-    assert!(net.run(members[0].request_with(members[1].id(), "", SECOND * 8)).is_err());
+    assert!(net.run(members[0].request(members[1].id(), "").timeout(SECOND * 8)).is_err());
     net.restart(1);
     net.pause(2, SECOND);
     net.run(members[3].leave()).expect("the member is running");

@@ -82,7 +82,7 @@ pub(super) async fn ping(
     }
 
     let started = Instant::now();
-    let (rtt_ms, error) = match client.ping(to, timeout.min(PING_LIMIT)).await {
+    let (rtt_ms, error) = match client.ping(to).timeout(timeout.min(PING_LIMIT)).await {
         Ok(()) => (Some(to_ms(started.elapsed())), None),
         Err(error) => (None, Some(request_failure(error, member, timeout).to_string())),
     };

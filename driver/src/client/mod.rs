@@ -6,6 +6,7 @@
 
 mod address;
 mod builder;
+mod call;
 mod catalog;
 mod context;
 mod error;
@@ -23,9 +24,9 @@ mod topic;
 mod values;
 mod watch;
 
-pub(crate) use self::stream::STREAM_OPEN_TIMEOUT;
 pub use self::{
     builder::Builder,
+    call::{PendingCall, Responses},
     catalog::{Catalog, Completeness},
     context::{Context, WeakClient},
     error::{ClientError, JoinError, MessageError, ShutdownError, StartError, Stopped},
@@ -60,8 +61,8 @@ pub use ifrit_core::{
 };
 pub use ifrit_node::{
     Broadcast, BroadcastError, Code, DownReason, Event, Evidence, Failure, Member, Notice,
-    OpenProblem, Problem, ProblemKind, RequestError, StreamError, Summary, TagError, Tags, Topic,
-    TopicTooLong, Unfinished, Verdict,
+    OpenProblem, Problem, ProblemKind, REQUEST_MAX, RequestError, StreamError, Summary, TagError,
+    Tags, Topic, TopicTooLong, Unfinished, Verdict,
     pki::{Identity, PlatformToken},
 };
 
@@ -74,13 +75,11 @@ use crate::{
         inbox::{Call, Ticket},
         signal::Signal,
     },
-    internals::dialable,
     store::Warning,
 };
 use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
-use futures_util::stream::BoxStream;
 use ifrit_core::{
     Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, Wall, crypto::Hash,
     params::NetworkParams,
@@ -96,20 +95,11 @@ use std::{
     time::Duration,
 };
 
-/// Timeout for [`Client::request`].
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for [`Client::joined`]. Joining a busy network with thousands of members takes several
 /// seconds.
 pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of concurrent requests per [`Client::request_each`] call, which leaves capacity
-/// for other requests.
-pub(crate) const REQUEST_EACH_CONCURRENCY: usize = 64;
-
 /// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
 const CONDITION_PERIOD: Duration = Duration::from_millis(100);
-
-/// A stream of responses from several members, returned by [`Client::request_each`].
-pub type Responses = BoxStream<'static, (MemberId, Result<Bytes, RequestError>)>;
 
 /// A handle to a running member. It is cheap to clone and can be used from any thread and any
 /// runtime.
@@ -434,16 +424,19 @@ impl Client {
         Events(self.shared.member.events.subscribe_with_backlog(Topic::default()))
     }
 
-    /// Sends a request to a member and waits up to [`REQUEST_TIMEOUT`] for the response.
+    /// Sends a request to a member and waits for the response, [by default](PendingCall::timeout) for up to 10 s.
     ///
     /// Both sides are authenticated by their certificates. The request is delivered at most once.
     /// After an error, [`RequestError::may_have_run`] says whether the peer may have processed it.
     /// The request fails as soon as the peer is down. A request addressed to this member is passed to the local handler.
     ///
+    /// Each body is limited to [`REQUEST_MAX`] bytes. Under load, the request [waits for its share](Client#isolation).
+    ///
     /// ```no_run
+    /// # use std::time::Duration;
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// for peer in me.peers().await? {
-    ///     let response = me.request(peer.id, "how are you?").await?;
+    ///     let response = me.request(peer.id, "how are you?").timeout(Duration::from_secs(1)).await?;
     ///     println!("{}: {response:?}", peer.id);
     /// }
     /// # Ok(()) }
@@ -452,26 +445,12 @@ impl Client {
     /// # Cancel safety
     /// Cancelling this method cancels the request and drops the peer's handler, which may already
     /// have run in part or in full.
-    pub async fn request(
+    pub fn request(
         &self,
         to: MemberId,
         body: impl Into<Bytes>,
-    ) -> Result<Bytes, RequestError> {
-        self.request_with(to, body, REQUEST_TIMEOUT).await
-    }
-
-    /// Like [`Client::request`], but with a custom timeout.
-    ///
-    /// # Cancel safety
-    /// Cancelling this method cancels the request and drops the peer's handler, which may already
-    /// have run in part or in full.
-    pub async fn request_with(
-        &self,
-        to: MemberId,
-        body: impl Into<Bytes>,
-        timeout: Duration,
-    ) -> Result<Bytes, RequestError> {
-        self.default_topic().request_with(to, body, timeout).await
+    ) -> PendingCall<Result<Bytes, RequestError>> {
+        self.default_topic().request(to, body)
     }
 
     /// Sends the same request to several members, up to 64 at a time, and
@@ -509,38 +488,23 @@ impl Client {
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
-    pub async fn ping(&self, to: MemberId, timeout: Duration) -> Result<(), RequestError> {
-        self.send_request(Target::Echo(to), Topic::default(), Bytes::new(), timeout).await.map(drop)
+    pub fn ping(&self, to: MemberId) -> PendingCall<Result<(), RequestError>> {
+        self.default_topic().send_request(Target::Echo(to), Bytes::new(), drop)
     }
 
-    /// Sends a request to whichever member is listening on `addr` and waits up to
-    /// [`REQUEST_TIMEOUT`]. Returns the member's id, authenticated by its certificate, and its
+    /// Sends a request to whichever member is listening on `addr`.
+    /// Returns the member's id, authenticated by its certificate, and its
     /// response. Otherwise behaves like [`Client::request`].
     ///
     /// # Cancel safety
     /// Cancelling this method cancels the request and drops the peer's handler, which may already
     /// have run in part or in full.
-    pub async fn request_addr(
+    pub fn request_addr(
         &self,
         addr: SocketAddr,
         body: impl Into<Bytes>,
-    ) -> Result<(MemberId, Bytes), RequestError> {
-        self.request_addr_with(addr, body, REQUEST_TIMEOUT).await
-    }
-
-    /// Like [`Client::request_addr`], but with a custom timeout.
-    ///
-    /// # Cancel safety
-    /// Cancelling this method cancels the request and drops the peer's handler, which may already
-    /// have run in part or in full.
-    pub async fn request_addr_with(
-        &self,
-        addr: SocketAddr,
-        body: impl Into<Bytes>,
-        timeout: Duration,
-    ) -> Result<(MemberId, Bytes), RequestError> {
-        self.send_request(Target::Addr(dialable(addr)), Topic::default(), body.into(), timeout)
-            .await
+    ) -> PendingCall<Result<(MemberId, Bytes), RequestError>> {
+        self.default_topic().request_addr(addr, body)
     }
 
     async fn send_request(
@@ -688,25 +652,13 @@ impl Client {
         self.verify(id, bytes, signature).await
     }
 
-    /// Opens a message stream to a member, possibly this one, waiting up to 10 s
-    /// for a link. If the member does not accept streams, the first send or receive fails.
+    /// Opens a message stream to a member, possibly this one, waiting [by default](PendingCall::timeout) up to 10 s
+    /// for a link and for capacity. If the member does not accept streams, the first send or receive fails.
     ///
     /// # Cancel safety
     /// If cancelled, a stream that has already been opened is reset.
-    pub async fn open_stream(&self, to: MemberId) -> Result<MessageStream, StreamError> {
-        self.open_stream_with(to, STREAM_OPEN_TIMEOUT).await
-    }
-
-    /// Like [`Client::open_stream`], but with a custom timeout.
-    ///
-    /// # Cancel safety
-    /// If cancelled, a stream that has already been opened is reset.
-    pub async fn open_stream_with(
-        &self,
-        to: MemberId,
-        timeout: Duration,
-    ) -> Result<MessageStream, StreamError> {
-        self.default_topic().open_stream_with(to, timeout).await
+    pub fn open_stream(&self, to: MemberId) -> PendingCall<Result<MessageStream, StreamError>> {
+        self.default_topic().open_stream(to)
     }
 
     /// Installs a renewed certificate (DER) with the same id and key (R14), for use on new links

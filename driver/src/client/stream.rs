@@ -14,11 +14,7 @@ use std::{
     future::poll_fn,
     pin::Pin,
     task::{Context, Poll, ready},
-    time::Duration,
 };
-
-/// Maximum time that [`Client::open_stream`](super::Client::open_stream) waits for a link.
-pub(crate) const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A bidirectional message stream to another member. Messages arrive whole and in order. Each
 /// direction is closed independently.

@@ -1,16 +1,14 @@
 //! Requests, streams and broadcasts addressed to a topic.
 
 use super::{
-    BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, REQUEST_EACH_CONCURRENCY,
-    REQUEST_TIMEOUT, RequestError, Responses, STREAM_OPEN_TIMEOUT, Stopped, StreamError, Topic,
-    TopicTooLong,
+    BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, PendingCall, RequestError,
+    Responses, Stopped, StreamError, Topic, TopicTooLong,
 };
-use crate::driver::inbox::Call;
+use crate::{driver::inbox::Call, internals::dialable};
 use futures_channel::oneshot;
-use futures_util::StreamExt;
 use ifrit_core::BROADCAST_MAX;
 use ifrit_node::Target;
-use std::time::Duration;
+use std::net::SocketAddr;
 
 /// A [`Client`] whose requests, streams and broadcasts go to the [handlers](super::Handlers::for_topic)
 /// for one topic. Created by [`Client::topic`]. It keeps the member running.
@@ -44,29 +42,37 @@ impl TopicClient {
     /// # Cancel safety
     /// Cancelling this method cancels the request and drops the peer's handler, which may already
     /// have run in part or in full.
-    pub async fn request(
+    pub fn request(
         &self,
         to: MemberId,
         body: impl Into<Bytes>,
-    ) -> Result<Bytes, RequestError> {
-        self.request_with(to, body, REQUEST_TIMEOUT).await
+    ) -> PendingCall<Result<Bytes, RequestError>> {
+        self.send_request(Target::Member(to), body.into(), |(_, response)| response)
     }
 
-    /// See [`Client::request_with`].
+    /// See [`Client::request_addr`].
     ///
     /// # Cancel safety
-    /// Cancelling this method cancels the request and drops the peer's handler, which may already
-    /// have run in part or in full.
-    pub async fn request_with(
+    /// Same as [`TopicClient::request`].
+    pub fn request_addr(
         &self,
-        to: MemberId,
+        addr: SocketAddr,
         body: impl Into<Bytes>,
-        timeout: Duration,
-    ) -> Result<Bytes, RequestError> {
-        let target = Target::Member(to);
-        let (_, response) =
-            self.client.send_request(target, self.topic.clone(), body.into(), timeout).await?;
-        Ok(response)
+    ) -> PendingCall<Result<(MemberId, Bytes), RequestError>> {
+        self.send_request(Target::Addr(dialable(addr)), body.into(), |reply| reply)
+    }
+
+    /// Sends a request. `output` converts the responder's id and its response.
+    pub(super) fn send_request<T: 'static>(
+        &self,
+        to: Target,
+        body: Bytes,
+        output: fn((MemberId, Bytes)) -> T,
+    ) -> PendingCall<Result<T, RequestError>> {
+        let Self { client, topic } = self.clone();
+        PendingCall::new(move |timeout| async move {
+            client.send_request(to, topic, body, timeout).await.map(output)
+        })
     }
 
     /// See [`Client::request_each`].
@@ -77,40 +83,21 @@ impl TopicClient {
     ) -> Responses {
         let topic = self.clone();
         let body = body.into();
-        let members = Vec::from_iter(members);
-
-        let send = move |member| {
-            let topic = topic.clone();
-            let body = body.clone();
-            async move { (member, topic.request(member, body).await) }
-        };
-        futures_util::stream::iter(members)
-            .map(send)
-            .buffer_unordered(REQUEST_EACH_CONCURRENCY)
-            .boxed()
+        Responses::new(Vec::from_iter(members), move |to| topic.request(to, body.clone()))
     }
 
     /// See [`Client::open_stream`].
     ///
     /// # Cancel safety
     /// If cancelled, a stream that has already been opened is reset.
-    pub async fn open_stream(&self, to: MemberId) -> Result<MessageStream, StreamError> {
-        self.open_stream_with(to, STREAM_OPEN_TIMEOUT).await
-    }
-
-    /// See [`Client::open_stream_with`].
-    ///
-    /// # Cancel safety
-    /// If cancelled, a stream that has already been opened is reset.
-    pub async fn open_stream_with(
-        &self,
-        to: MemberId,
-        timeout: Duration,
-    ) -> Result<MessageStream, StreamError> {
-        let (reply, opened) = oneshot::channel();
-        let call = Call::OpenStream { to, topic: self.topic.clone(), timeout, reply };
-        self.client.call(call).await.map_err(|Stopped| StreamError::Stopped)?;
-        opened.await.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
+    pub fn open_stream(&self, to: MemberId) -> PendingCall<Result<MessageStream, StreamError>> {
+        let Self { client, topic } = self.clone();
+        PendingCall::new(move |timeout| async move {
+            let (reply, opened) = oneshot::channel();
+            let call = Call::OpenStream { to, topic, timeout, reply };
+            client.call(call).await.map_err(|Stopped| StreamError::Stopped)?;
+            opened.await.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
+        })
     }
 
     /// See [`Client::broadcast`].

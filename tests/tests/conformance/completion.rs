@@ -58,7 +58,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
         };
         join(server.leave().drain_timeout(Duration::from_secs(60)), release_when_draining).await.0
     };
-    let request = slow.request_with(id, "", Duration::from_secs(60));
+    let request = slow.request(id, "").timeout(Duration::from_secs(60));
     let (response, left) = D::within("leave", join(request, leave)).await;
     assert_eq!((response.map(|body| body.len()), left), (Ok(REQUEST_MAX), Ok(())));
     cluster.stop::<D>().await;
@@ -116,7 +116,8 @@ pub(crate) async fn large_responses_are_never_dropped<D: Driver>() {
         .await
         .id();
     cluster.converge::<D>().await;
-    let request = |n: usize, body| clients[n].request_with(server, body, Duration::from_secs(60));
+    let request =
+        |n: usize, body| clients[n].request(server, body).timeout(Duration::from_secs(60));
     for response in join_all((0..90).map(|n| request(n % 5, ""))).await {
         assert_eq!(response.map(|body| body.len()), Ok(REQUEST_MAX));
     }

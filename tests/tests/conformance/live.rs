@@ -66,8 +66,8 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
         panic!("expected a parse failure")
     };
     assert_eq!(text, "invalid digit found in string");
-    assert_eq!(one.request_with(id, "wait", second).await, Err(RequestError::Timeout));
-    assert_eq!(one.ping(id, second).await, Ok(()));
+    assert_eq!(one.request(id, "wait").timeout(second).await, Err(RequestError::Timeout));
+    assert_eq!(one.ping(id).timeout(second).await, Ok(()));
     cluster.stop::<D>().await;
 }
 

@@ -140,7 +140,7 @@ pub(crate) async fn requests_to_a_busy_member_wait_and_it_stays_live<D: Driver>(
     cluster.converge::<D>().await;
 
     let hour = Duration::from_secs(3600);
-    let requests = join_all((0..5).map(|_| client.request_with(busy.id(), "hello", hour)));
+    let requests = join_all((0..5).map(|_| client.request(busy.id(), "hello").timeout(hour)));
     let observer = async {
         let received = |node: &Node| node.counters().app.requests_in;
         while busy.query(received).await.expect("member is running") < 5 {}
@@ -173,7 +173,8 @@ pub(crate) async fn request_by_address_returns_responder_id<D: Driver>() {
     let unused_addr = SocketAddr::from(([127, 0, 0, 1], 9));
     let timeout = Duration::from_secs(1);
     let response =
-        D::within("request failure", sender.request_addr_with(unused_addr, "hello", timeout)).await;
+        D::within("request failure", sender.request_addr(unused_addr, "hello").timeout(timeout))
+            .await;
     assert!(
         matches!(response, Err(RequestError::Unreachable(_) | RequestError::Timeout)),
         "{response:?}"
@@ -192,7 +193,7 @@ pub(crate) async fn ten_thousand_concurrent_requests_succeed<D: Driver>() {
     let (client, others) = cluster.members.split_first().expect("cluster has three members");
     let requests = (0..10_000_usize).map(|n| {
         let to = others[n % others.len()].id();
-        client.request_with(to, n.to_be_bytes().to_vec(), Duration::from_secs(60))
+        client.request(to, n.to_be_bytes().to_vec()).timeout(Duration::from_secs(60))
     });
     let responses = D::within("responses", join_all(requests)).await;
     for (n, response) in responses.into_iter().enumerate() {
@@ -221,7 +222,7 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
     // Exceed the in-flight limit with requests that will not time out during the test.
     let hour = Duration::from_secs(3600);
     let requests = join_all(
-        (0..3 * REQUESTS_PER_PEER).map(|_| client.request_with(stuck.id(), "hello", hour)),
+        (0..3 * REQUESTS_PER_PEER).map(|_| client.request(stuck.id(), "hello").timeout(hour)),
     );
     let all_sent = async {
         let sent = |node: &Node| node.counters().app.requests_out as usize;

@@ -266,7 +266,7 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     let streams = D::within("streams", join_all(opens)).await;
     let mut streams: Vec<_> =
         streams.into_iter().map(|stream| stream.expect("stream is within the quota")).collect();
-    let excess = opener.open_stream_with(others[0], Duration::from_millis(100));
+    let excess = opener.open_stream(others[0]).timeout(Duration::from_millis(100));
     assert_eq!(D::within("timeout", excess).await.err(), Some(StreamError::Timeout));
     let exchanges = streams.iter_mut().enumerate().map(|(n, stream)| async move {
         stream.send(n.to_be_bytes().to_vec()).await.expect("send succeeds");

@@ -134,7 +134,8 @@ fn muted_member_responds_only_to_unaffected_peers() {
     net.mute(3, &[0]);
     net.run_for(Duration::from_secs(5));
     let mut succeeds = |from: usize| {
-        let request = members[from].request_with(members[3].id(), "hello", Duration::from_secs(2));
+        let request =
+            members[from].request(members[3].id(), "hello").timeout(Duration::from_secs(2));
         net.run(request).is_ok()
     };
     assert!(!succeeds(0) && succeeds(1));

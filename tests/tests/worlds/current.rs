@@ -293,7 +293,7 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
             Instant::now()
         };
         let (down, received, response) =
-            tokio::join!(biased; down, stream.recv(), client.request_with(id, "", 100 * SECOND));
+            tokio::join!(biased; down, stream.recv(), client.request(id, "").timeout(100 * SECOND));
         assert!(received.is_err() && response == Err(RequestError::Lost), "{response:?}");
         assert_eq!(
             client.request(id, "").await,

@@ -42,7 +42,7 @@ pub(super) async fn request(
     let to = queries::resolve_peer(&agent, &member).await?;
     let timeout = timeout.get();
 
-    let response = agent.client.request_with(to, body, timeout).await;
+    let response = agent.client.request(to, body).timeout(timeout).await;
     let response = response.map_err(|error| queries::request_failure(error, &member, timeout))?;
     Ok(([("ifrit-from", to.to_string())], response))
 }

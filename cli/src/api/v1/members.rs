@@ -21,7 +21,7 @@ use axum::{
     },
 };
 use futures_util::{StreamExt, stream};
-use ifrit_tokio::{REQUEST_TIMEOUT, State};
+use ifrit_tokio::State;
 use serde::Deserialize;
 use std::time::Duration;
 use utoipa::{
@@ -31,6 +31,8 @@ use utoipa::{
 
 /// The longest timeout of a request or ping.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+/// Timeout of a request or ping that does not set one.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -171,7 +173,7 @@ pub(super) struct Timeout {
 
 impl Timeout {
     pub(super) fn get(&self) -> Duration {
-        self.timeout.map_or(REQUEST_TIMEOUT, |span| span.0.min(TIMEOUT_MAX))
+        self.timeout.map_or(TIMEOUT_DEFAULT, |span| span.0.min(TIMEOUT_MAX))
     }
 }
 

@@ -173,10 +173,12 @@ async fn call(
     let response = match (load.call, to) {
         (CallKind::Broadcast, _) => return topic.broadcast(body).await.map(drop).map_err(other),
         (_, None) => return Err(other("the key has no owner")),
-        (CallKind::Request, Some(to)) => match topic.request_with(to, body, load.timeout()).await {
-            Err(RequestError::Timeout) => return Err(CallError::Timeout),
-            result => result.map(Some).map_err(other)?,
-        },
+        (CallKind::Request, Some(to)) => {
+            match topic.request(to, body).timeout(load.timeout()).await {
+                Err(RequestError::Timeout) => return Err(CallError::Timeout),
+                result => result.map(Some).map_err(other)?,
+            }
+        }
         (CallKind::Stream, Some(to)) => {
             let exchange = exchange(topic, to, body, time.clone(), load.unread);
             match within(time, load.timeout(), exchange).await {
