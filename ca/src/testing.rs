@@ -4,7 +4,11 @@ use crate as ca;
 use crate::{ServeError, Server};
 use futures_util::future::{Either, join_all, select, try_join_all};
 use ifrit_core::params::{NetworkSpec, Preset};
-use ifrit_driver::{Builder, Client, StartError, Stopped, driver::Runtime};
+use ifrit_driver::{
+    Builder, Client,
+    driver::Runtime,
+    error::{StartError, Stopped},
+};
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},

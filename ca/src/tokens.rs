@@ -5,7 +5,7 @@ use ifrit_core::{
     Wall,
     certificate::{Grant, GrantError},
 };
-use ifrit_driver::{enrol::protocol::workload_digest as digest, service::ROUTES_ROLE};
+use ifrit_driver::{enrol::protocol::workload_digest as digest, internals::ROUTES_ROLE};
 use jsonwebtoken::{
     Algorithm, DecodingKey, Validation, crypto,
     dangerous::insecure_decode,

@@ -62,7 +62,7 @@ pub mod ca;
 pub mod testing;
 
 #[doc(inline)]
-pub use ifrit_driver::*;
+pub use ifrit_driver::client::*;
 
 use ifrit_driver::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use smol::{Async, Executor, Timer, future::FutureExt, unblock};

@@ -10,8 +10,8 @@
 //! member's identity is in DIR.
 
 use ifrit_tokio::{
-    Bytes, Change, Client, Context, Failure, Handlers, Member, MemberId, RequestError, Snapshot,
-    builder,
+    Bytes, Change, Client, Context, Failure, Handlers, Member, MemberId, Snapshot, builder,
+    error::RequestError,
 };
 use sha2::{Digest, Sha256};
 use std::{

@@ -57,7 +57,7 @@ pub mod ca;
 pub mod testing;
 
 #[doc(inline)]
-pub use ifrit_driver::*;
+pub use ifrit_driver::client::*;
 
 use ifrit_driver::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use std::{future::Future, io, net::SocketAddr, thread, time::Instant};
@@ -72,7 +72,7 @@ use tokio::{
 #[doc = include_str!("migration.md")]
 pub mod migration {
     #[expect(unused_imports, reason = "used by intra-doc links")]
-    use super::*;
+    use super::{error::*, identity::*, low_level::*, *};
 }
 
 /// Configures and starts a member on tokio.

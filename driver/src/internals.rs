@@ -1,10 +1,17 @@
 //! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
 
+#[cfg(feature = "driver")]
+pub use crate::driver::inbox::CALLS_MAX;
+
 use ifrit_node::Node;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{Arc, Mutex},
 };
+
+/// The role that permits tags other than plain words. Proxies read such tags as configuration, which
+/// can redirect the traffic of any service.
+pub const ROUTES_ROLE: &str = "routes";
 
 /// The place where an event loop leaves its node while it waits. Whoever takes the node out must put
 /// it back before the loop is polled again.

@@ -1,12 +1,12 @@
 //! Everything around a sans-IO [`Node`](ifrit_node::Node) that performs I/O. Most applications use it through
-//! `ifrit-tokio` or `ifrit-smol`, which export all of it.
+//! `ifrit-tokio` or `ifrit-smol`, which export the module `client`.
 //!
 //! | | contents | I/O |
 //! |---|---|---|
 //! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
 //! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
-//! | [`service`] | the signed values that describe a service's instances | none |
-//! | `Client`, `driver` (feature `driver`) | the async API and its event loop, for any runtime | UDP, files, DNS |
+//! | `service` (feature `discovery`) | the signed values that describe a service's instances | none |
+//! | `client`, `driver` (feature `driver`) | the async API and its event loop, for any runtime | UDP, files, DNS |
 //!
 //! The feature `metrics` adds Prometheus metrics.
 //!
@@ -20,7 +20,7 @@
 #![deny(missing_docs)]
 
 #[cfg(feature = "driver")]
-mod client;
+pub mod client;
 mod clock;
 #[cfg(feature = "driver")]
 pub mod driver;
@@ -28,15 +28,12 @@ pub mod enrol;
 #[doc(hidden)]
 pub mod internals;
 #[cfg(feature = "metrics")]
-mod metrics;
+pub mod metrics;
+#[cfg(feature = "discovery")]
 pub mod service;
 pub mod store;
 
 #[cfg(feature = "driver")]
 pub use self::client::*;
 pub use self::clock::Clock;
-#[cfg(feature = "metrics")]
-pub use self::metrics::{
-    METRICS, Metric, MetricValue, MetricsSample, ServiceStats, prometheus_client,
-};
 pub use ifrit_node;

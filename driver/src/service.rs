@@ -9,6 +9,9 @@
 //!
 //! The second key is withdrawable (R21), so a failure never waits for the member's budget.
 
+#[doc(inline)]
+pub use crate::internals::ROUTES_ROLE;
+
 use ifrit_core::{
     MemberId, SetValue,
     certificate::is_role,
@@ -35,9 +38,6 @@ pub const SERVICES_MAX: usize = VALUES_WITHDRAWABLE_MAX;
 const TAGS_MAX: usize = 16;
 /// Maximum length of a tag in bytes: enough for a routing rule.
 const TAG_MAX: usize = 255;
-/// The role that permits tags other than plain words. Proxies read such tags as configuration, which
-/// can redirect the traffic of any service.
-pub const ROUTES_ROLE: &str = "routes";
 
 /// An instance that a member offers, identified by its name and port. Of a member's instances of one service,
 /// readers list only the newest that passes, so that no member attracts more than its share of the traffic.

@@ -6,7 +6,7 @@
 //! let a [`Network`] supply the builder in tests:
 //!
 //! ```
-//! use ifrit_driver::{Builder, Client, StartError, driver::Runtime};
+//! use ifrit_driver::{Builder, Client, driver::Runtime, error::StartError};
 //! use ifrit_sim::app::Network;
 //! use std::time::Duration;
 //!

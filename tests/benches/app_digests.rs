@@ -1,7 +1,7 @@
 //! Prints a digest of all packets for several application workloads. `sim/digests` runs this to
 //! show that a refactoring of `ifrit-node` or its driver does not change behaviour.
 
-use ifrit_driver::{Builder, Bytes, Client, Failure, Handlers, StartError, driver::Runtime};
+use ifrit_driver::{Builder, Bytes, Client, Failure, Handlers, driver::Runtime, error::StartError};
 use ifrit_sim::app::Network;
 use std::time::Duration;
 

@@ -4,10 +4,10 @@
 //! (10,000), half of which are down. It prints the mean times, and fails if one grows by more than
 //! [`GROWTH_MAX`]. A debug build compares every change with a full recomputation, so it only prints.
 
-#[path = "../../driver/src/client/catalog.rs"]
+#[path = "../../driver/src/client/discovery/catalog.rs"]
 #[allow(dead_code, unreachable_pub, unused_imports, reason = "only the indexer is measured")]
 mod catalog;
-#[path = "../../driver/src/client/timers.rs"]
+#[path = "../../driver/src/client/discovery/timers.rs"]
 #[allow(unused_imports, reason = "its tests do not run here")]
 mod timers;
 #[path = "../tests/attacks/victim.rs"]

@@ -10,7 +10,7 @@ use ifrit_core::{
     crypto::Signer,
     params::{NetworkSpec, Preset},
 };
-use ifrit_driver::{Builder, Client, MessageStream, ShutdownError, driver::Runtime};
+use ifrit_driver::{Builder, Client, MessageStream, driver::Runtime, error::ShutdownError};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use ifrit_tokio::Handlers;
 use std::{

@@ -8,7 +8,9 @@
 //! over to their new owners. The bug is that a handed-over counter overwrites any increments that
 //! the new owner has already applied.
 
-use ifrit_driver::{Builder, Bytes, Client, Context, Failure, Handlers, Stopped, driver::Runtime};
+use ifrit_driver::{
+    Builder, Bytes, Client, Context, Failure, Handlers, driver::Runtime, error::Stopped,
+};
 use ifrit_sim::app::Network;
 use std::{
     collections::BTreeMap,

@@ -11,7 +11,9 @@ use axum::http::{
 };
 use http_body_util::Full;
 use ifrit_node::{REQUEST_MAX, internals::LogThrottle};
-use ifrit_tokio::{Broadcast, Bytes, Context, Failure, Grant, Handlers, MemberId, WeakClient};
+use ifrit_tokio::{
+    Broadcast, Bytes, Context, Failure, Handlers, MemberId, WeakClient, identity::Grant,
+};
 use std::{
     sync::{
         Arc, Mutex, PoisonError,

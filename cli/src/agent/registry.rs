@@ -20,7 +20,11 @@ use axum::http::StatusCode;
 use ifrit_core::Refused;
 use ifrit_driver::service::SERVICES_MAX;
 use ifrit_node::internals::{LOG_INTERVAL, LogThrottle};
-use ifrit_tokio::{Client, ClientError, Health, MemberId, ServiceDefinition};
+use ifrit_tokio::{
+    Client, MemberId,
+    discovery::{Health, ServiceDefinition},
+    error::ClientError,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,7 +3,10 @@
 use super::check::Outcome;
 use crate::settings::service::{Plan, Registration};
 use ifrit_driver::store;
-use ifrit_tokio::{Health, MemberId, ServiceDefinition};
+use ifrit_tokio::{
+    MemberId,
+    discovery::{Health, ServiceDefinition},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

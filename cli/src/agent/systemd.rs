@@ -1,7 +1,10 @@
 //! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify`
 //! service.
 
-use ifrit_tokio::{Catalog, Client, Completeness, Readiness};
+use ifrit_tokio::{
+    Client, Readiness,
+    discovery::{Catalog, Completeness},
+};
 use sd_notify::NotifyState;
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

@@ -5,7 +5,10 @@ use super::{
     model::{CatalogProblem, EventRow},
 };
 use crate::http::{ApiError, server::Connection};
-use ifrit_tokio::{Catalog, Completeness, Instance, MemberId, ServiceWatch};
+use ifrit_tokio::{
+    MemberId,
+    discovery::{Catalog, Completeness, Instance, ServiceWatch},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{

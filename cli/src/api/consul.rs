@@ -26,7 +26,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ifrit_tokio::{Catalog, Health, Instance, MemberId};
+use ifrit_tokio::{
+    MemberId,
+    discovery::{Catalog, Health, Instance},
+};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::{

@@ -16,7 +16,12 @@ use ifrit_core::{
     view::{MemberView, State, View},
 };
 use ifrit_node::{Member, Node};
-use ifrit_tokio::{Catalog, Client, ClientError, Code, Failure, MemberReport, RequestError};
+use ifrit_tokio::{
+    Client, Code, Failure,
+    diagnostics::MemberReport,
+    discovery::Catalog,
+    error::{ClientError, RequestError},
+};
 use std::time::{Duration, Instant};
 
 /// The longest timeout of `ifrit ping`.

@@ -3,7 +3,7 @@
 use super::args::RunningAgent;
 use crate::output::{BOLD, DIM, Out, paint};
 use clap::Args;
-use ifrit_driver::{METRICS, Metric, MetricValue};
+use ifrit_driver::metrics::{METRICS, Metric, MetricValue};
 use serde_json::json;
 
 #[derive(Debug, Args)]

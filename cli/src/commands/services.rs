@@ -16,7 +16,7 @@ use anstyle::Style;
 use axum::http::Method;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use ifrit_node::internals::some_of;
-use ifrit_tokio::Health;
+use ifrit_tokio::discovery::Health;
 use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
 

@@ -25,7 +25,7 @@ use ifrit_node::{
     Tags,
     pki::{Invite, PlatformToken},
 };
-use ifrit_tokio::StartError;
+use ifrit_tokio::error::StartError;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

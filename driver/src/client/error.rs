@@ -1,13 +1,16 @@
-//! Client and startup errors.
+//! Errors. Their `Debug` output is their message, so they read well when `main` returns them.
+
+pub use crate::driver::inbox::HandlerError;
+pub use ifrit_core::{LinkError, Refused, SendError, certificate::GrantError};
+pub use ifrit_node::{
+    BroadcastError, RequestError, StreamError, TagError, TopicTooLong, Unfinished,
+};
 
 use crate::{
-    driver::inbox::HandlerError,
     enrol::{EnrolError, OpenError},
-    service::RegistrationError,
     store::StoreError,
 };
-use ifrit_core::{Refused, SendError};
-use ifrit_node::{NodeError, TagError, Unfinished, pki::IdentityError};
+use ifrit_node::{NodeError, pki::IdentityError};
 use std::{io, net::SocketAddr, path::PathBuf};
 
 /// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or
@@ -62,7 +65,8 @@ pub enum ClientError {
     Tags(#[from] TagError),
     /// A service is invalid, or the member's roles do not permit it.
     #[error(transparent)]
-    Registration(#[from] RegistrationError),
+    #[cfg(feature = "discovery")]
+    Registration(#[from] crate::service::RegistrationError),
     /// The member has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),

@@ -1,7 +1,11 @@
 //! Exposes the member's metrics to the application's Prometheus registry.
 
+pub use crate::metrics::{
+    METRICS, Metric, MetricValue, MetricsSample, ServiceStats, prometheus_client,
+};
+
 use super::{Client, Stopped, WeakClient};
-use crate::{driver::inbox::Call, metrics::MetricsSample};
+use crate::driver::inbox::Call;
 use futures_channel::oneshot;
 use ifrit_core::Mono;
 use ifrit_node::Node;
@@ -31,7 +35,7 @@ impl Client {
     /// sub-registries](prometheus_client::registry::Registry::sub_registry_with_label).
     ///
     /// ```
-    /// use ifrit_driver::{Client, Stopped};
+    /// use ifrit_driver::{Client, error::Stopped};
     /// use prometheus_client::{encoding::text::encode, registry::Registry};
     ///
     /// async fn build_registry(me: &Client) -> Result<Registry, Stopped> {

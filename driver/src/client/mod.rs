@@ -7,67 +7,62 @@
 mod address;
 mod builder;
 mod call;
-mod catalog;
 mod context;
-mod error;
+pub mod diagnostics;
+#[cfg(feature = "discovery")]
+pub mod discovery;
+pub mod error;
 mod events;
 mod handlers;
+pub mod low_level;
 #[cfg(feature = "metrics")]
-mod metrics;
+pub mod metrics;
 mod note;
 mod owners;
-mod services;
 mod shutdown;
 mod stream;
-mod timers;
 mod topic;
-mod values;
+pub mod values;
 mod watch;
 
 pub use self::{
     builder::Builder,
     call::{PendingCall, Responses},
-    catalog::{Catalog, Completeness},
     context::{Context, WeakClient},
-    error::{ClientError, JoinError, MessageError, ShutdownError, StartError, Stopped},
     events::{Broadcasts, Events},
     handlers::Handlers,
     owners::Among,
-    services::{LookupError, ServiceWatch, Services},
     shutdown::Shutdown,
     stream::{MessageStream, StreamReceiver, StreamSender},
     topic::TopicClient,
-    values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
     watch::{Change, Snapshot, Watch},
 };
-// Re-export everything else that applications need, so that a driver crate can expose the whole API
-// in one line.
-pub(crate) use crate::driver::{DRAIN_TIMEOUT, STOP_TIMEOUT};
-pub use crate::{
-    driver::{
-        Runtime,
-        inbox::{CALLS_MAX, HandlerError},
-        limits::Limits,
-    },
-    service::{Health, Instance, RegistrationError, ServiceDefinition},
-};
+pub use crate::driver::{Runtime, limits::Limits};
 pub use bytes::Bytes;
 pub use ifrit_core::{
-    LinkError, MemberId, SendError,
-    certificate::{Grant, GrantError},
-    crypto::Signature,
-    records::Cause,
-    view::{Explanation, Readiness, State, View},
+    MemberId,
+    view::{Readiness, State},
 };
 pub use ifrit_node::{
-    Broadcast, BroadcastError, Code, DownReason, Event, Evidence, Failure, Member, Notice,
-    OpenProblem, Problem, ProblemKind, REQUEST_MAX, RequestError, StreamError, Summary, TagError,
-    Tags, Topic, TopicTooLong, Unfinished, Verdict,
-    pki::{Identity, PlatformToken},
+    Broadcast, Code, DownReason, Event, Failure, Member, Notice, Problem, REQUEST_MAX, Tags, Topic,
 };
 
-use ifrit_core::Notification;
+/// Certificates, what they attest, and signatures.
+pub mod identity {
+    pub use ifrit_core::{certificate::Grant, crypto::Signature};
+    pub use ifrit_node::{
+        Verdict,
+        pki::{Identity, PlatformToken},
+    };
+}
 
+use self::{
+    diagnostics::{MemberReport, OpenProblem, PastEvent, past_events},
+    error::{
+        BroadcastError, ClientError, JoinError, MessageError, RequestError, Stopped, StreamError,
+    },
+    identity::{Signature, Verdict},
+};
 use crate::{
     clock::Clock,
     driver::{
@@ -81,8 +76,8 @@ use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
 use ifrit_core::{
-    Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, Wall, crypto::Hash,
-    params::NetworkParams,
+    Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, crypto::Hash, params::NetworkParams,
+    view::View,
 };
 use ifrit_node::{Input, Node, Target, internals::AppSigner};
 use std::{
@@ -135,50 +130,6 @@ struct LocalMember {
     stopping: Signal,
     closed: Signal,
     is_announced: AtomicBool,
-}
-
-/// A member's current state, the evidence for it, and the member's history.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberReport {
-    /// The member's current state, or `None` if its note has expired or is unknown.
-    pub now: Option<Explanation>,
-    /// The state and its cause in words.
-    pub summary: Summary,
-    /// Events concerning the member, oldest first, taken from the last
-    /// 4096 events across all members.
-    pub history: Vec<PastEvent>,
-}
-
-/// An entry in the member's event history.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PastEvent {
-    /// Time of the event on the local member's monotonic clock.
-    pub at: Mono,
-    /// Time of the event on the local member's wall clock.
-    pub wall: Wall,
-    /// The event. The affected member's epoch is as of the time of the event; its other fields are
-    /// current.
-    pub event: Event,
-}
-
-/// Returns the event history, oldest first, optionally restricted to events concerning one member.
-fn past_events(node: &Node, member: Option<MemberId>) -> Vec<PastEvent> {
-    node.history()
-        .iter()
-        .filter(|entry| member.is_none() || subject_of(&entry.notice) == member)
-        .filter_map(|entry| {
-            let event = Event::at_epoch(&entry.notice, &node.view(), entry.epoch)?;
-            Some(PastEvent { at: entry.at, wall: entry.wall, event })
-        })
-        .collect()
-}
-
-/// Returns the member in whose history a notification belongs.
-fn subject_of(notification: &Notification) -> Option<MemberId> {
-    match notification {
-        Notification::AccusedMyself { accusation } => Some(accusation.accused),
-        other => other.subject(),
-    }
 }
 
 impl Client {
@@ -546,7 +497,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The message may still have been delivered after [`SendError::Lost`] and
+    /// The message may still have been delivered after [`SendError::Lost`](error::SendError::Lost) and
     /// [`MessageError::Stopped`], but not after any other error.
     ///
     /// # Cancel safety

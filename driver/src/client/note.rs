@@ -10,7 +10,7 @@ impl Client {
     /// [`Client::set_tag`].
     ///
     /// ```no_run
-    /// # use ifrit_driver::{Client, ClientError, Tags};
+    /// # use ifrit_driver::{Client, Tags, error::ClientError};
     /// # async fn ready(me: &Client) -> Result<(), ClientError> {
     /// me.set_tags([("role", "db"), ("ready", "yes")]).await?;
     /// me.set_tags(Tags::new().declared_name("db-1").tag("role", "db")).await

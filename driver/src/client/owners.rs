@@ -24,7 +24,7 @@ impl Client {
     /// else does. If not all members serve the keys, use [`Client::among`].
     ///
     /// ```
-    /// # use ifrit_driver::{Client, Context, RequestError};
+    /// # use ifrit_driver::{Client, Context, error::RequestError};
     /// # use bytes::Bytes;
     /// # use ifrit_node::Failure;
     /// async fn get(me: &Client, key: &str) -> Result<Bytes, Failure> {
@@ -74,7 +74,7 @@ impl Client {
     /// fast.
     ///
     /// ```
-    /// # use ifrit_driver::{Client, Stopped};
+    /// # use ifrit_driver::{Client, error::Stopped};
     /// # async fn example(me: Client) -> Result<(), Stopped> {
     /// let shards = me.among(|member| member.tag("zone") == Some("eu"));
     /// let owner = shards.owner("apples").await?;
@@ -87,7 +87,7 @@ impl Client {
     /// Restricts key ownership to the members to which the CA has granted `role`.
     ///
     /// ```
-    /// # use ifrit_driver::{Client, Stopped};
+    /// # use ifrit_driver::{Client, error::Stopped};
     /// # async fn example(me: Client) -> Result<(), Stopped> {
     /// let owner = me.with_role("db").owner("apples").await?;
     /// # Ok(()) }

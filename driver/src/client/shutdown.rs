@@ -1,7 +1,11 @@
 //! Leaving and stopping.
 
-use super::{Client, DRAIN_TIMEOUT, ShutdownError, Stopped};
+use super::{
+    Client,
+    error::{ShutdownError, Stopped},
+};
 use crate::driver::{
+    DRAIN_TIMEOUT,
     inbox::{Call, ShutdownMode, ShutdownOutcome},
     tasks::is_handler_of,
 };
@@ -27,7 +31,7 @@ impl Client {
     /// leaving takes about a second.
     ///
     /// ```
-    /// # async fn example(me: ifrit_driver::Client) -> Result<(), ifrit_driver::ShutdownError> {
+    /// # async fn example(me: ifrit_driver::Client) -> Result<(), ifrit_driver::error::ShutdownError> {
     /// // The default gives the first two steps 5 s.
     /// me.leave().drain_timeout(std::time::Duration::from_secs(30)).await?;
     /// # Ok(()) }

@@ -26,7 +26,7 @@ use std::{
 /// A stream fails as soon as its peer is down.
 ///
 /// ```
-/// # use ifrit_driver::{Client, MemberId, StreamError};
+/// # use ifrit_driver::{Client, MemberId, error::StreamError};
 /// # async fn example(me: Client, member: MemberId) -> Result<(), StreamError> {
 /// let mut stream = me.open_stream(member).await?;
 /// stream.send("one").await?;

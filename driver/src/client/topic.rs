@@ -2,7 +2,7 @@
 
 use super::{
     BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, PendingCall, RequestError,
-    Responses, Stopped, StreamError, Topic, TopicTooLong,
+    Responses, Stopped, StreamError, Topic, error::TopicTooLong,
 };
 use crate::{driver::inbox::Call, internals::dialable};
 use futures_channel::oneshot;

@@ -26,7 +26,7 @@ impl Client {
 /// Returned by [`Client::values`].
 ///
 /// ```
-/// # use ifrit_driver::{Client, ClientError};
+/// # use ifrit_driver::{Client, error::ClientError};
 /// # use std::time::Duration;
 /// async fn announce(me: &Client) -> Result<(), ClientError> {
 ///     me.values().set("web/port", "8080").await?;
@@ -158,7 +158,7 @@ impl Values<'_> {
     /// Applies several changes to this member's values atomically.
     ///
     /// ```
-    /// # use ifrit_driver::{Client, ClientError};
+    /// # use ifrit_driver::{Client, error::ClientError};
     /// # async fn moved(me: Client) -> Result<(), ClientError> {
     /// me.values().update(|own| { own.set("web/port", "8081"); own.remove("web/old-port"); }).await?;
     /// # Ok(()) }
@@ -223,7 +223,7 @@ impl Values<'_> {
     /// all existing values.
     ///
     /// ```
-    /// # use ifrit_driver::{Client, Stopped, ValueChange};
+    /// # use ifrit_driver::{Client, error::Stopped, values::ValueChange};
     /// # use std::collections::BTreeMap;
     /// async fn route(me: Client) -> Result<(), Stopped> {
     ///     let mut table = BTreeMap::new();

@@ -74,7 +74,7 @@ impl Client {
     /// to either, and therefore every change of a key's [owner](Snapshot::owner).
     ///
     /// ```
-    /// # use ifrit_driver::{Change, Client, Stopped};
+    /// # use ifrit_driver::{Change, Client, error::Stopped};
     /// async fn balance(me: Client) -> Result<(), Stopped> {
     ///     let mut watch = me.watch().await?;
     ///     while let Some(snapshot) = watch.next().await {

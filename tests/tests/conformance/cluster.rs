@@ -10,7 +10,11 @@ use ifrit_core::{
     records::{RevocationEntry, RevocationFields},
     view::{State, View},
 };
-use ifrit_driver::{Builder, Client, Event, ShutdownError, Stopped, store::save_identity};
+use ifrit_driver::{
+    Builder, Client, Event,
+    error::{ShutdownError, Stopped},
+    store::save_identity,
+};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::time::Duration;
 use tempfile::TempDir;

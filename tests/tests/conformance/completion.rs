@@ -7,8 +7,8 @@ use futures_util::{
     future::{Either, join, join_all, select},
 };
 use ifrit_driver::{
-    Broadcast, Bytes, Code, Failure, Handlers, Limits, RequestError, ShutdownError, State,
-    StreamError,
+    Broadcast, Bytes, Code, Failure, Handlers, Limits, State,
+    error::{RequestError, ShutdownError, StreamError},
 };
 use ifrit_node::REQUEST_MAX;
 use std::{future::pending, pin::pin, time::Duration};

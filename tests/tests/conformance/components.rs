@@ -7,8 +7,8 @@ use crate::{
 use async_channel::bounded;
 use futures_util::StreamExt;
 use ifrit_driver::{
-    Broadcast, Bytes, Code, Event, HandlerError, Handlers, RequestError, StartError, State,
-    StreamError,
+    Broadcast, Bytes, Code, Event, Handlers, State,
+    error::{HandlerError, RequestError, StartError, StreamError},
 };
 use std::{net::UdpSocket, time::Duration};
 

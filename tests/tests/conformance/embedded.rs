@@ -8,7 +8,7 @@ use crate::{
 };
 use ifrit_core::MemberId;
 use ifrit_driver::{Handlers, store::load_identity};
-use ifrit_tokio::{Client, RequestError};
+use ifrit_tokio::{Client, error::RequestError};
 use std::{
     io::{BufRead, BufReader},
     net::SocketAddr,

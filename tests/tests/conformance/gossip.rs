@@ -3,7 +3,7 @@
 use crate::{cluster::Cluster, driver::Driver};
 use async_channel::Receiver;
 use ifrit_core::{MemberId, Refused};
-use ifrit_driver::{Bytes, ClientError, Context, Failure, Handlers};
+use ifrit_driver::{Bytes, Context, Failure, Handlers, error::ClientError};
 use ifrit_node::GOSSIP_MAX;
 use std::collections::BTreeSet;
 

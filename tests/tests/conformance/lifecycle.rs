@@ -6,7 +6,11 @@ use futures_util::{
     future::{join, join_all, join4},
 };
 use ifrit_core::{Refused, view::View};
-use ifrit_driver::{CALLS_MAX, Client, ClientError, StartError, Stopped};
+use ifrit_driver::{
+    Client,
+    error::{ClientError, StartError, Stopped},
+    internals::CALLS_MAX,
+};
 use ifrit_node::{
     RequestError,
     pki::{Identity, IdentityError, generate_key},

@@ -4,7 +4,7 @@
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::StreamExt;
 use ifrit_driver::{
-    Bytes, Change, Client, Context, Event, Failure, Handlers, Member, RequestError,
+    Bytes, Change, Client, Context, Event, Failure, Handlers, Member, error::RequestError,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,7 +8,10 @@ use futures_util::{
     stream,
 };
 use ifrit_core::{MESSAGE_MAX, MemberId, params::NetworkSpec};
-use ifrit_driver::{Bytes, Client, Handlers, MessageError, SendError};
+use ifrit_driver::{
+    Bytes, Client, Handlers,
+    error::{MessageError, SendError},
+};
 
 /// Registers a message handler that blocks until the test has taken the previous message.
 pub(crate) async fn inbox(member: &Client) -> Receiver<(MemberId, Bytes)> {

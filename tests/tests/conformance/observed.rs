@@ -2,9 +2,12 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_driver::{
-    Client, Handlers, METRICS, Metric,
+    Client, Handlers,
     driver::Runtime,
-    prometheus_client::{encoding::text::encode, registry::Registry},
+    metrics::{
+        METRICS, Metric,
+        prometheus_client::{encoding::text::encode, registry::Registry},
+    },
 };
 use std::{
     io::{self, Write},

@@ -9,7 +9,7 @@ use ifrit_core::{
     recorder::{Ended, ReplayError, replay},
     view::State,
 };
-use ifrit_driver::{StartError, store::load_identity};
+use ifrit_driver::{error::StartError, store::load_identity};
 use ifrit_node::pki::RingVerifier;
 use std::{os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc};
 use tempfile::TempDir;

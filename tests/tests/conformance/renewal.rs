@@ -7,7 +7,7 @@ use crate::{
 use ifrit_ca as ca;
 use ifrit_ca::{Server, wall};
 use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
-use ifrit_driver::{Client, ClientError, Event, Handlers, MessageStream, Notice, Problem};
+use ifrit_driver::{Client, Event, Handlers, MessageStream, Notice, Problem, error::ClientError};
 use std::time::Duration;
 use tempfile::TempDir;
 

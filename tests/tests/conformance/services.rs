@@ -3,8 +3,13 @@
 use crate::{cluster::local_spec, driver::Driver};
 use ifrit_ca as ca;
 use ifrit_driver::{
-    Catalog, Client, ClientError, Completeness, Grant, Health, LookupError, RegistrationError,
-    ServiceDefinition, ServiceWatch,
+    Client,
+    discovery::{
+        Catalog, Completeness, Health, LookupError, RegistrationError, ServiceDefinition,
+        ServiceWatch,
+    },
+    error::ClientError,
+    identity::Grant,
 };
 use std::time::Duration;
 

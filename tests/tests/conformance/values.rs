@@ -2,7 +2,10 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_core::{Refused, VALUES_MAX};
-use ifrit_driver::{ClientError, StartError, ValueChange, ValueWatch};
+use ifrit_driver::{
+    error::{ClientError, StartError},
+    values::{ValueChange, ValueWatch},
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Applies changes from `watch` to `table` until it equals `wanted`.

@@ -4,8 +4,11 @@
 use futures_util::{FutureExt, future::join};
 use ifrit_core::Mono;
 use ifrit_driver::{
-    Broadcast, Broadcasts, Builder, Bytes, Catalog, Client, Event, Grant, Handlers, Health,
-    JoinError, RequestError, ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
+    Broadcast, Broadcasts, Builder, Bytes, Client, Event, Handlers, State,
+    discovery::{Catalog, Health, ServiceDefinition},
+    driver::Runtime,
+    error::{JoinError, RequestError, ShutdownError, StartError},
+    identity::Grant,
 };
 use ifrit_sim::app::{Network, Virtual};
 use std::{

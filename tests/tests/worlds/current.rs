@@ -3,8 +3,9 @@
 
 use ifrit_core::MemberId;
 use ifrit_driver::{
-    Bytes, Client, Event, Events, Failure, Handlers, Limits, Member, RequestError, ShutdownError,
-    Snapshot, State, ValueChange, ValueWatch, Watch,
+    Bytes, Client, Event, Events, Failure, Handlers, Limits, Member, Snapshot, State, Watch,
+    error::{RequestError, ShutdownError},
+    values::{ValueChange, ValueWatch},
 };
 use ifrit_sim::app::Network;
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -273,7 +274,7 @@ fn newcomers_are_not_complete_by_agreeing_with_each_other() {
             let member = builder.start().await.expect("member starts");
             member.values().complete().await?;
             assert_eq!(member.values().find("").await?.len(), 5);
-            Ok::<_, ifrit_driver::Stopped>(member)
+            Ok::<_, ifrit_driver::error::Stopped>(member)
         });
     }
 }

@@ -1,7 +1,8 @@
 //! What a member says about a fault: each problem begins, ends, and can begin again.
 
 use ifrit_driver::{
-    Builder, Client, Event, Events, Problem, ProblemKind, StartError, driver::Runtime,
+    Builder, Client, Event, Events, Problem, diagnostics::ProblemKind, driver::Runtime,
+    error::StartError,
 };
 use ifrit_sim::app::Network;
 use std::time::Duration;

@@ -4,8 +4,9 @@ use super::{ids::node, service::InstanceRow};
 use crate::output::timestamp;
 use ifrit_core::Mono;
 use ifrit_tokio::{
-    Catalog, Completeness, DownReason, Event, Evidence, Instance, MemberId, Notice, OpenProblem,
-    PastEvent,
+    DownReason, Event, MemberId, Notice,
+    diagnostics::{Evidence, OpenProblem, PastEvent},
+    discovery::{Catalog, Completeness, Instance},
 };
 use serde::{Deserialize, Serialize};
 use std::{

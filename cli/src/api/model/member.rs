@@ -8,7 +8,10 @@ use ifrit_core::{
     MemberId, Mono,
     view::{MemberView, State, StoredAccusation, View},
 };
-use ifrit_tokio::{Evidence, Member, MemberReport, Summary};
+use ifrit_tokio::{
+    Member,
+    diagnostics::{Evidence, MemberReport, Summary},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -18,7 +18,7 @@ use axum::{
     http::{StatusCode, header::CONNECTION},
     response::IntoResponse,
 };
-use ifrit_driver::MetricValue;
+use ifrit_driver::metrics::MetricValue;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 use utoipa::ToSchema;

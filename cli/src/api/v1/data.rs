@@ -17,7 +17,13 @@ use axum::{Json, extract::State, http::StatusCode, response::IntoResponse};
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 use ifrit_core::{Refused, VALUE_KEY_MAX, VALUES_MAX};
 use ifrit_driver::service::RESERVED_KEY_PREFIX;
-use ifrit_tokio::{BroadcastError, ClientError, Completeness, MemberId, Signature, Value, Verdict};
+use ifrit_tokio::{
+    MemberId,
+    discovery::Completeness,
+    error::{BroadcastError, ClientError},
+    identity::{Signature, Verdict},
+    values::Value,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -189,7 +195,7 @@ fn unreserved(key: String) -> Result<String, ApiError> {
 }
 
 fn scheduled(
-    result: Result<ifrit_tokio::Scheduled, ClientError>,
+    result: Result<ifrit_tokio::values::Scheduled, ClientError>,
 ) -> Result<Json<Scheduled>, ApiError> {
     match result {
         Ok(scheduled) => Ok(Json(Scheduled { delay_ms: scheduled.delay.as_millis() as u64 })),

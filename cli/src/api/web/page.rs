@@ -13,8 +13,8 @@ use crate::{
 };
 use data_encoding::BASE64;
 use ifrit_core::{crypto::hash, view::State};
-use ifrit_driver::MetricsSample;
-use ifrit_tokio::{Catalog, Completeness, Health};
+use ifrit_driver::metrics::MetricsSample;
+use ifrit_tokio::discovery::{Catalog, Completeness, Health};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 /// Maximum number of members, and of service instances, to list. Unhealthy ones come first.

@@ -10,7 +10,7 @@ use ifrit_driver::{
     store::StoreError,
 };
 use ifrit_node::{NodeError, pki::IdentityError};
-use ifrit_tokio::StartError;
+use ifrit_tokio::error::StartError;
 use std::{
     io,
     mem::{Discriminant, discriminant},

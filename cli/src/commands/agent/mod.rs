@@ -34,7 +34,7 @@ use ifrit_driver::{
     store::{check_unused, load_identity, save_identity},
 };
 use ifrit_node::pki::{IdentityError, PlatformToken};
-use ifrit_tokio::{Builder, Client, Event, Events, MemberId, ShutdownError};
+use ifrit_tokio::{Builder, Client, Event, Events, MemberId, error::ShutdownError};
 use serde_json::json;
 use servers::Servers;
 use std::{path::Path, pin::pin, time::Duration};
@@ -253,7 +253,7 @@ async fn run_agent(
     drop(servers);
 
     // After a restart in place, the first catalog waits for the instances of these members.
-    if catalog.completeness() != ifrit_tokio::Completeness::Incomplete {
+    if catalog.completeness() != ifrit_tokio::discovery::Completeness::Incomplete {
         providers = catalog
             .all()
             .filter(|instance| instance.is_passing() && instance.member != client.id())

@@ -9,7 +9,7 @@ use axum::{
     routing::get,
 };
 use ifrit_ca::Server;
-use ifrit_driver::prometheus_client::{
+use ifrit_driver::metrics::prometheus_client::{
     encoding::text::encode,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::{Metric, Registry},

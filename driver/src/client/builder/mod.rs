@@ -3,11 +3,10 @@
 mod startup;
 
 use self::startup::{JoinMethod, StateSource};
-use super::{Client, Handlers, ValueUpdate, error::StartError};
-use crate::{
-    driver::{Runtime, limits::Limits},
-    service::{Health, ServiceDefinition},
-};
+use super::{Client, Handlers, error::StartError, values::ValueUpdate};
+use crate::driver::{Runtime, limits::Limits};
+#[cfg(feature = "discovery")]
+use crate::service::{Health, ServiceDefinition};
 use ifrit_node::{Tags, pki::Identity};
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
@@ -29,6 +28,7 @@ pub struct Builder<R> {
     seeds: Vec<String>,
     tags: Tags,
     values: ValueUpdate,
+    #[cfg(feature = "discovery")]
     instances: Vec<(ServiceDefinition, Health)>,
     handlers: Vec<Handlers>,
     gossip_interval: Option<Duration>,
@@ -53,6 +53,7 @@ impl<R: Runtime> Builder<R> {
             seeds: Vec::new(),
             tags: Tags::new(),
             values: ValueUpdate::default(),
+            #[cfg(feature = "discovery")]
             instances: Vec::new(),
             handlers: Vec::new(),
             gossip_interval: None,
@@ -65,7 +66,7 @@ impl<R: Runtime> Builder<R> {
     /// Returns the runtime, on which code that is generic over it can spawn tasks and sleep.
     ///
     /// ```
-    /// # use {ifrit_driver::*, std::time::Duration};
+    /// # use {ifrit_driver::{*, error::*}, std::time::Duration};
     /// async fn serve<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
     ///     let runtime = builder.runtime();
     ///     let me = builder.start().await?;
@@ -174,10 +175,6 @@ impl<R: Runtime> Builder<R> {
     /// attempt. Up to [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) seeds can be added, in addition
     /// to those supplied by the CA.
     ///
-    /// If the seed advertises a different address and is reachable there, the link moves. Running
-    /// requests and streams finish on the old connection, unless a one-way message is still unanswered
-    /// a minute after the join: they then all fail with `Lost`.
-    ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
     /// its network.
     pub fn seed_addr(mut self, addr: impl ToString) -> Self {
@@ -198,7 +195,7 @@ impl<R: Runtime> Builder<R> {
     }
 
     /// Sets the initial values that this member publishes. Peers receive them as soon as the member
-    /// has joined. See [`Values`](super::Values).
+    /// has joined. See [`Values`](super::values::Values).
     ///
     /// ```
     /// # fn configure<R: ifrit_driver::driver::Runtime>(builder: ifrit_driver::Builder<R>) -> ifrit_driver::Builder<R> {
@@ -213,8 +210,9 @@ impl<R: Runtime> Builder<R> {
     /// Offers a service instance with the member's first values. If the member restarts within the patience, the
     /// instance then stays listed throughout.
     ///
-    /// An instance that [`Services::register`](super::Services::register) would reject causes a warning. If
+    /// An instance that [`Services::register`](super::discovery::Services::register) would reject causes a warning. If
     /// it only lacks a role or an address, it is published anyway, and listed once the member has that.
+    #[cfg(feature = "discovery")]
     pub fn offer(mut self, service: ServiceDefinition, health: Health) -> Self {
         self.instances.push((service, health));
         self
@@ -270,8 +268,8 @@ impl<R: Runtime> Builder<R> {
     /// replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates,
     /// addresses, tags, values and **the payloads of one-way messages**, but no private key.
     ///
-    /// **Keep the file secret.** Its holder can hide a crash from this member until the recorded run
-    /// ends, and can join an open network.
+    /// **Keep the file secret.** Whoever can follow it as it grows can hide a crash from this member,
+    /// and whoever has a copy can join an open network.
     ///
     /// Each run has its own file. The traces of earlier runs are renamed to `PATH.1`, `PATH.2` and
     /// so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. A replay needs

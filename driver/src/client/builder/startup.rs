@@ -1,16 +1,19 @@
 //! Starts a member: binds its socket, loads or obtains its identity, and launches its event loop.
 
 use super::Builder;
+#[cfg(feature = "discovery")]
+use crate::service::{Health, ServiceDefinition};
 use crate::{
     client::{
-        CALLS_MAX, Client, DRAIN_TIMEOUT, LocalMember, STOP_TIMEOUT, ValueUpdate,
+        Client, LocalMember,
         address::{self, AutoAddress},
         error::StartError,
     },
     clock::Clock,
     driver::{
-        Driver, DriverConfig, Runtime, Socket,
+        DRAIN_TIMEOUT, Driver, DriverConfig, Runtime, STOP_TIMEOUT, Socket,
         events::Publisher,
+        inbox::CALLS_MAX,
         registry::Registry,
         signal::signal,
         socket::BufferedSocket,
@@ -19,10 +22,9 @@ use crate::{
         trace::TraceWriter,
     },
     enrol,
-    service::{Health, ServiceDefinition},
     store::{self, SavedState, Store, StoreError, load_identity},
 };
-use ifrit_core::{Command, RngSeed};
+use ifrit_core::{Command, RngSeed, SetValue};
 use ifrit_node::{
     Input, Node, NodeConfig,
     internals::AppSigner,
@@ -151,7 +153,9 @@ impl<R: Runtime> Builder<R> {
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
         let mut node = new_node(config, clock.origin(), clock.now(), provider)?;
         let node_slot = runtime.inspect(&mut node);
-        publish_initial_values(&mut node, &clock, self.values, self.instances)?;
+        publish_values(&mut node, &clock, self.values.0)?;
+        #[cfg(feature = "discovery")]
+        offer_instances(&mut node, &clock, self.instances)?;
 
         events.start_backlog();
         broadcasts.start_backlog();
@@ -212,26 +216,26 @@ impl<R: Runtime> Builder<R> {
     }
 }
 
-/// Publishes the values and service instances that were given to the builder.
-fn publish_initial_values(
+fn publish_values(node: &mut Node, clock: &Clock, values: Vec<SetValue>) -> Result<(), StartError> {
+    if values.is_empty() {
+        return Ok(());
+    }
+    node.handle(clock.now(), Input::Command(Command::SetValues(values))).map_err(StartError::Values)
+}
+
+#[cfg(feature = "discovery")]
+fn offer_instances(
     node: &mut Node,
     clock: &Clock,
-    values: ValueUpdate,
     instances: Vec<(ServiceDefinition, Health)>,
 ) -> Result<(), StartError> {
-    if !values.0.is_empty() {
-        let input = Input::Command(Command::SetValues(values.0));
-        node.handle(clock.now(), input).map_err(StartError::Values)?;
-    }
-
     for (service, health) in instances {
         // `publish` serves only as a check. `resume` also accepts a missing role or address.
         if let Err(error) = service.publish(health, &node.view()) {
             tracing::warn!(service = service.name, %error, "not listed as defined");
         }
         if let Ok(changes) = service.resume(health, &node.view()) {
-            let input = Input::Command(Command::SetValues(changes));
-            node.handle(clock.now(), input).map_err(StartError::Values)?;
+            publish_values(node, clock, changes)?;
         }
     }
     Ok(())

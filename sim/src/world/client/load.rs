@@ -14,8 +14,9 @@ use futures_util::{
 };
 use ifrit_core::{MemberId, Mono};
 use ifrit_driver::{
-    Builder, Bytes, Client, Context, Failure, Handlers, Member, MessageStream, RequestError,
-    Runtime, Snapshot, StreamError, TopicClient, Watch,
+    Builder, Bytes, Client, Context, Failure, Handlers, Member, MessageStream, Runtime, Snapshot,
+    TopicClient, Watch,
+    error::{RequestError, StreamError},
 };
 use ifrit_node::REQUEST_MAX;
 use std::{pin::pin, sync::Arc};

@@ -13,7 +13,8 @@ use futures_util::{
 };
 use ifrit_core::{MemberId, Mono, Notification, Refused, view::Readiness};
 use ifrit_driver::{
-    Broadcast, Broadcasts, Builder, Bytes, Client, Handlers, MessageError, StartError, Stopped,
+    Broadcast, Broadcasts, Builder, Bytes, Client, Handlers,
+    error::{MessageError, StartError, Stopped},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -26,7 +27,7 @@ const OWNED_KEYS: u8 = 16;
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of messages without an outcome. They all fit into the client's queue of calls, which
 /// keeps them in order.
-const UNSENT_MAX: usize = ifrit_driver::CALLS_MAX / 2;
+const UNSENT_MAX: usize = ifrit_driver::internals::CALLS_MAX / 2;
 
 pub(in crate::world) fn service() -> Service {
     Service::new(|builder| async { start(builder).await.map(|client| (client, ())) })

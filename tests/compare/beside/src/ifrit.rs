@@ -3,16 +3,12 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit_tokio::{
-    Client, Identity, MemberId, ValueChange, builder,
-    ifrit_node::{
+use ifrit_tokio::{Client, MemberId, builder, identity::Identity, low_level::{ifrit_node::{
         ifrit_core::{
             NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields,
         },
         pki::{Authority, generate_key},
-    },
-    store::{load_identity, save_identity},
-};
+    }, store::{load_identity, save_identity}}, values::ValueChange};
 use std::{
     path::Path,
     time::{Duration, SystemTime},

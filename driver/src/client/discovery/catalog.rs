@@ -27,8 +27,8 @@ const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
 /// How far a [`Catalog`] can be trusted. Displays as a sentence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Completeness {
-    /// The member is not [ready](super::Client::readiness), or does not have
-    /// [all values](super::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry). Any
+    /// The member is not [ready](crate::Client::readiness), or does not have
+    /// [all values](crate::values::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry). Any
     /// instance may be missing.
     #[default]
     Incomplete,

@@ -1,11 +1,11 @@
 //! Service discovery: registering, looking up and watching service instances.
 
 use super::{
-    Client, ClientError, Scheduled, Stopped, WeakClient,
     catalog::{Catalog, Completeness, Indexer, Local, Presence},
     timers::Timers,
 };
 use crate::{
+    client::{Client, ClientError, Stopped, WeakClient, values::Scheduled},
     clock::Clock,
     driver::events::Subscription,
     service::{
@@ -30,7 +30,7 @@ impl Client {
 /// Service discovery, returned by [`Client::services`].
 ///
 /// ```
-/// # use ifrit_driver::{Client, Health, ServiceDefinition};
+/// # use ifrit_driver::{Client, discovery::{Health, ServiceDefinition}};
 /// async fn serve(me: &Client) -> Result<(), Box<dyn std::error::Error>> {
 ///     let web = ServiceDefinition::new("web", 8080).with_tag("v2");
 ///     me.services().register(&web, Health::Passing).await?;
@@ -48,8 +48,8 @@ impl Client {
 /// the role `*`.** Every reader checks this itself. In an open network, all claims count. A member
 /// that has the role can still lie about its own health and address.
 ///
-/// Services travel as [values](super::Values) with keys under `ifrit/`, and likewise do not survive
-/// a restart, unless the new run [offers](super::Builder::offer) them from its start. They share
+/// Services travel as [values](crate::values::Values) with keys under `ifrit/`, and likewise do not survive
+/// a restart, unless the new run [offers](crate::Builder::offer) them from its start. They share
 /// the values' budget, except that leaving [`Health::Passing`] is published at once. The
 /// application checks its own health.
 #[derive(Clone, Copy, Debug)]
@@ -150,7 +150,7 @@ impl Services<'_> {
     /// Watches all services.
     ///
     /// ```
-    /// # use ifrit_driver::{Client, Completeness};
+    /// # use ifrit_driver::{Client, discovery::Completeness};
     /// async fn balance(me: Client) {
     ///     let mut watch = me.services().watch();
     ///     while let Some(catalog) = watch.next().await {
