@@ -127,6 +127,7 @@ impl Scheduler {
                 }
                 Change::Removed(member) => self.on_removed(&member),
                 Change::Added(_) | Change::Updated(_) | Change::Restarted(_) => {}
+                _ => {}
             }
         }
     }

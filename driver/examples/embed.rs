@@ -13,9 +13,7 @@ use ifrit_driver::{
     enrol::{self, obtain_identity},
     store::Store,
 };
-use ifrit_node::{
-    Code, Event, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent, ifrit_core::Mono,
-};
+use ifrit_node::{Code, Event, Input, Node, NodeEvent, Output, StreamEvent, ifrit_core::Mono};
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use std::{
     convert::Infallible,
@@ -80,7 +78,9 @@ impl Host {
             .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
 
         let stored = store.node_config(clock.now().wall)?;
-        let config = NodeConfig { addrs, seeds: seeds.to_vec(), ..stored };
+        let mut config = stored;
+        config.addrs = addrs;
+        config.seeds = seeds.to_vec();
         let node = Node::new(config, clock.origin(), clock.now())?;
 
         let events = Events::with_capacity(2);

@@ -86,6 +86,7 @@ pub enum Health {
 
 /// An instance of a service, as accepted by the local member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Instance {
     /// The name of the service.
     pub service: String,
@@ -445,6 +446,18 @@ impl Candidate {
 }
 
 impl Instance {
+    /// Creates an instance without addresses or tags. Tests can then set those.
+    pub fn new(service: impl Into<String>, member: MemberId, health: Health) -> Self {
+        Self {
+            service: service.into(),
+            member,
+            node: member.to_string(),
+            addrs: Vec::new(),
+            tags: BTreeSet::new(),
+            health,
+        }
+    }
+
     /// Returns the instances in a member's `values` that its roles permit: one per service, sorted.
     ///
     /// The values are untrusted: invalid records are skipped, tags that the roles do not permit are
@@ -520,18 +533,11 @@ mod tests {
     use super::*;
 
     fn member(roles: &[&str]) -> Member {
-        Member {
-            is_draining: false,
-            id: MemberId([1; 32]),
-            state: State::Live,
-            name: None,
-            declared_name: Some("web-1".into()),
-            roles: roles.iter().map(|role| (*role).to_owned()).collect(),
-            addrs: vec![([192, 0, 2, 1], 8301).into()],
-            tags: BTreeMap::new(),
-            epoch: 1,
-            run: 1,
-        }
+        let mut member = Member::placeholder(MemberId([1; 32]), State::Live);
+        member.declared_name = Some("web-1".into());
+        member.roles = roles.iter().map(|role| (*role).to_owned()).collect();
+        member.addrs = vec![([192, 0, 2, 1], 8301).into()];
+        member
     }
 
     fn claim(member: &Member, name: &str, record: &str, is_open: bool) -> Vec<Instance> {
@@ -576,7 +582,8 @@ mod tests {
     fn declared_name_is_never_the_node_name() {
         let declared = member(&["web"]);
         assert_eq!(claim(&declared, "web", PLAIN, false)[0].node, declared.id.to_string());
-        let attested = Member { name: Some("web-1".into()), ..declared };
+        let mut attested = declared;
+        attested.name = Some("web-1".into());
         assert_eq!(claim(&attested, "web", PLAIN, false)[0].node, "web-1");
     }
 
@@ -592,7 +599,9 @@ mod tests {
     #[test]
     fn health_follows_the_member_and_the_current_port() {
         let health = |state, record| {
-            let found = claim(&Member { state, ..member(&["web"]) }, "web", record, false);
+            let mut owner = member(&["web"]);
+            owner.state = state;
+            let found = claim(&owner, "web", record, false);
             found.first().map(|instance| instance.health)
         };
         assert_eq!(health(State::Accused, PLAIN), Some(Health::Passing));

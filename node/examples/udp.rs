@@ -85,11 +85,9 @@ impl Host {
         let socket = UdpSocket::bind("127.0.0.1:0")?;
         let clock = Clock::new();
 
-        let config = NodeConfig {
-            addrs: vec![socket.local_addr()?],
-            seeds: seed.iter().map(SocketAddr::to_string).collect(),
-            ..NodeConfig::new(identity)
-        };
+        let mut config = NodeConfig::new(identity);
+        config.addrs = vec![socket.local_addr()?];
+        config.seeds = seed.iter().map(SocketAddr::to_string).collect();
         // QUIC measures time in `Instant`s, so the node needs the origin of the monotonic clock.
         let node = Node::new(config, clock.origin, clock.now())?;
         Ok(Self { node, socket, clock, replies: 0 })

@@ -62,12 +62,10 @@ fn node(pki: &Pki, index: usize) -> Node {
     let signer = P256Signer::from_scalar(&scalar).expect("valid scalar");
     let identity =
         Identity::new(pki.root().der(), &certificate, signer).expect("certificate matches the key");
-    let config = NodeConfig {
-        addrs: vec![address(index)],
-        seeds: if index == 0 { Vec::new() } else { vec![address(0).to_string()] },
-        seed: RngSeed([index as u8; 32]),
-        ..NodeConfig::new(identity)
-    };
+    let mut config = NodeConfig::new(identity);
+    config.addrs = vec![address(index)];
+    config.seeds = if index == 0 { Vec::new() } else { vec![address(0).to_string()] };
+    config.seed = RngSeed([index as u8; 32]);
     Node::new(config, Instant::now(), now(0)).expect("valid configuration")
 }
 

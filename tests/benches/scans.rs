@@ -190,13 +190,11 @@ impl Cluster {
         let me = self.victim.peer(0);
         let identity = Identity::new(self.victim.ca.root().der(), &me.certificate, me.signer);
         let addr = ([192, 0, 2, 1], 7000).into();
-        let config = NodeConfig {
-            addrs: vec![addr],
-            // A member that is its own only seed joins alone (R16).
-            seeds: vec![addr.to_string()],
-            stored: PersistedState { epoch_ceiling: 0, records },
-            ..NodeConfig::new(identity.expect("the identity is valid"))
-        };
+        let mut config = NodeConfig::new(identity.expect("the identity is valid"));
+        config.addrs = vec![addr];
+        // A member that is its own only seed joins alone (R16).
+        config.seeds = vec![addr.to_string()];
+        config.stored = PersistedState { epoch_ceiling: 0, records };
 
         let mut now = self.victim.at();
         let mut node = Node::new(config, Instant::now(), now).expect("the config is valid");
@@ -259,10 +257,9 @@ fn measure_catalog(members: u32) -> Times {
         outage_window: hour,
     };
     let instances = |n: u32, health| {
-        let (node, tags) = Default::default();
-        let service = format!("service-{}", n / INSTANCES);
-        let addrs = vec![(n.to_be_bytes(), 80).into()];
-        vec![Instance { service, member: id(n), node, addrs, tags, health }]
+        let mut instance = Instance::new(format!("service-{}", n / INSTANCES), id(n), health);
+        instance.addrs = vec![(n.to_be_bytes(), 80).into()];
+        vec![instance]
     };
 
     let mut indexer = Indexer::new(id(0), now);

@@ -18,7 +18,6 @@ use ifrit_core::{
 use ifrit_node::{Member, Node};
 use ifrit_tokio::{
     Client, Code, Failure,
-    diagnostics::MemberReport,
     discovery::Catalog,
     error::{ClientError, RequestError},
 };
@@ -64,12 +63,9 @@ pub(super) async fn explain(client: &Client, member: &str) -> Result<ExplainRow,
 
     let row = move |node: &Node| {
         let view = node.view();
-        if view.state_of(&id) == Some(State::Revoked) {
-            let summary = node.summary(id);
-            let report = report.unwrap_or(MemberReport { now: None, summary, history: Vec::new() });
-            return Some(ExplainRow::new(id, &report, &view, now).revoked());
-        }
-        report.map(|report| ExplainRow::new(id, &report, &view, now))
+        let row = ExplainRow::new(id, &report?, &view, now);
+        let is_revoked = view.state_of(&id) == Some(State::Revoked);
+        Some(if is_revoked { row.revoked() } else { row })
     };
     client.query(row).await?.ok_or_else(|| unknown(member))
 }

@@ -10,6 +10,7 @@ use ifrit_node::{Event, Node};
 
 /// A member's current state, the evidence for it, and the member's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct MemberReport {
     /// The member's current state, or `None` if its note has expired or is unknown.
     pub now: Option<Explanation>,
@@ -22,6 +23,7 @@ pub struct MemberReport {
 
 /// An entry in the member's event history.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PastEvent {
     /// Time of the event on the local member's monotonic clock.
     pub at: Mono,

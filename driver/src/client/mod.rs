@@ -288,15 +288,16 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn explain(&self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
-        let inspect = move |node: &Node| MemberReport {
-            now: node.view().explain(&id),
-            summary: node.summary(id),
-            history: past_events(node, Some(id)),
-        };
-        let report = self.query(inspect).await?;
+        let inspect = move |node: &Node| {
+            let view = node.view();
+            let now = view.explain(&id);
+            let history = past_events(node, Some(id));
 
-        let is_known = report.now.is_some() || !report.history.is_empty();
-        Ok(is_known.then_some(report))
+            let is_known =
+                now.is_some() || !history.is_empty() || view.state_of(&id) == Some(State::Revoked);
+            is_known.then(|| MemberReport { now, summary: node.summary(id), history })
+        };
+        self.query(inspect).await
     }
 
     /// Returns the faults that this member has diagnosed, and that have not ended. Each was reported as

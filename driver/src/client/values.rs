@@ -59,6 +59,7 @@ pub struct Values<'a>(&'a Client);
 
 /// A value published by a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Value {
     /// The member that published the value.
     pub member: MemberId,
@@ -232,6 +233,7 @@ impl Values<'_> {
     ///         match change {
     ///             ValueChange::Set(new) => drop(table.insert((new.member, new.key), new.value)),
     ///             ValueChange::Removed { member, key } => drop(table.remove(&(member, key))),
+    ///             _ => {}
     ///         }
     ///     }
     ///     Ok(())
@@ -278,6 +280,7 @@ fn collect_values(
 
 /// A change reported by a [`ValueWatch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ValueChange {
     /// A value was added or changed.
     Set(Value),

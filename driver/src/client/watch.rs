@@ -37,6 +37,7 @@ pub struct Snapshot {
 
 /// A change to the set of live members.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Change {
     /// A member became live.
     Added(Member),

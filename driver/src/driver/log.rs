@@ -239,18 +239,7 @@ mod tests {
     const START: Mono = Mono(1_000_000_000_000);
 
     fn member(n: u8) -> Member {
-        Member {
-            is_draining: false,
-            id: MemberId([n; 32]),
-            state: State::Left,
-            name: None,
-            declared_name: None,
-            roles: BTreeSet::new(),
-            addrs: Vec::new(),
-            tags: BTreeMap::new(),
-            epoch: 1,
-            run: 1,
-        }
+        Member::placeholder(MemberId([n; 32]), State::Left)
     }
 
     #[test]

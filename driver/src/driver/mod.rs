@@ -576,6 +576,7 @@ impl<R: Runtime> Driver<R> {
             }
             // A disk, name server or CA is slow. The node has logged a warning.
             NodeEvent::Unreported(_) => {}
+            event => debug_assert!(false, "unhandled event: {event:?}"),
         }
     }
 

@@ -295,6 +295,7 @@ impl StreamMux {
                 waiters.poll_receive(node.stream(now, id));
                 self.wind_down(now, node, id);
             }
+            event => debug_assert!(false, "unhandled event: {event:?}"),
         }
     }
 

@@ -99,8 +99,9 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
         Clock::new(move || (runtime.now(), runtime.wall(), Duration::ZERO))
     };
 
-    let config =
-        NodeConfig { addrs: vec![LOCAL], seed: RngSeed([7; 32]), ..NodeConfig::new(identity()) };
+    let mut config = NodeConfig::new(identity());
+    config.addrs = vec![LOCAL];
+    config.seed = RngSeed([7; 32]);
     let now = Now { wall: START + Duration::from_secs(60), ..clock.now() };
     let node = Node::new(config, start, now).expect("valid configuration");
 

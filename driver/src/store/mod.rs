@@ -80,6 +80,7 @@ pub struct Store {
 
 /// State saved by an earlier run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct SavedState {
     /// Persisted state of the core.
     pub stored: PersistedState,
@@ -247,10 +248,16 @@ impl StoreError {
 impl SavedState {
     /// Returns the default configuration for `identity`, combined with this state.
     pub(crate) fn into_config(self, identity: Identity) -> NodeConfig {
-        let Self { stored, contacts, ca, admission, delivered, .. } = self;
         // Without a CA, no contacts will be supplied later.
-        let contacts = (ca.is_some() || !contacts.addrs.is_empty()).then_some(contacts);
-        NodeConfig { stored, contacts, ca, admission, delivered, ..NodeConfig::new(identity) }
+        let has_contacts = self.ca.is_some() || !self.contacts.addrs.is_empty();
+
+        let mut config = NodeConfig::new(identity);
+        config.stored = self.stored;
+        config.contacts = has_contacts.then_some(self.contacts);
+        config.ca = self.ca;
+        config.admission = self.admission;
+        config.delivered = self.delivered;
+        config
     }
 }
 

@@ -7,6 +7,7 @@ use ifrit_core::{MemberId, SendError, Wall};
 
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum NodeEvent {
     /// A change of membership, a problem or a notice. The node does not log it.
     Event(Box<Event>),
@@ -80,6 +81,7 @@ pub enum NodeEvent {
 
 /// An event on a message [`Stream`](crate::Stream).
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum StreamEvent {
     /// The result of [`Node::open_stream`](crate::Node::open_stream). Emitted exactly once per
     /// call.

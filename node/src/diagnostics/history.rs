@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A timestamped state transition. The notification contains the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Transition {
     /// Sequence number, starting at 0 when the node starts.
     pub seq: u64,

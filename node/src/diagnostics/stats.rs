@@ -105,6 +105,7 @@ pub struct AppCounters {
 
 /// The current and maximum length of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Queue {
     /// Name of the queue.
     pub name: &'static str,

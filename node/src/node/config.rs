@@ -14,6 +14,7 @@ use std::{net::SocketAddr, time::Duration};
 /// Configuration for creating a [`Node`](crate::Node). Start from
 /// `Store::node_config` or [`NodeConfig::new`].
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct NodeConfig {
     /// The member's identity.
     pub identity: Identity,

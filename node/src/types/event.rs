@@ -167,6 +167,7 @@ impl fmt::Display for DownReason {
 
 /// A signed accusation, which can be verified with the accuser's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Evidence {
     /// The accused member.
     pub accused: MemberId,

@@ -18,6 +18,7 @@ use std::{
 /// The CA attests the id, the [name](Self::name) and the [roles](Self::roles).
 /// Everything else is self-declared.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Member {
     /// The member's id, authenticated by its certificate.
     pub id: MemberId,
@@ -65,10 +66,11 @@ impl Member {
     /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only
     /// `id` and `state` set.
     pub fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
-        if let Some(member) = view.member(&id) {
-            return Self::new(member);
-        }
+        view.member(&id).map_or_else(|| Self::placeholder(id, state), Self::new)
+    }
 
+    /// Creates a member of which only the id and the state are known. Tests can then set other fields.
+    pub fn placeholder(id: MemberId, state: State) -> Self {
         Self {
             id,
             state,

@@ -27,6 +27,7 @@ const NAME: &str = "name";
 /// # Ok::<(), ifrit_node::TagError>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Tags {
     /// The name. It does not prove identity, since another member may use the same name.
     pub declared_name: Option<String>,

@@ -135,15 +135,13 @@ impl World {
     fn spawn_quic(&self, node: usize, stored: PersistedState) -> Option<QuicNode> {
         let Process { seeds, clock, .. } = &self.processes[node];
         let life = u64::from(self.schedule.incarnation(node)) + 1;
-        let config = NodeConfig {
-            addrs: self.advertised_addrs(node),
-            seeds: seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect(),
-            stored,
-            // The simulated disk does not record the first start.
-            broadcast_history: true,
-            seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
-            ..NodeConfig::new(self.node_identity(node))
-        };
+        let mut config = NodeConfig::new(self.node_identity(node));
+        config.addrs = self.advertised_addrs(node);
+        config.seeds = seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect();
+        config.stored = stored;
+        // The simulated disk does not record the first start.
+        config.broadcast_history = true;
+        config.seed = RngSeed(self.rng.bytes(Decision::Run, node, life));
 
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
         let steps = (node, Arc::clone(&self.steps));

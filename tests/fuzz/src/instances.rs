@@ -5,26 +5,17 @@
 use ifrit_core::{MemberId, view::State};
 use ifrit_driver::service::{Instance, SERVICES_MAX, ServiceReader};
 use ifrit_node::Member;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub(crate) fn run(bytes: &[u8]) {
     let Some((choice, lines)) = bytes.split_first() else { return };
     let roles = ["web", "cache", "routes", "*"].into_iter().enumerate();
-    let member = Member {
-        is_draining: false,
-        id: MemberId([1; 32]),
-        state: State::Live,
-        name: None,
-        declared_name: Some("declared".into()),
-        roles: roles
-            .filter(|(bit, _)| choice >> bit & 1 == 1)
-            .map(|(_, role)| role.into())
-            .collect(),
-        addrs: vec![([192, 0, 2, 1], 8301).into()],
-        tags: BTreeMap::new(),
-        epoch: 1,
-        run: 1,
-    };
+    let mut member = Member::placeholder(MemberId([1; 32]), State::Live);
+    member.declared_name = Some("declared".into());
+    member.roles =
+        roles.filter(|(bit, _)| choice >> bit & 1 == 1).map(|(_, role)| role.into()).collect();
+    member.addrs = vec![([192, 0, 2, 1], 8301).into()];
+
     let pairs = lines.split(|byte| *byte == b'\n').filter_map(|line| {
         let (key, value) = line.split_at(line.iter().position(|byte| *byte == b' ')?);
         Some((str::from_utf8(key).ok()?, &value[1..]))

@@ -50,12 +50,10 @@ fn endpoint(n: usize) -> Endpoint {
     let root = WORLD.ca.root().der();
     let identity = Identity::new(root, &member.certificate, member.key.clone())
         .expect("key matches the certificate");
-    let config = NodeConfig {
-        addrs: vec![addr(n)],
-        seeds: (0..n).map(|seed| addr(seed).to_string()).collect(),
-        seed: RngSeed([n as u8; 32]),
-        ..NodeConfig::new(identity)
-    };
+    let mut config = NodeConfig::new(identity);
+    config.addrs = vec![addr(n)];
+    config.seeds = (0..n).map(|seed| addr(seed).to_string()).collect();
+    config.seed = RngSeed([n as u8; 32]);
     let provider = Arc::new(open_quic::provider());
     let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider)
         .expect("configuration is valid");

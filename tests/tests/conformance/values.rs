@@ -20,6 +20,7 @@ async fn wait_for_values<D: Driver>(
         match D::within("a change", watch.next()).await.expect("member is running") {
             ValueChange::Set(new) => drop(table.insert(new.key, new.value.to_vec())),
             ValueChange::Removed { key, .. } => drop(table.remove(&key)),
+            change => panic!("unexpected change: {change:?}"),
         }
     }
 }

@@ -66,6 +66,7 @@ impl Follower {
             match change {
                 ValueChange::Set(new) => self.values.insert((new.member, new.key), new.value),
                 ValueChange::Removed { member, key } => self.values.remove(&(member, key)),
+                change => panic!("unexpected change: {change:?}"),
             };
         }
         while let Some(event) = self.events.try_next() {

@@ -125,7 +125,7 @@ pub(super) async fn values(
         !value.key.starts_with(RESERVED_KEY_PREFIX) && owner.is_none_or(|id| id == value.member)
     });
 
-    let row = |Value { member, key, value }| {
+    let row = |Value { member, key, value, .. }| {
         let text = str::from_utf8(&value).ok().map(str::to_owned);
         ValueRow {
             member: member.to_string(),

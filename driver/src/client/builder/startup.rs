@@ -26,7 +26,7 @@ use crate::{
 };
 use ifrit_core::{Command, RngSeed, SetValue};
 use ifrit_node::{
-    Input, Node, NodeConfig,
+    Input, Node,
     internals::AppSigner,
     pki::{Identity, Invite, PlatformToken},
 };
@@ -138,16 +138,14 @@ impl<R: Runtime> Builder<R> {
         let provider = runtime.crypto();
         let warnings = std::mem::take(&mut state.warnings);
         state.ca = state.ca.filter(|_| self.renew && !identity.root.is_open());
-        let config = NodeConfig {
-            addrs,
-            tags,
-            seeds: self.seeds,
-            seed: fresh_seed(&provider)?,
-            gossip_interval: self.gossip_interval,
-            broadcast_history: self.broadcast_history,
-            limits: limits.of_node(),
-            ..state.into_config(identity)
-        };
+        let mut config = state.into_config(identity);
+        config.addrs = addrs;
+        config.tags = tags;
+        config.seeds = self.seeds;
+        config.seed = fresh_seed(&provider)?;
+        config.gossip_interval = self.gossip_interval;
+        config.broadcast_history = self.broadcast_history;
+        config.limits = limits.of_node();
 
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };

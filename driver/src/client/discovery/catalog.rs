@@ -593,7 +593,9 @@ impl Indexer {
             };
 
             if self.is_cut_off && is_in_doubt && instance.is_passing() {
-                stale.insert(id, Instance { health: Health::Stale, ..Instance::clone(instance) });
+                let mut instance = Instance::clone(instance);
+                instance.health = Health::Stale;
+                stale.insert(id, instance);
             }
             Arc::make_mut(instance).health = health;
         }
@@ -646,9 +648,10 @@ mod tests {
 
     /// Members whose numbers differ by 100 have the same address.
     fn instance(n: u8, service: &str, health: Health) -> Instance {
-        let (node, tags) = Default::default();
         let addrs = vec![([192, 0, 2, n % 100], 80).into()];
-        Instance { service: service.into(), member: id(n), node, addrs, tags, health }
+        let mut instance = Instance::new(service, id(n), health);
+        instance.addrs = addrs;
+        instance
     }
 
     fn offer(indexer: &mut Indexer, n: u8, services: &[&str]) -> Catalog {

@@ -28,6 +28,7 @@ use std::{
 
 /// The recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Target {
     /// The application running on the given member.
     Member(MemberId),
