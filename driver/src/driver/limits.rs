@@ -23,6 +23,11 @@ const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
+    /// Maximum bytes of responses that wait to be sent. Defaults to 320 MiB.
+    ///
+    /// Each running request reserves the size of its topic's recent responses, and further requests wait. If hundreds of
+    /// running handlers return larger responses than that, the peer with the most unsent data loses the excess.
+    pub response_bytes: usize,
     /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
@@ -43,8 +48,10 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let ifrit_node::Limits { history, broadcast_bytes, .. } = Default::default();
+        let ifrit_node::Limits { response_bytes, history, broadcast_bytes, .. } =
+            Default::default();
         Self {
+            response_bytes,
             history,
             broadcast_bytes,
             handlers: HANDLERS_MAX,
@@ -62,6 +69,7 @@ impl Limits {
         let mut node = ifrit_node::Limits::default();
         // Each outgoing call belongs to a caller that is waiting for it, and ends when that caller is dropped.
         node.outgoing_bytes = usize::MAX;
+        node.response_bytes = self.response_bytes;
         node.history = self.history;
         node.broadcast_bytes = self.broadcast_bytes;
         node

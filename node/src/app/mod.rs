@@ -131,7 +131,7 @@ impl App {
     ) -> Self {
         let parts = Parts {
             outgoing: OutgoingRequests::new(limits.outgoing_bytes),
-            incoming: IncomingRequests::default(),
+            incoming: IncomingRequests::new(limits.response_bytes),
             local_requests: LocalRequests::new(limits.outgoing_bytes),
             local_streams: LocalStreams::default(),
             gossip: Gossip::new(signer.network(), gossip_interval),

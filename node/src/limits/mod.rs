@@ -51,9 +51,7 @@ pub(crate) const RECEIVING_LARGE_PER_PEER: usize = 4 * REQUEST_MAX;
 pub(crate) const RECEIVING_SMALL_PER_PEER: usize = 2 * SEND_WINDOW as usize;
 /// Maximum bytes of large responses being sent to one peer. Further ones are queued, and topics take turns.
 pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
-/// Maximum bytes of responses being sent or queued across all peers. Beyond this, the largest response of the
-/// peer with the most data is dropped. A peer's new requests to a topic wait long before that, once its
-/// unsent responses exceed a quarter of what is free.
+/// Default of [`Limits::response_bytes`]: a burst of 320 responses of the maximum size.
 pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
 /// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and as much again for small
 /// responses and for those that have lost a packet.
@@ -338,6 +336,11 @@ pub struct Limits {
     /// beyond its body. One peer gets at most half of a budget, and one of its topics a third. Further calls fail
     /// with [`RequestError::Busy`](crate::RequestError::Busy) or [`StreamError::Busy`](crate::StreamError::Busy).
     pub outgoing_bytes: usize,
+    /// Maximum bytes of responses that wait to be sent. Defaults to 320 MiB.
+    ///
+    /// Each running request reserves the size of its topic's recent responses, and further requests wait. If hundreds of
+    /// running handlers return larger responses than that, the peer with the most unsent data loses the excess.
+    pub response_bytes: usize,
     /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
@@ -348,6 +351,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             outgoing_bytes: OUTGOING_BYTES,
+            response_bytes: RESPONSE_QUEUE_BYTES,
             history: HISTORY_MAX,
             broadcast_bytes: BROADCAST_STORED_BYTES,
         }

@@ -1,12 +1,12 @@
 //! Incoming requests.
 //!
-//! A request is admitted when its topic and peer have a share of the memory for requests, and the peer is keeping up
-//! with the topic's responses. Until then it waits, and costs only its header.
+//! A request is admitted when its topic and peer have a share of the memory for requests, and of that
+//! for responses. Until then it waits, and costs only its header.
 
 use super::{
     Purpose,
+    backlog::Backlog,
     intake::{Intake, Source},
-    ledger::Ledger,
 };
 use crate::{
     app::{
@@ -16,10 +16,7 @@ use crate::{
         stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
     },
     diagnostics::stats::Queue,
-    limits::{
-        fair::{RoundRobin, Usage},
-        *,
-    },
+    limits::{fair::RoundRobin, *},
     transport::{LinkKey, Read, Reset, StreamKey},
     types::flow::{BySize, Flow, Size},
 };
@@ -47,6 +44,8 @@ struct IncomingRequest {
     stream: StreamKey,
     /// Size of the body.
     len: usize,
+    /// Bytes reserved for the response, until there is one.
+    reserved: usize,
     state: State,
 }
 
@@ -73,31 +72,6 @@ struct PeerRequests {
     queued: RoundRobin<Flow, RequestToken>,
 }
 
-/// The sizes of the responses that are queued or being sent.
-#[derive(Debug, Default)]
-struct Backlog {
-    by_peer: Ledger<RequestToken>,
-    by_source: Usage<Source>,
-}
-
-impl Backlog {
-    fn add(&mut self, source: &Source, token: RequestToken, len: usize) {
-        self.by_peer.set(source.1, token, 0, 1 + len);
-        self.by_source.add(source, 1 + len);
-    }
-
-    fn remove(&mut self, source: &Source, token: RequestToken, len: usize) {
-        self.by_peer.set(source.1, token, 1 + len, 0);
-        self.by_source.remove(source, 1 + len);
-    }
-
-    /// Returns `true` if `source` may start further handlers.
-    fn is_short(&self, source: &Source) -> bool {
-        let free = RESPONSE_QUEUE_BYTES.saturating_sub(self.by_source.total());
-        self.by_source.of(source) < RESPONSE_BYTES_PER_PEER.max(free / 4)
-    }
-}
-
 /// All incoming requests in progress.
 #[derive(Debug)]
 pub(crate) struct IncomingRequests {
@@ -112,21 +86,19 @@ pub(crate) struct IncomingRequests {
     unblocked: BTreeSet<Source>,
 }
 
-impl Default for IncomingRequests {
-    fn default() -> Self {
+impl IncomingRequests {
+    pub(crate) fn new(response_bytes: usize) -> Self {
         Self {
             next: 0,
             requests: BTreeMap::new(),
             peers: BTreeMap::new(),
             intakes: BySize::new(Intake::new),
-            backlog: Backlog::default(),
+            backlog: Backlog::new(response_bytes),
             unacknowledged: BTreeSet::new(),
             unblocked: BTreeSet::new(),
         }
     }
-}
 
-impl IncomingRequests {
     #[cfg(test)]
     pub(crate) fn streams(&self) -> Vec<StreamKey> {
         self.requests.values().map(|request| request.stream).collect()
@@ -175,7 +147,10 @@ impl IncomingRequests {
             self.unblocked.insert(source.clone());
         }
 
-        self.requests.insert(token, IncomingRequest { source, stream, len, state: State::Waiting });
+        self.requests.insert(
+            token,
+            IncomingRequest { source, stream, len, reserved: 0, state: State::Waiting },
+        );
         if !waits {
             self.admit(token);
         }
@@ -184,7 +159,7 @@ impl IncomingRequests {
 
     /// Returns `true` if a request from `source` can be admitted, if necessary after evicting others.
     fn make_room(&mut self, size: Size, source: &Source, io: &mut Io<'_>) -> bool {
-        if !self.backlog.is_short(source) {
+        if !self.backlog.admits(source) {
             return false;
         }
 
@@ -197,6 +172,7 @@ impl IncomingRequests {
     fn admit(&mut self, token: RequestToken) {
         let Some(request) = self.requests.get_mut(&token) else { return };
         request.state = State::Receiving(Vec::new());
+        request.reserved = self.backlog.reserve(&request.source);
         self.intakes[request.size()].admit(&request.source, token, request.cost());
     }
 
@@ -288,6 +264,7 @@ impl IncomingRequests {
         let (status, rest) = encode(response);
         let source = &request.source;
         self.intakes[request.size()].release(source, request.cost());
+        self.backlog.unreserve(source, std::mem::take(&mut request.reserved));
         self.backlog.add(source, token, rest.len());
 
         let size = Size::of(rest.len());
@@ -299,10 +276,8 @@ impl IncomingRequests {
         }
         self.unblock(token);
 
-        while self.backlog.by_peer.total() > RESPONSE_QUEUE_BYTES
-            && let Some((_, largest, _)) = self.backlog.by_peer.largest()
-        {
-            self.refuse(largest, Reset::Dropped, io);
+        while let Some(victim) = self.backlog.victim() {
+            self.refuse(victim, Reset::Dropped, io);
         }
     }
 
@@ -364,7 +339,7 @@ impl IncomingRequests {
 
             for size in Size::ALL {
                 while let Some(token) =
-                    self.intakes[size].next_waiting(|it| self.backlog.is_short(it))
+                    self.intakes[size].next_waiting(|it| self.backlog.admits(it))
                 {
                     self.resume(token, io);
                 }
@@ -414,7 +389,7 @@ impl IncomingRequests {
     /// Returns the size of the responses that are queued or being sent.
     #[cfg(test)]
     pub(crate) fn backlog_bytes(&self) -> usize {
-        self.backlog.by_peer.total()
+        self.backlog.unsent_bytes()
     }
 
     /// Returns the size of the large responses that are being sent.
@@ -442,6 +417,7 @@ impl IncomingRequests {
         self.unblock(token);
         let Some(request) = self.requests.remove(&token) else { return };
         io.streams.remove(request.stream);
+        self.backlog.unreserve(&request.source, request.reserved);
 
         let source @ (flow, from) = &request.source;
         let intake = &mut self.intakes[request.size()];

@@ -22,6 +22,7 @@
 //! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the bytes until `Node::poll` calls `Transport::transmit`, which
 //!    returns the datagrams that the driver sends.
 
+mod backlog;
 mod gossip;
 mod incoming;
 mod intake;

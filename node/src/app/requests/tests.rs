@@ -690,3 +690,27 @@ fn recipient_limits_open_requests_per_peer() {
     world.run(Duration::from_secs(1));
     assert_eq!(world.end(2).app.counters().requests_refused, 1);
 }
+
+#[test]
+fn downloads_beyond_the_memory_for_responses_wait() {
+    const LEN: usize = 64 * 1024;
+    let mut world = World::pair();
+    world.end(2).app.parts.incoming = super::IncomingRequests::new(16 * LEN);
+
+    // The first download shows the size of the topic's responses.
+    for count in [1, 64] {
+        let requests =
+            Vec::from_iter((0..count).map(|_| send_to_topic(&mut world, 1, "download", 1)));
+        while requests.iter().any(|request| results(&mut world, 1, *request).is_empty()) {
+            // All running handlers return at the same time.
+            world.run(RTT * 20);
+            for (token, ..) in received(&mut world, 2) {
+                respond(&mut world, 2, token, Ok(vec![7; LEN]));
+            }
+        }
+
+        for request in requests {
+            assert_eq!(results(&mut world, 1, request).remove(0).err(), None);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Shares the memory for responses.
+//!
+//! A response's size is known only once its handler has run, when it is too late to make the request wait. Each
+//! admitted request therefore reserves the size of its topic's recent responses.
+
+use super::{intake::Source, ledger::Ledger};
+use crate::{
+    app::api::RequestToken,
+    limits::{
+        SEND_WINDOW,
+        fair::{Usage, has_share},
+    },
+    types::flow::{Flow, Size},
+};
+use std::collections::BTreeMap;
+
+/// Maximum number of topics with an estimate. Peers choose the topics, and an application may respond to any.
+const ESTIMATES_MAX: usize = 1024;
+/// Bytes that a source may use whatever others hold, so that small responses never wait for large ones.
+const SHARE_MIN: usize = SEND_WINDOW as usize;
+
+#[derive(Debug)]
+pub(super) struct Backlog {
+    capacity: usize,
+    /// The responses that are queued or being sent.
+    unsent: Ledger<RequestToken>,
+    /// Those responses, and the reservations.
+    usage: Usage<Source>,
+    /// The expected size of a response, for the flows where that is large.
+    estimates: BTreeMap<Flow, usize>,
+}
+
+impl Backlog {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            unsent: Ledger::default(),
+            usage: Usage::default(),
+            estimates: BTreeMap::new(),
+        }
+    }
+
+    /// Returns `true` if `source` may start further handlers.
+    pub(super) fn admits(&self, source: &Source) -> bool {
+        let held = self.usage.of(source);
+        held < SHARE_MIN || has_share(held, self.usage.total(), self.capacity)
+    }
+
+    /// Reserves memory for a response, and returns the amount.
+    pub(super) fn reserve(&mut self, source: &Source) -> usize {
+        let Some(&estimate) = self.estimates.get(&source.0) else { return 0 };
+        self.usage.add(source, estimate);
+        estimate
+    }
+
+    pub(super) fn unreserve(&mut self, source: &Source, amount: usize) {
+        self.usage.remove(source, amount);
+    }
+
+    /// Adds a response of `len` bytes after its status byte.
+    pub(super) fn add(&mut self, source: &Source, token: RequestToken, len: usize) {
+        self.unsent.set(source.1, token, 0, 1 + len);
+        self.usage.add(source, 1 + len);
+        self.update_estimate(&source.0, len);
+    }
+
+    pub(super) fn remove(&mut self, source: &Source, token: RequestToken, len: usize) {
+        self.unsent.set(source.1, token, 1 + len, 0);
+        self.usage.remove(source, 1 + len);
+    }
+
+    /// An estimate rises at once, because one that is too low loses responses. It falls by a quarter per response.
+    fn update_estimate(&mut self, flow: &Flow, len: usize) {
+        let previous = self.estimates.remove(flow).unwrap_or(0);
+        let estimate = len.max(previous - previous / 4);
+        if Size::of(estimate) == Size::Small {
+            return;
+        }
+
+        if self.estimates.len() == ESTIMATES_MAX {
+            self.estimates.pop_first();
+        }
+        self.estimates.insert(flow.clone(), estimate);
+    }
+
+    /// Returns the response to evict if there are too many: the largest of the peer with the most unsent data.
+    pub(super) fn victim(&self) -> Option<RequestToken> {
+        if self.unsent_bytes() <= self.capacity {
+            return None;
+        }
+        self.unsent.largest().map(|(_, token, _)| token)
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent.total()
+    }
+}
