@@ -9,6 +9,7 @@ mod enumeration;
 mod full;
 mod gossip;
 mod hostile;
+mod load;
 mod promises;
 #[path = "../../../sim/tests/recorded/mod.rs"]
 mod recorded;
