@@ -30,22 +30,49 @@
 //! | labels that rarely change | [`Client::set_tags`] | 512 B | with the membership itself |
 //! | your own anti-entropy protocol | [`Client::set_gossip`], [`Handlers::on_gossip`] | 64 KiB | periodically, to ring neighbours; may be lost |
 //!
-//! The sender is always authenticated by its certificate.
+//! The sender is always authenticated by its certificate. Under load, calls wait for their share, and
+//! [small requests stay fast](Client#isolation).
 //!
-//! - [`builder`] takes a data directory and, on first start, an invite. [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
-//! - [`Client::peers`] lists the live members, [`Client::watch`] tracks changes to that list, and [`Client::events`] streams membership events. [`Client::explain`] returns the reason for a member's state, with any signed evidence.
-//! - [`Client::owner`] returns the member responsible for a key, consistently across members.
-//! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::topic`]. Each handler receives a [`Context`].
-//! - All log output, including that of your handlers, is emitted in a `tracing` span that identifies the member. With the `metrics` feature, `Client::metrics` exports the same metrics as `ifrit agent` to your Prometheus registry. Restrict the `quinn_proto` log target to errors, because it warns about every malformed packet, even from unknown peers.
-//! - If your application uses rustls with its default provider, disable the default features of every Ifrit dependency and enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
-//! - With the `ca` feature, `ca::serve` runs an embedded certificate authority and `testing::network` starts an in-process network for tests.
-//! - [`Client::leave`] finishes running handlers and pending broadcasts, and leaves the network. If the last client is dropped or the process is killed, the member stops responding and its peers report it down.
+//! # The life of a member
+//! 1. **Start.** [`builder`] takes a data directory, [`Handlers`] and, on the first start, an invite. [`Builder::start`]
+//!    returns a [`Client`], which is cheap to clone and can be used from any task.
+//! 2. **Find peers.** [`Client::peers`] lists them, [`Client::watch`] tracks that list, and [`Client::owner`] assigns each
+//!    key to a member.
+//! 3. **Observe.** [`Client::events`] reports changes of membership, each lasting [`Problem`], and each [`Notice`].
+//!    [`Client::explain`] gives the reason for a member's state, with any signed evidence.
+//! 4. **Leave.** [`Client::leave`] hands over the member's keys and finishes its work, so a rolling restart fails no request.
+//!    If the last client is dropped or the process is killed, peers report the member down.
 //!
-//! The protocol runs on its own thread, and handlers on your runtime. A busy or hung application therefore stays *live*; see [`Builder::single_runtime`] for the exceptions and the alternative.
+//! Independent components share a member through [topics](Client::topic).
 //!
-//! Membership alone provides neither locks nor leader election: views differ briefly while updates propagate, and each side of a partition has its own view. Use a consensus system for those purposes.
+//! The protocol runs on its own thread, and handlers on your runtime. A busy or hung application therefore stays *live*; see
+//! [`Builder::single_runtime`] for the exceptions and the alternative.
 //!
-//! See [`ifrit_core`](ifrit_node::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_driver`].
+//! Log output, including that of your handlers, has a `tracing` span that identifies the member. Restrict the target
+//! `quinn_proto` to errors, because it warns about every malformed packet, even from unknown peers.
+//!
+//! # Features
+//! | feature | adds |
+//! |---|---|
+//! | `ca` | an embedded certificate authority, and in-process networks for tests |
+//! | `discovery` | `Client::services`, to offer and look up instances of services |
+//! | `metrics` | `Client::metrics`, which exports the metrics of `ifrit agent` to your Prometheus registry |
+//! | `rustls-ring` (default), `rustls-aws-lc-rs` | the provider of rustls |
+//!
+//! If your application uses rustls with its default provider, disable the default features of every Ifrit dependency and
+//! enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
+//!
+//! # What this library does not contain
+//! - **Consensus, locks and leader election.** Views differ while updates propagate, and each side of a partition has its own.
+//! - **Serialisation, retries and load balancing.** Bodies are bytes, and a request runs at most once.
+//! - **Durable delivery.** Messages, broadcasts and values are kept only in memory.
+//! - **NAT traversal.** Members must reach each other over UDP.
+//! - **Health checks, DNS and an HTTP API.** Those are in the agent, `ifrit agent`.
+//!
+//! For the first two, the repository's `driver-tokio/examples/integrations` runs openraft and tonic on this library.
+//!
+//! # Further reading
+//! See [`ifrit_core`](low_level::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_driver`].
 //!
 //! If you are coming from the Go library, start with the [`migration`] guide.
 #![forbid(unsafe_code)]

@@ -43,11 +43,10 @@ impl Handlers {
     ///
     /// The handler receives the sender, authenticated by its certificate, and the request body.
     /// Each call runs in its own task. The caller receives a [`Failure`] if the handler panics or
-    /// exceeds [`Limits::handler_timeout`](super::Limits::handler_timeout), or if more than
-    /// [`Limits::handlers`](super::Limits::handlers) handlers are running. If the caller cancels
+    /// exceeds [`Limits::handler_timeout`](super::Limits::handler_timeout). Beyond
+    /// [`Limits::handlers`](super::Limits::handlers), requests [wait](Client#back-pressure). If the caller cancels
     /// the request, times out or goes down, the handler's future is dropped; spawn a task for work
-    /// that must run to completion. Responses wait for a slow caller, up to
-    /// 320 MiB in total. [`Code::Busy`] and
+    /// that must run to completion. [`Code::Busy`] and
     /// [`Code::NoHandler`] mean that no handler ran, so a handler that returns them yields
     /// [`Code::Error`].
     ///

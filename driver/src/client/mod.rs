@@ -103,6 +103,8 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 /// safety. When the last clone is dropped, the member stops in the background as if
 /// [`Client::stop`] had been called: its peers detect that it is unresponsive and accuse it. To
 /// leave gracefully, call [`Client::leave`].
+///
+#[doc = include_str!("isolation.md")]
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
