@@ -26,9 +26,25 @@ pub(super) struct SendQueue {
     /// The streams that have unwritten data.
     streams: BTreeMap<StreamId, Backlog>,
     classes: BySize<Class>,
-    /// Bytes by which small writes are ahead of large ones.
-    lead: usize,
+    lead: Lead,
     next_ticket: u64,
+}
+
+/// Bytes by which small writes are ahead of large ones.
+#[derive(Default)]
+struct Lead(usize);
+
+impl Lead {
+    fn allows_more(&self) -> bool {
+        self.0 < SEND_QUANTUM
+    }
+
+    fn on_written(&mut self, size: Size, bytes: usize) {
+        self.0 = match size {
+            Size::Small => (self.0 + bytes).min(2 * SEND_QUANTUM),
+            Size::Large => self.0.saturating_sub(bytes),
+        };
+    }
 }
 
 /// The streams whose next write has one size.
@@ -67,10 +83,11 @@ impl Write {
         conn: &mut Connection,
         id: StreamId,
         max: usize,
+        lead: &mut Lead,
     ) -> Result<usize, WriteError> {
-        // A link in slow start needs several round trips to send a full window. Large writes do not starve,
-        // because they fill the window while they wait.
-        let priority = if self.size == Size::Small { 0 } else { -1 };
+        // quinn may need several round trips to send what it has buffered, so the order matters there too. Its
+        // priorities are strict, so small writes have the higher one only within their lead.
+        let priority = if self.size == Size::Small && lead.allows_more() { 0 } else { -1 };
         conn.send_stream(id).set_priority(priority).map_err(|_| WriteError::ClosedStream)?;
 
         let part = self.part.start..self.part.start + self.part.len().min(max);
@@ -81,6 +98,7 @@ impl Write {
         };
 
         self.part.start += written;
+        lead.on_written(self.size, written);
         Ok(written)
     }
 }
@@ -105,7 +123,7 @@ impl SendQueue {
     ) -> Result<(), WriteError> {
         let mut write = Write { size: Size::of(part.len()), message, part };
         while self.is_empty() && !write.part.is_empty() {
-            match write.advance(conn, id, usize::MAX) {
+            match write.advance(conn, id, usize::MAX, &mut self.lead) {
                 Ok(_) => {}
                 Err(WriteError::Blocked) => break,
                 Err(error) => return Err(error),
@@ -151,7 +169,7 @@ impl SendQueue {
             let Some(write) = backlog.writes.front_mut() else { return };
             let class = &mut self.classes[size];
 
-            let written = match write.advance(conn, id, SEND_QUANTUM - class.turn) {
+            let written = match write.advance(conn, id, SEND_QUANTUM - class.turn, &mut self.lead) {
                 Ok(written) => written,
                 Err(WriteError::Blocked) => return,
                 // The stream's owner learns of this from quinn's event.
@@ -161,10 +179,6 @@ impl SendQueue {
                 }
             };
 
-            self.lead = match size {
-                Size::Small => (self.lead + written).min(2 * SEND_QUANTUM),
-                Size::Large => self.lead.saturating_sub(written),
-            };
             class.turn += written;
             if class.turn == SEND_QUANTUM {
                 class.turn = 0;
@@ -180,7 +194,7 @@ impl SendQueue {
     /// Returns the stream whose turn it is, and the size of its write.
     fn next(&self) -> Option<(Size, StreamId)> {
         let first = |size| self.classes[size].queue.heads().next().map(|(_, (_, id))| (size, id));
-        if self.lead < SEND_QUANTUM {
+        if self.lead.allows_more() {
             first(Size::Small).or_else(|| first(Size::Large))
         } else {
             first(Size::Large).or_else(|| first(Size::Small))

@@ -1,10 +1,16 @@
 //! The library's promise of isolation, which the invariant `isolation` checks in generated scenarios. For more of
 //! them, run `ifrit-sim sweep --generated --theme load --seeds 0..300`.
 
+use futures_util::{FutureExt, future::join_all};
+use ifrit_driver::{Builder, Bytes, Client, Handlers, REQUEST_MAX, error::BroadcastError};
 use ifrit_sim::{
-    Options, run,
+    Options,
+    app::Network,
+    run,
     scenario::{Scenario, generated_name},
 };
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 #[test]
 fn calls_are_isolated_under_generated_load() {
@@ -16,4 +22,37 @@ fn calls_are_isolated_under_generated_load() {
         assert!(!outcome.not_exercised.contains(&"isolation".to_owned()), "{name}");
         assert!(outcome.passed(), "{name}: {:#?}", outcome.violations);
     }
+}
+
+/// Starts two members with a round trip of 20 ms.
+fn pair(handlers: fn() -> Handlers) -> (Network, Client, Client) {
+    let mut net = Network::new(1);
+    net.set_delay(Duration::from_millis(10), Duration::from_millis(10));
+
+    let members = net.start(2, move |builder| builder.handlers(handlers()).start());
+    net.run(join_all(members.iter().map(|member| member.wait_for(|view| view.live() == 2))));
+    (net, members[0].clone(), members[1].clone())
+}
+
+#[test]
+fn stream_of_small_messages_does_not_starve_a_large_response() {
+    let (mut net, me, peer) = pair(|| {
+        Handlers::new().on_request(|_, _| async { Ok(vec![7; REQUEST_MAX / 10]) }).on_stream(
+            |_, mut stream| async move {
+                loop {
+                    stream.send(Bytes::from_static(&[7; 4096])).await?;
+                }
+            },
+        )
+    });
+    // Loss keeps the congestion window below the send window.
+    net.set_loss(0.01);
+
+    net.run(async {
+        let mut stream = me.open_stream(peer.id()).await.unwrap();
+        tokio::spawn(async move { while stream.recv().await.is_ok() {} });
+
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(me.request(peer.id(), "").await.err(), None);
+    });
 }
