@@ -87,6 +87,11 @@ impl Header {
         };
 
         let topic = Topic::new(str::from_utf8(start.get(2..).unwrap_or_default()).ok()?).ok()?;
+        // Other types ignore the topic, so a peer could invent topics to multiply its share.
+        if !topic.is_default() && !matches!(stream_type, REQUEST | MESSAGES) {
+            return None;
+        }
+
         let len = (word & !FLAG_WAITS) as usize;
         Some(Self { flow: Flow { stream_type, topic }, len, waits: word & FLAG_WAITS != 0 })
     }

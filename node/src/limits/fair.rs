@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 const RESERVE_DIVISOR: usize = 8;
 /// Number of flows in a row that [`RoundRobin::next_admitted`] may pass over. Peers choose the number of flows,
 /// so a full scan would let them choose the cost of each request.
-const SCAN_MAX: usize = 64;
+pub(crate) const SCAN_MAX: usize = 64;
 
 /// Returns `true` if a party that holds `held` may take more of a budget of which `used` is taken. On its
 /// own, a party gets half.
@@ -62,8 +62,8 @@ impl<K: Ord + Clone> Usage<K> {
 
 /// A budget that groups share, and within each group its flows.
 ///
-/// The group is what tends to be slow as a whole: the peer for outgoing calls, and the topic for incoming
-/// ones. A group gets at most half of the budget, and a single flow a third. Beyond that, each flow can have one
+/// The group is what tends to be slow as a whole: the topic for incoming requests, and otherwise
+/// the peer. A group gets at most half of the budget, and a single flow a third. Beyond that, each flow can have one
 /// item until the budget is full, which that item may exceed.
 #[derive(Debug)]
 pub struct Budget<G, F> {

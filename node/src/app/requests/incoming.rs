@@ -339,12 +339,12 @@ impl IncomingRequests {
 
             for size in Size::ALL {
                 while let Some(token) =
-                    self.intakes[size].next_waiting(|it| self.backlog.admits(it))
+                    self.intakes[size].next_waiting(source.1, |it| self.backlog.admits(it))
                 {
                     self.resume(token, io);
                 }
 
-                // That search is bounded, so it may have missed this source.
+                // If the budget is full, this source may still be entitled to an eviction.
                 while let Some(token) = self.intakes[size].first_waiting(&source)
                     && self.make_room(size, &source, io)
                 {

@@ -5,11 +5,12 @@ use crate::{
     app::api::RequestToken,
     limits::{
         RECEIVING_LARGE_PER_PEER, RECEIVING_SMALL_PER_PEER, REQUEST_BYTES_TOTAL,
-        fair::{Budget, RoundRobin},
+        fair::{Budget, RoundRobin, SCAN_MAX},
     },
     types::flow::{Flow, Size},
 };
 use ifrit_core::MemberId;
+use std::collections::BTreeMap;
 
 /// The requests of one flow from one peer.
 pub(super) type Source = (Flow, MemberId);
@@ -21,7 +22,10 @@ pub(super) struct Intake {
     /// Those of them that are being received. Only these can be evicted.
     receiving: Ledger<RequestToken>,
     receiving_per_peer: usize,
-    waiting: RoundRobin<Source, RequestToken>,
+    /// The peers with waiting requests take turns, and so do the flows of each. With a single level, a flow would
+    /// lose its turn whenever its peer is at the limit, and a peer could buy turns by inventing topics.
+    turns: RoundRobin<MemberId, ()>,
+    waiting: BTreeMap<MemberId, RoundRobin<Flow, RequestToken>>,
 }
 
 impl Intake {
@@ -33,7 +37,8 @@ impl Intake {
                 Size::Small => RECEIVING_SMALL_PER_PEER,
                 Size::Large => RECEIVING_LARGE_PER_PEER,
             },
-            waiting: RoundRobin::default(),
+            turns: RoundRobin::default(),
+            waiting: BTreeMap::new(),
         }
     }
 
@@ -74,21 +79,30 @@ impl Intake {
         !self.waiting.is_empty()
     }
 
-    pub(super) fn first_waiting(&self, source: &Source) -> Option<RequestToken> {
-        self.waiting.first_of(source)
+    pub(super) fn first_waiting(&self, (flow, peer): &Source) -> Option<RequestToken> {
+        self.waiting.get(peer)?.first_of(flow)
     }
 
-    pub(super) fn enqueue(&mut self, source: Source, token: RequestToken) {
-        self.waiting.push(source, token);
+    pub(super) fn enqueue(&mut self, (flow, peer): Source, token: RequestToken) {
+        self.waiting.entry(peer).or_default().push(flow, token);
+        self.turns.push(peer, ());
     }
 
-    pub(super) fn dequeue(&mut self, source: &Source, token: RequestToken) {
-        self.waiting.remove(source, token);
+    pub(super) fn dequeue(&mut self, (flow, peer): &Source, token: RequestToken) {
+        let Some(flows) = self.waiting.get_mut(peer) else { return };
+        flows.remove(flow, token);
+
+        if flows.is_empty() {
+            self.waiting.remove(peer);
+            self.turns.remove(peer, ());
+        }
     }
 
-    /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts.
+    /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts. The search is
+    /// bounded, but always includes the peer that has `released` something.
     pub(super) fn next_waiting(
         &mut self,
+        released: MemberId,
         is_ready: impl Fn(&Source) -> bool,
     ) -> Option<RequestToken> {
         // While nothing fits, all sources keep their turns.
@@ -96,9 +110,73 @@ impl Intake {
             return None;
         }
 
-        let mut waiting = std::mem::take(&mut self.waiting);
-        let next = waiting.next_admitted(|source| self.admits(source) && is_ready(source));
-        self.waiting = waiting;
-        next.map(|(_, token)| token)
+        for _ in 0..self.waiting.len().min(SCAN_MAX) {
+            let (&peer, ()) = self.turns.heads().next()?;
+            self.turns.end_turn(&peer);
+
+            if let Some(token) = self.next_of(peer, &is_ready) {
+                return Some(token);
+            }
+        }
+        self.next_of(released, &is_ready)
+    }
+
+    fn next_of(
+        &mut self,
+        peer: MemberId,
+        is_ready: impl Fn(&Source) -> bool,
+    ) -> Option<RequestToken> {
+        if self.receiving.usage(&peer) >= self.receiving_per_peer {
+            return None;
+        }
+
+        let fits = |flow: &Flow| self.budget.admits(flow, &peer) && is_ready(&(flow.clone(), peer));
+        let (flow, token) = self.waiting.get_mut(&peer)?.next_admitted(fits)?;
+        self.dequeue(&(flow, peer), token);
+        Some(token)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Topic;
+
+    fn source(peer: u8, topic: u64) -> Source {
+        let topic = Topic::new(topic.to_string()).expect("topic is valid");
+        (Flow { stream_type: 1, topic }, MemberId([peer; 32]))
+    }
+
+    /// Returns an intake in which peer 1 is at its limit, with request 0.
+    fn intake() -> Intake {
+        let mut intake = Intake::new(Size::Large);
+        intake.admit(&source(1, 0), RequestToken(0), RECEIVING_LARGE_PER_PEER);
+        intake
+    }
+
+    fn next(intake: &mut Intake) -> Option<u64> {
+        intake.next_waiting(MemberId([9; 32]), |_| true).map(|token| token.0)
+    }
+
+    #[test]
+    fn topic_keeps_its_turn_while_its_peer_is_at_the_limit() {
+        let mut intake = intake();
+        for (peer, token) in [(1, 1), (2, 2), (1, 3)] {
+            intake.enqueue(source(peer, token), RequestToken(token));
+        }
+        assert_eq!(next(&mut intake), Some(2));
+
+        intake.end_receiving(MemberId([1; 32]), RequestToken(0), RECEIVING_LARGE_PER_PEER);
+        assert_eq!(next(&mut intake), Some(1));
+    }
+
+    #[test]
+    fn invented_topics_do_not_hide_the_requests_of_other_peers() {
+        let mut intake = intake();
+        for token in 1..1000 {
+            intake.enqueue(source(1, token), RequestToken(token));
+        }
+        intake.enqueue(source(2, 0), RequestToken(1000));
+        assert_eq!(next(&mut intake), Some(1000));
     }
 }

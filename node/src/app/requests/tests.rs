@@ -714,3 +714,10 @@ fn downloads_beyond_the_memory_for_responses_wait() {
         }
     }
 }
+
+#[test]
+fn gossip_cannot_have_a_topic() {
+    let topic = Topic::new("invented").expect("topic is valid");
+    let header = Header::of(Flow { stream_type: stream_type::GOSSIP, topic });
+    assert!(Header::parse(&header.encode()).is_none());
+}
