@@ -128,7 +128,7 @@ impl Framing {
             return streams.check_sending(id, io).map(|()| Sent::Complete);
         };
 
-        if message.written == 0 && !streams.poll_ready(id, io) {
+        if !streams.poll_ready(id, io) {
             return Ok(Sent::Pending);
         }
 

@@ -334,8 +334,8 @@ impl Messages {
         }
     }
 
-    /// Returns `true` if a stream may start another message. Otherwise, `Writable` follows. Only one message is
-    /// queued in the transport, however much credit the peer grants.
+    /// Returns `true` if a stream may write. Otherwise, `Writable` follows. Only one part of a message is
+    /// queued in the transport, whatever credit the peer grants.
     pub(crate) fn poll_ready(&mut self, id: StreamId, io: &mut Io<'_>) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return true };
         let Some(key) = stream.key else { return true };
