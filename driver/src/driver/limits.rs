@@ -23,7 +23,7 @@ const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Maximum bytes of responses that wait to be sent. Defaults to 320 MiB.
+    /// Maximum bytes of responses that wait to be sent (at least 2 MiB). Defaults to 320 MiB.
     ///
     /// Each running request reserves the size of its topic's recent responses, and further requests wait. If hundreds of
     /// running handlers return larger responses than that, the peer with the most unsent data loses the excess.

@@ -38,6 +38,11 @@ impl<K: Ord + Clone> Usage<K> {
         self.total
     }
 
+    /// Returns the number of keys that hold anything.
+    pub(crate) fn len(&self) -> usize {
+        self.amounts.len()
+    }
+
     pub(crate) fn of(&self, key: &K) -> usize {
         self.amounts.get(key).copied().unwrap_or(0)
     }

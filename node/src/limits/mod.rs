@@ -336,7 +336,7 @@ pub struct Limits {
     /// beyond its body. One peer gets at most half of a budget, and one of its topics a third. Further calls fail
     /// with [`RequestError::Busy`](crate::RequestError::Busy) or [`StreamError::Busy`](crate::StreamError::Busy).
     pub outgoing_bytes: usize,
-    /// Maximum bytes of responses that wait to be sent. Defaults to 320 MiB.
+    /// Maximum bytes of responses that wait to be sent (at least 2 MiB). Defaults to 320 MiB.
     ///
     /// Each running request reserves the size of its topic's recent responses, and further requests wait. If hundreds of
     /// running handlers return larger responses than that, the peer with the most unsent data loses the excess.

@@ -7,7 +7,7 @@ use super::{intake::Source, ledger::Ledger};
 use crate::{
     app::api::RequestToken,
     limits::{
-        SEND_WINDOW,
+        REQUEST_MAX, SEND_WINDOW,
         fair::{Usage, has_share},
     },
     types::flow::{Flow, Size},
@@ -33,7 +33,7 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn new(capacity: usize) -> Self {
         Self {
-            capacity,
+            capacity: capacity.max(2 * REQUEST_MAX),
             unsent: Ledger::default(),
             usage: Usage::default(),
             estimates: BTreeMap::new(),
@@ -43,7 +43,12 @@ impl Backlog {
     /// Returns `true` if `source` may start further handlers.
     pub(super) fn admits(&self, source: &Source) -> bool {
         let held = self.usage.of(source);
-        held < SHARE_MIN || has_share(held, self.usage.total(), self.capacity)
+        let estimate = self.estimates.get(&source.0).copied().unwrap_or(0);
+
+        // A source that holds little gets its equal share, if necessary by eviction. Otherwise a few peers that
+        // never read their responses could lock out all others.
+        let is_entitled = held < SHARE_MIN && estimate < self.capacity / (self.usage.len() + 1);
+        is_entitled || has_share(held, self.usage.total() + estimate, self.capacity)
     }
 
     /// Reserves memory for a response, and returns the amount.
@@ -93,5 +98,28 @@ impl Backlog {
 
     pub(super) fn unsent_bytes(&self) -> usize {
         self.unsent.total()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ifrit_core::MemberId;
+
+    #[test]
+    fn single_downloads_by_many_peers_wait_instead_of_being_evicted() {
+        let mut backlog = Backlog::new(20 * REQUEST_MAX);
+        for peer in 0..100 {
+            let source = (Flow::of_type(1), MemberId([peer; 32]));
+            if backlog.admits(&source) {
+                backlog.add(&source, RequestToken(peer.into()), REQUEST_MAX);
+            }
+        }
+
+        assert_eq!((backlog.usage.len(), backlog.victim()), (19, None));
+        assert!(
+            backlog.admits(&(Flow::of_type(2), MemberId([0; 32]))),
+            "small responses never wait"
+        );
     }
 }

@@ -695,7 +695,7 @@ fn recipient_limits_open_requests_per_peer() {
 fn downloads_beyond_the_memory_for_responses_wait() {
     const LEN: usize = 64 * 1024;
     let mut world = World::pair();
-    world.end(2).app.parts.incoming = super::IncomingRequests::new(16 * LEN);
+    world.end(2).app.parts.incoming = super::IncomingRequests::new(32 * LEN);
 
     // The first download shows the size of the topic's responses.
     for count in [1, 64] {
