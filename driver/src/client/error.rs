@@ -165,7 +165,7 @@ pub enum StartError {
     /// clock or the limits.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// Two handlers have the same kind and name, or a name is invalid.
+    /// Two handlers have the same kind and topic, or a topic is invalid.
     #[error(transparent)]
     Handlers(#[from] HandlerError),
     /// The event loop's thread could not be started.

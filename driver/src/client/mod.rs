@@ -461,26 +461,23 @@ impl Client {
         self.default_topic().request_addr(addr, body)
     }
 
-    async fn send_request(
+    /// Makes a call that is cancelled if this future is dropped. Returns `None` if the member stops before it
+    /// has an outcome.
+    async fn cancellable_call<T>(
         &self,
-        to: Target,
-        topic: Topic,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Result<(MemberId, Bytes), RequestError> {
+        call: impl FnOnce(Ticket, oneshot::Sender<T>) -> Call,
+    ) -> Result<Option<T>, Stopped> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
-        let (reply, response) = oneshot::channel();
-        self.call(Call::Request { ticket, to, topic, body, timeout, reply })
-            .await
-            .map_err(|_| RequestError::Stopped)?;
+        let (reply, outcome) = oneshot::channel();
+        self.call(call(ticket, reply)).await?;
 
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
         let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
-        let result = response.await.unwrap_or(Err(RequestError::Cancelled));
+        let outcome = outcome.await.ok();
 
-        // The request has completed, so disarm the guard.
+        // The call has completed, so disarm the guard.
         cancel.calls = None;
-        result
+        Ok(outcome)
     }
 
     /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to any member, including this one,
@@ -722,11 +719,11 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Guard that cancels a request when its future is dropped. If the queue is full, it sets a flag
-/// that makes the event loop scan for cancelled requests.
+/// Guard that cancels a call when its future is dropped. If the queue is full, it sets a flag
+/// that makes the event loop scan for cancelled calls.
 struct CancelOnDrop<'a> {
     ticket: Ticket,
-    /// `None` once the request has completed.
+    /// `None` once the call has completed.
     calls: Option<&'a Sender<Call>>,
     has_cancelled_calls: &'a AtomicBool,
 }

@@ -71,7 +71,10 @@ impl TopicClient {
     ) -> PendingCall<Result<T, RequestError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
-            client.send_request(to, topic, body, timeout).await.map(output)
+            let call = |ticket, reply| Call::Request { ticket, to, topic, body, timeout, reply };
+            let outcome =
+                client.cancellable_call(call).await.map_err(|Stopped| RequestError::Stopped)?;
+            outcome.unwrap_or(Err(RequestError::Cancelled)).map(output)
         })
     }
 
@@ -93,10 +96,9 @@ impl TopicClient {
     pub fn open_stream(&self, to: MemberId) -> PendingCall<Result<MessageStream, StreamError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
-            let (reply, opened) = oneshot::channel();
-            let call = Call::OpenStream { to, topic, timeout, reply };
-            client.call(call).await.map_err(|Stopped| StreamError::Stopped)?;
-            opened.await.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
+            let call = |ticket, reply| Call::OpenStream { ticket, to, topic, timeout, reply };
+            let outcome = client.cancellable_call(call).await.ok().flatten();
+            outcome.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
         })
     }
 

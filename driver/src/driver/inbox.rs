@@ -21,7 +21,7 @@ use std::{
 /// capacity.
 pub const CALLS_MAX: usize = 256;
 
-/// Client-side request identifier, used before the node has assigned a request id.
+/// Identifies a request or a stream before the node has assigned its id.
 pub(crate) type Ticket = u64;
 /// Predicate over the current time and the node, evaluated until it returns `true`.
 pub(crate) type Condition = Box<dyn FnMut(Mono, &Node) -> bool + Send>;
@@ -53,6 +53,7 @@ pub(crate) enum Call {
     },
     Cancel(Ticket),
     OpenStream {
+        ticket: Ticket,
         to: MemberId,
         topic: Topic,
         timeout: Duration,

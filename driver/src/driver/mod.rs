@@ -363,7 +363,7 @@ impl<R: Runtime> Driver<R> {
         if self.is_alive() {
             self.process_calls(now);
             self.cancel_abandoned(now);
-            self.pending_broadcasts.send(now, &mut self.node);
+            self.send_broadcasts(now);
             self.messages.retry(now, &mut self.node);
         }
         now
@@ -456,10 +456,16 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Cancels requests whose callers were dropped but could not queue a cancellation.
+    fn send_broadcasts(&mut self, now: Now) {
+        if self.is_online() {
+            self.pending_broadcasts.send(now, &mut self.node);
+        }
+    }
+
+    /// Cancels requests and streams whose callers were dropped but could not queue a cancellation.
     fn cancel_abandoned(&mut self, now: Now) {
         if self.has_cancelled_calls.swap(false, Ordering::Relaxed) {
-            for ticket in self.requests.abandoned() {
+            for ticket in [self.requests.abandoned(), self.mux.abandoned()].concat() {
                 self.on_call(now, Call::Cancel(ticket));
             }
         }
@@ -679,6 +685,7 @@ impl<R: Runtime> Driver<R> {
             // The caller was dropped, and its cancellation may have been lost because the queue was
             // full.
             Call::Request { reply, .. } if reply.is_canceled() => {}
+            Call::OpenStream { reply, .. } if reply.is_canceled() => {}
             Call::Request { reply, .. } if self.phase == Phase::Unannounced => {
                 _ = reply.send(Err(RequestError::UnknownMember))
             }
@@ -701,14 +708,16 @@ impl<R: Runtime> Driver<R> {
                 if let Some(id) = self.requests.cancel(ticket) {
                     self.node.requests(now).cancel(id);
                 }
+                self.mux.cancel(now, &mut self.node, ticket);
             }
-            Call::OpenStream { to, topic, timeout, reply } => {
-                self.mux.open(now, &mut self.node, to, topic, timeout, reply)
+            Call::OpenStream { ticket, to, topic, timeout, reply } => {
+                let id = self.node.open_stream_on_topic(now, to, topic, timeout);
+                self.mux.add_opening(id, ticket, to, reply);
             }
             Call::Send(to, body, reply) => self.messages.send(now, &mut self.node, to, body, reply),
             Call::Broadcast(topic, body, done) => {
                 self.pending_broadcasts.add(topic, body, done);
-                self.pending_broadcasts.send(now, &mut self.node);
+                self.send_broadcasts(now);
             }
             Call::Register(handlers, done) => {
                 let result = self.registry.add(&handlers, &self.broadcasts);
@@ -818,7 +827,10 @@ impl<R: Runtime> Driver<R> {
     fn is_winding_down(&self) -> bool {
         match self.phase {
             Phase::Unannounced | Phase::Running | Phase::Announcing { .. } => false,
-            Phase::Draining(..) => self.running_handlers() + self.node.unfinished().streams == 0,
+            Phase::Draining(..) => {
+                let accepted = self.node.unfinished();
+                self.running_handlers() + accepted.requests + accepted.streams == 0
+            }
             Phase::Leaving(_) | Phase::Stopping(_) | Phase::Aborted(_) => true,
         }
     }

@@ -4,7 +4,7 @@
 use super::{
     inbox::{
         Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamHandler,
-        StreamReply, TaskResult,
+        StreamReply, TaskResult, Ticket,
     },
     registry::Registry,
     runtime::Runtime,
@@ -24,7 +24,6 @@ use std::{
     pin::pin,
     sync::Weak,
     task::{Poll, ready},
-    time::Duration,
 };
 
 /// Maximum size of a batch of received messages. Each handoff to a task costs two task switches.
@@ -160,7 +159,9 @@ async fn handle(handler: StreamHandler, peer: Peer, halves: StreamHalves) {
 pub(crate) struct StreamMux {
     /// The running handlers, which may outlive their streams.
     running: Budget<MemberId, Topic>,
-    opening: BTreeMap<StreamId, (MemberId, StreamReply<StreamHalves>)>,
+    opening: BTreeMap<StreamId, (Ticket, MemberId, StreamReply<StreamHalves>)>,
+    /// The ids of the streams that are opening.
+    tickets: BTreeMap<Ticket, StreamId>,
     streams: BTreeMap<StreamId, Waiters>,
     results: Sender<TaskResult>,
 }
@@ -171,22 +172,34 @@ impl StreamMux {
         Self {
             running: Budget::new(STREAMS_TOTAL),
             opening: BTreeMap::new(),
+            tickets: BTreeMap::new(),
             streams: BTreeMap::new(),
             results,
         }
     }
 
-    pub(crate) fn open(
+    pub(crate) fn add_opening(
         &mut self,
-        now: Now,
-        node: &mut Node,
+        id: StreamId,
+        ticket: Ticket,
         to: MemberId,
-        topic: Topic,
-        timeout: Duration,
         reply: StreamReply<StreamHalves>,
     ) {
-        let id = node.open_stream_on_topic(now, to, topic, timeout);
-        self.opening.insert(id, (to, reply));
+        self.opening.insert(id, (ticket, to, reply));
+        self.tickets.insert(ticket, id);
+    }
+
+    /// Returns the tickets of the opening streams whose callers were dropped.
+    pub(crate) fn abandoned(&self) -> Vec<Ticket> {
+        let abandoned = self.opening.values().filter(|(_, _, reply)| reply.is_canceled());
+        abandoned.map(|(ticket, ..)| *ticket).collect()
+    }
+
+    /// Stops opening a stream. Its `Connected` event still follows.
+    pub(crate) fn cancel(&mut self, now: Now, node: &mut Node, ticket: Ticket) {
+        if let Some(id) = self.tickets.remove(&ticket) {
+            node.stream(now, id).reset(Code::Dropped);
+        }
     }
 
     /// Handles a call on one half of a stream. The stream stays registered until both halves are
@@ -248,7 +261,9 @@ impl StreamMux {
     ) {
         match event {
             StreamEvent::Connected { id, result } => {
-                let Some((peer, reply)) = self.opening.remove(&id) else { return };
+                let Some((ticket, peer, reply)) = self.opening.remove(&id) else { return };
+                self.tickets.remove(&ticket);
+
                 let halves = result.map(|()| self.register(id, peer, false));
                 // If the caller was dropped, the halves are dropped too, which releases the stream.
                 _ = reply.send(halves);

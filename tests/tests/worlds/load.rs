@@ -1,7 +1,7 @@
 //! The library's promise of isolation, which the invariant `isolation` checks in generated scenarios. For more of
 //! them, run `ifrit-sim sweep --generated --theme load --seeds 0..300`.
 
-use futures_util::{FutureExt, future::join_all};
+use futures_util::future::{join, join_all};
 use ifrit_driver::{Builder, Bytes, Client, Handlers, REQUEST_MAX, error::BroadcastError};
 use ifrit_sim::{
     Options,
@@ -55,4 +55,33 @@ fn stream_of_small_messages_does_not_starve_a_large_response() {
         sleep(Duration::from_secs(3)).await;
         assert_eq!(me.request(peer.id(), "").await.err(), None);
     });
+}
+
+#[test]
+fn dropped_call_does_not_open_its_stream_later() {
+    const SHARE: usize = 1024;
+    let (mut net, me, peer) = pair(|| {
+        Handlers::new().on_stream(|_, mut stream| async move { Ok(stream.recv().await.map(drop)?) })
+    });
+
+    net.run(async {
+        let open = join_all((0..SHARE).map(|_| me.open_stream(peer.id()))).await;
+        assert!(timeout(Duration::from_secs(1), me.open_stream(peer.id())).await.is_err());
+        // The loop has handled the cancellation once it answers a later call.
+        me.readiness().await.unwrap();
+
+        drop(open);
+        me.open_stream(peer.id()).await.unwrap();
+        let opened = me.query(|node| node.counters().app.streams_out).await.unwrap();
+        assert_eq!(opened as usize, SHARE + 1);
+    });
+}
+
+#[test]
+fn broadcast_of_an_unannounced_member_is_not_reported_as_sent() {
+    let mut net = Network::new(1);
+    let me = net.start(1, Builder::start_unannounced).remove(0);
+
+    let (sent, _) = net.run(join(me.broadcast("early"), me.stop()));
+    assert_eq!(sent, Err(BroadcastError::Stopped));
 }

@@ -309,7 +309,8 @@ impl<R: Runtime> Builder<R> {
     /// Like [`Builder::start`], but the member neither sends nor receives anything until [`Client::announce`].
     /// Use this if your handlers need the [`Client`], so that no peer finds the member without them.
     ///
-    /// Until then, requests and streams fail with `UnknownMember`, and messages and broadcasts wait.
+    /// Until then, requests and streams fail with `UnknownMember`, and messages and broadcasts wait. [`Client::leave`]
+    /// only stops the member, because nobody knows of this run.
     ///
     /// ```
     /// # use ifrit_driver::{Builder, Handlers, Runtime};
