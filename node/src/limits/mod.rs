@@ -36,7 +36,7 @@ pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
 /// Maximum bytes of incomplete messages per peer: 16 messages of the maximum size. At the limit,
-/// the peer's other large messages wait until one is complete.
+/// the peer's other large messages wait until one is complete. Small ones never wait; a stream has only one.
 pub(crate) const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the
 /// peer with the most buffered data is dropped.

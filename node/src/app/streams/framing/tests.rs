@@ -45,7 +45,11 @@ impl Reader {
         }
         let framing = framing(world);
         assert!(framing.reserved_total <= STREAM_BYTES_TOTAL);
-        assert!(framing.reserved.values().all(|bytes| *bytes <= STREAM_BYTES_PER_PEER));
+        for peer in framing.reserved.keys() {
+            let messages = framing.incoming.values().filter(|message| message.peer == *peer);
+            let large = messages.map(Incoming::reserved).filter(|len| *len >= LARGE);
+            assert!(large.sum::<usize>() <= STREAM_BYTES_PER_PEER);
+        }
         assert_eq!(
             framing.incoming.values().map(Incoming::reserved).sum::<usize>(),
             framing.reserved_total
