@@ -147,7 +147,8 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
         reply,
     };
     let (done, mut ended) = oneshot::channel();
-    for call in [request, Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }] {
+    // Draining would wait for the request. Its dial, which fills the socket, goes on.
+    for call in [request, Call::Cancel(0), Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }] {
         assert!(calls.try_send(call).is_ok());
     }
     let run = driver.run(signal::signal().0);

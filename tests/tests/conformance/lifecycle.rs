@@ -59,7 +59,7 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
     assert_eq!(member.members().await, Err(Stopped));
     assert_eq!(member.stop().await, Err(Stopped.into()));
     assert!(member.set_tags([("role", "new")]).await.is_err());
-    assert_eq!(member.request(target, "hello").await, Err(RequestError::Cancelled));
+    assert_eq!(member.request(target, "hello").await, Err(RequestError::Stopped));
 }
 
 pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {
