@@ -1,15 +1,18 @@
 //! The library's promise of isolation, which the invariant `isolation` checks in generated scenarios. For more of
 //! them, run `ifrit-sim sweep --generated --theme load --seeds 0..300`.
 
-use futures_util::future::{join, join_all};
-use ifrit_driver::{Builder, Bytes, Client, Handlers, REQUEST_MAX, error::BroadcastError};
+use futures_util::future::{join, join_all, pending, select};
+use ifrit_driver::{
+    Builder, Bytes, Client, Handlers, REQUEST_MAX,
+    error::{BroadcastError, StreamError},
+};
 use ifrit_sim::{
     Options,
     app::Network,
     run,
     scenario::{Scenario, generated_name},
 };
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 
 #[test]
@@ -84,4 +87,23 @@ fn broadcast_of_an_unannounced_member_is_not_reported_as_sent() {
 
     let (sent, _) = net.run(join(me.broadcast("early"), me.stop()));
     assert_eq!(sent, Err(BroadcastError::Stopped));
+}
+
+#[test]
+fn refused_streams_do_not_use_up_the_credit_for_requests() {
+    let (mut net, me, peer) = pair(|| Handlers::new().on_stream(|_, _stream| pending()));
+
+    net.run(async {
+        // This handler keeps the peer draining, and so refusing streams.
+        let mut streams = vec![me.open_stream(peer.id()).await.unwrap()];
+        me.ping(peer.id()).await.unwrap();
+        let stop = peer.stop().drain_timeout(Duration::from_secs(60));
+        select(stop, pin!(peer.stopping())).await;
+
+        for _ in 0..100 {
+            streams.push(me.open_stream(peer.id()).await.unwrap());
+        }
+        assert_eq!(me.ping(peer.id()).await, Ok(()));
+        assert_eq!(streams[1].finish().await, Err(StreamError::Refused));
+    });
 }

@@ -43,6 +43,8 @@ enum HalfState {
     /// All bytes have been written, or the end of the stream has been received but not yet
     /// reported.
     Finishing,
+    /// The peer no longer reads the sending half, which the next write reports.
+    Stopped(Reset),
     Closed,
 }
 
@@ -75,7 +77,7 @@ impl AppStream {
         match self.sending {
             HalfState::Open => self.initiator == LinkUse::RemoteStream,
             HalfState::Finishing => true,
-            HalfState::Closed => false,
+            HalfState::Stopped(_) | HalfState::Closed => false,
         }
     }
 }
@@ -117,7 +119,20 @@ impl Messages {
     /// Returns an error unless the sending half is open.
     pub(crate) fn check_sending(&self, id: StreamId, io: &Io<'_>) -> Result<(), StreamError> {
         let stream = self.streams.get(&id).ok_or_else(|| close_reason(id, io))?;
-        if stream.sending == HalfState::Open { Ok(()) } else { Err(StreamError::Closed) }
+        match stream.sending {
+            HalfState::Open | HalfState::Stopped(_) => Ok(()),
+            HalfState::Finishing | HalfState::Closed => Err(StreamError::Closed),
+        }
+    }
+
+    /// Closes the sending half and returns the reason, if the peer has stopped reading.
+    fn report_stop(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
+        let Some(&AppStream { sending: HalfState::Stopped(cause), .. }) = self.streams.get(&id)
+        else {
+            return Ok(());
+        };
+        self.on_stopped(id, io);
+        Err(cause.into())
     }
 
     fn budget(&mut self, initiator: LinkUse) -> &mut Budget<MemberId, Flow> {
@@ -354,6 +369,8 @@ impl Messages {
         from: usize,
         io: &mut Io<'_>,
     ) -> Result<usize, StreamError> {
+        self.report_stop(id, io)?;
+
         let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
         if stream.sending != HalfState::Open {
@@ -391,6 +408,8 @@ impl Messages {
     /// Finishes the sending half. A `Delivered` event reports whether the peer has received all
     /// data.
     pub(crate) fn finish(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
+        self.report_stop(id, io)?;
+
         let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
         if stream.sending != HalfState::Open {
@@ -448,26 +467,33 @@ impl Messages {
     pub(crate) fn on_writable(&mut self, id: StreamId, io: &mut Io<'_>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(key) = stream.key else { return };
-        if stream.sending == HalfState::Closed {
-            return;
-        }
 
         if let Some(cause) = io.transport.stream(key).stopped() {
-            if stream.sending == HalfState::Finishing {
+            self.end_sending(id, key, cause, io);
+        } else if stream.sending != HalfState::Closed && std::mem::take(&mut stream.blocked) {
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
+        }
+    }
+
+    /// Ends a sending half that the peer no longer reads.
+    fn end_sending(&mut self, id: StreamId, key: StreamKey, cause: Reset, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        match stream.sending {
+            HalfState::Open => {
+                // The stream uses credit that requests need until it is reset, and the application may never write again.
+                io.transport.stream(key).reset(Reset::Dropped);
+                stream.sending = HalfState::Stopped(cause);
+
+                if std::mem::take(&mut stream.blocked) {
+                    io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
+                }
+            }
+            HalfState::Finishing => {
                 let failed = StreamEvent::Delivered { id, result: Err(cause.into()) };
                 io.events.push_back(NodeEvent::Stream(failed));
                 self.on_stopped(id, io);
-            } else if stream.blocked {
-                stream.blocked = false;
-                // The next write returns the error.
-                io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
             }
-            return;
-        }
-
-        if stream.blocked {
-            stream.blocked = false;
-            io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
+            HalfState::Stopped(_) | HalfState::Closed => {}
         }
     }
 
