@@ -23,7 +23,7 @@ use std::{
 /// affects nothing else. An idle stream stays open as long as its link, possibly for hours, but
 /// does not keep the member running. If either side drops the stream without having called
 /// [`finish`](Self::finish), the peer receives [`StreamError::Reset`], so an abandoned stream never looks complete.
-/// A stream fails as soon as its peer is down.
+/// A stream fails as soon as its peer is down, but what the peer has finished can still be read.
 ///
 /// ```
 /// # use ifrit_driver::{Client, MemberId, error::StreamError};
@@ -252,7 +252,7 @@ impl StreamReceiver {
     /// # Errors
     /// Fails if the peer reset the stream, possibly in the middle of a message
     /// ([`StreamError::Truncated`]), if it sent an oversized message, or if the link was lost.
-    /// Complete messages received earlier are returned first, unless the reset discarded them.
+    /// Unread messages may then be lost, unless the peer had finished the stream.
     ///
     /// # Cancel safety
     /// This method is cancel safe: if it is cancelled, no item is lost.

@@ -846,6 +846,7 @@ impl<R: Runtime> Driver<R> {
         let mut unfinished = self.node.unfinished();
         unfinished.handlers = self.running_handlers();
         unfinished.outgoing_requests = self.requests.len();
+        unfinished.streams += self.mux.finishing();
         unfinished.broadcasts += self.pending_broadcasts.len();
         unfinished.values &= is_leaving;
         unfinished

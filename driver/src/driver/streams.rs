@@ -246,6 +246,11 @@ impl StreamMux {
         }
     }
 
+    /// Returns the number of streams that the node has yet to be told to finish. Takes O(streams) time.
+    pub(crate) fn finishing(&self) -> usize {
+        self.streams.values().filter(|waiters| waiters.is_finishing).count()
+    }
+
     /// Returns the number of running stream handlers.
     pub(crate) fn handlers(&self) -> usize {
         self.running.used()

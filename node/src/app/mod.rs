@@ -399,6 +399,7 @@ impl<'a> Session<'a> {
                     io.transport.stream(key).abandon(Reset::Dropped);
                     parts.incoming.release(token, io);
                 }
+                Owner::Messages(id) if parts.messages.keep_if_finished(id, io) => {}
                 Owner::Messages(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);
@@ -598,6 +599,7 @@ impl<'a> Session<'a> {
                 Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
                 Owner::In(token) => parts.incoming.release(token, io),
+                Owner::Messages(id) if parts.messages.keep_if_finished(id, io) => {}
                 Owner::Messages(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);

@@ -41,6 +41,9 @@ pub(crate) const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the
 /// peer with the most buffered data is dropped.
 pub(crate) const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
+/// Maximum unread bytes of finished streams whose link has ended. One peer gets half: the initial windows of
+/// all streams of a topic.
+pub(crate) const STREAM_REMAINDERS_TOTAL: usize = 128 * 1024 * 1024;
 /// Maximum bytes of incoming requests of each size class that are being received or handled, which topics and
 /// their peers share. Further requests wait at their senders.
 pub(crate) const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;

@@ -107,3 +107,47 @@ fn refused_streams_do_not_use_up_the_credit_for_requests() {
         assert_eq!(streams[1].finish().await, Err(StreamError::Refused));
     });
 }
+
+#[test]
+fn finished_stream_can_be_read_after_its_sender_has_gone() {
+    for shut_down in [Client::leave, Client::stop] {
+        let (mut net, me, peer) = pair(|| {
+            Handlers::new().on_stream(|context, mut stream| async move {
+                stream.send("first").await?;
+                context.stopping().await;
+                stream.send("last").await?;
+                Ok(stream.finish().await?)
+            })
+        });
+
+        net.run(async {
+            let mut stream = me.open_stream(peer.id()).await.unwrap();
+            assert_eq!(stream.recv().await, Ok(Some("first".into())));
+
+            assert_eq!(shut_down(&peer).await, Ok(()));
+            me.wait_for(|view| view.live() == 1).await.unwrap();
+            assert_eq!(stream.recv().await, Ok(Some("last".into())));
+            assert_eq!(stream.recv().await, Ok(None));
+            assert!(stream.finish().await.is_err());
+        });
+    }
+}
+
+#[test]
+fn stop_reports_a_stream_that_it_could_not_finish() {
+    let (mut net, me, peer) = pair(|| {
+        Handlers::new().on_stream(|_, stream| async move {
+            let _unread = stream;
+            pending().await
+        })
+    });
+
+    net.run(async {
+        let mut stream = me.open_stream(peer.id()).await.unwrap();
+        stream.send(vec![7; REQUEST_MAX]).await.unwrap();
+        assert!(timeout(Duration::from_secs(1), stream.finish()).await.is_err());
+
+        drop(stream);
+        assert!(me.stop().await.is_err());
+    });
+}

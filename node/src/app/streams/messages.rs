@@ -16,14 +16,18 @@ use crate::{
         io::{Io, Owner},
         stream_type::{self, Header},
     },
-    limits::{fair::Budget, *},
+    limits::{
+        fair::{Budget, Usage, has_share},
+        *,
+    },
     transport::{Read, Reset, StreamKey},
     types::{flow::Flow, topic::Topic},
 };
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    io::Cursor,
     time::Duration,
 };
 
@@ -65,9 +69,18 @@ struct AppStream {
     /// Deadline for opening the stream.
     deadline: Option<Mono>,
     window: Window,
+    /// The unread bytes of a finished stream that has outlived its link.
+    remainder: Option<Cursor<Vec<u8>>>,
 }
 
 impl AppStream {
+    fn release_link(&self, credit: &mut Credit, io: &mut Io<'_>) {
+        let Some(key) = self.key else { return };
+        io.streams.remove(key);
+        credit.release(key, &self.window, io);
+        io.uses.end(key.link, self.initiator, io.transport);
+    }
+
     fn is_closed(&self) -> bool {
         self.sending == HalfState::Closed && self.receiving == HalfState::Closed
     }
@@ -92,6 +105,8 @@ pub(crate) struct Messages {
     incoming: Budget<MemberId, Flow>,
     /// Streams that could not be read because the turn's budget was exhausted.
     deferred: BTreeSet<StreamId>,
+    /// The sizes of the remainders.
+    remainders: Usage<MemberId>,
     pub(crate) credit: Credit,
 }
 
@@ -104,6 +119,7 @@ impl Messages {
             outgoing: Budget::new(outgoing_bytes / CALL_OVERHEAD),
             incoming: Budget::new(STREAMS_TOTAL),
             deferred: BTreeSet::new(),
+            remainders: Usage::default(),
             credit: Credit::default(),
         }
     }
@@ -160,6 +176,7 @@ impl Messages {
             is_readable_reported: false,
             deadline: None,
             window: Window::default(),
+            remainder: None,
         };
         self.streams.insert(id, stream);
         id
@@ -176,6 +193,10 @@ impl Messages {
         self.deferred.remove(&id);
         if let Some(at) = stream.deadline {
             self.deadlines.remove(&(at, id));
+        }
+
+        if let Some(remainder) = &stream.remainder {
+            self.remainders.remove(&stream.peer, remainder.get_ref().len());
         }
 
         self.budget(stream.initiator).release(&stream.peer, &stream.flow, 1);
@@ -300,6 +321,13 @@ impl Messages {
         if *budget == 0 {
             self.deferred.insert(id);
             return Ok(StreamRead::Blocked);
+        }
+
+        if let Some(remainder) = stream.remainder.as_mut().filter(|rest| rest.has_remaining()) {
+            let read = remainder.remaining().min(max).min(*budget);
+            into.put(remainder.take(read));
+            *budget -= read;
+            return Ok(StreamRead::Bytes(read));
         }
 
         let (read, outcome) = match stream.receiving {
@@ -527,11 +555,46 @@ impl Messages {
         }
 
         let Some(stream) = self.remove(id, io) else { return };
-        if let Some(key) = stream.key {
-            io.streams.remove(key);
-            self.credit.release(key, &stream.window, io);
-            io.uses.end(key.link, stream.initiator, io.transport);
+        if stream.remainder.is_none() {
+            stream.release_link(&mut self.credit, io);
         }
+    }
+
+    /// Keeps a stream readable without its link, if the peer has finished it. Returns `true` if so.
+    ///
+    /// The peer's `finish` succeeds once the transport has the data, so it may leave before the application reads.
+    pub(crate) fn keep_if_finished(&mut self, id: StreamId, io: &mut Io<'_>) -> bool {
+        let Some(stream) = self.streams.get_mut(&id) else { return false };
+        let Some(key) = stream.key else { return false };
+
+        let held = self.remainders.of(&stream.peer);
+        if !has_share(held, self.remainders.total(), STREAM_REMAINDERS_TOTAL)
+            || io.view.is_revoked(&stream.peer)
+        {
+            return false;
+        }
+
+        let mut remainder = Vec::new();
+        let is_finished = match stream.receiving {
+            HalfState::Open => {
+                io.transport.stream(key).read_all(usize::MAX, &mut remainder).1 == Read::Finished
+            }
+            HalfState::Finishing => true,
+            HalfState::Stopped(_) | HalfState::Closed => false,
+        };
+        if !is_finished {
+            return false;
+        }
+
+        io.counters.stream_bytes_in += remainder.len() as u64;
+        self.remainders.add(&stream.peer, remainder.len());
+        stream.remainder = Some(Cursor::new(remainder));
+        stream.receiving = HalfState::Finishing;
+        stream.release_link(&mut self.credit, io);
+
+        self.end_sending(id, key, Reset::Dropped, io);
+        self.on_readable(id, io);
+        true
     }
 
     /// Handles the loss of a stream's link. The QUIC stream has already been removed from the

@@ -28,7 +28,7 @@ use bytes::Bytes;
 /// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving
 /// half ends when the peer finishes, or with [`stop`](Self::stop). The node drops the stream once
 /// both halves have ended. An open stream keeps its link alive, and ends if the link is lost or
-/// the peer is down.
+/// the peer is down. What the peer has finished by then can still be read.
 #[derive(Debug)]
 pub struct Stream<'a> {
     pub(super) session: Session<'a>,
