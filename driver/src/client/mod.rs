@@ -68,6 +68,7 @@ use crate::{
     driver::{
         events::Publisher,
         inbox::{Call, Ticket},
+        sequencer::Sequencer,
         signal::Signal,
     },
     store::Warning,
@@ -114,6 +115,7 @@ pub struct Client {
 struct Shared {
     member: LocalMember,
     tickets: AtomicU64,
+    sequencer: Sequencer<Call>,
 }
 
 /// Properties and handles that are fixed for the lifetime of the member.
@@ -136,7 +138,8 @@ struct LocalMember {
 
 impl Client {
     fn new(member: LocalMember, calls: Sender<Call>) -> Self {
-        Self { shared: Arc::new(Shared { member, tickets: AtomicU64::new(0) }), calls }
+        let shared = Shared { member, tickets: AtomicU64::new(0), sequencer: Sequencer::new() };
+        Self { shared: Arc::new(shared), calls }
     }
 
     /// Returns this member's id.
@@ -484,8 +487,8 @@ impl Client {
     /// and dials it if necessary. The recipient handles it in [`Handlers::on_message`].
     ///
     /// Returns `Ok` once the recipient has queued the message for its handler. A message is
-    /// delivered at most once, and messages to one member arrive in the order in which they were
-    /// sent. To avoid a round trip per message, await several calls concurrently. If the
+    /// delivered at most once, and messages to one member arrive in the order in which their calls were
+    /// first polled. To avoid a round trip per message, await several calls concurrently. If the
     /// recipient's handler is slow, the call waits, without a timeout.
     ///
     /// ```no_run
@@ -510,7 +513,7 @@ impl Client {
         }
 
         let (reply, sent) = oneshot::channel();
-        self.call(Call::Send(to, message, reply)).await?;
+        self.call_in_order(Call::Send(to, message, reply)).await?;
         Ok(sent.await.map_err(|_| Stopped)??)
     }
 
@@ -703,6 +706,10 @@ impl Client {
         let once =
             move |node: &mut Node, now| Ok(operation.take().map(|operation| operation(node, now)));
         self.retry(once).await.ok().flatten().ok_or(Stopped)
+    }
+
+    async fn call_in_order(&self, call: Call) -> Result<(), Stopped> {
+        self.call(Call::Ordered(self.shared.sequencer.push(call))).await
     }
 
     async fn call(&self, call: Call) -> Result<(), Stopped> {

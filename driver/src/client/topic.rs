@@ -115,7 +115,7 @@ impl TopicClient {
 
         let (done, sent) = oneshot::channel();
         let call = Call::Broadcast(self.topic.clone(), body, done);
-        self.client.call(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
+        self.client.call_in_order(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
         sent.await.unwrap_or(Err(BroadcastError::Stopped))
     }
 

@@ -1,5 +1,6 @@
 //! Messages sent to the event loop: client calls and results of background tasks.
 
+use super::sequencer::Position;
 use crate::store::{Store, StoreError};
 use async_channel::Sender;
 use bytes::Bytes;
@@ -61,6 +62,8 @@ pub(crate) enum Call {
     },
     Send(MemberId, Bytes, MessageReply),
     Broadcast(Topic, Bytes, BroadcastReply),
+    /// Stands for a message or a broadcast, and for all earlier ones.
+    Ordered(Position<Self>),
     Register(Vec<Registration>, oneshot::Sender<Result<(), HandlerError>>),
     /// Evaluates a condition after each notification and at the given interval.
     WaitFor(Condition, Duration, oneshot::Sender<()>),

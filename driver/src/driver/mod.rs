@@ -27,6 +27,7 @@ pub(crate) mod registry;
 mod run_queue;
 mod runtime;
 mod send_failures;
+pub(crate) mod sequencer;
 pub(crate) mod signal;
 pub(crate) mod socket;
 mod streams;
@@ -718,6 +719,11 @@ impl<R: Runtime> Driver<R> {
             Call::Broadcast(topic, body, done) => {
                 self.pending_broadcasts.add(topic, body, done);
                 self.send_broadcasts(now);
+            }
+            Call::Ordered(position) => {
+                while let Some(call) = position.take_oldest() {
+                    self.on_call(now, call);
+                }
             }
             Call::Register(handlers, done) => {
                 let result = self.registry.add(&handlers, &self.broadcasts);

@@ -151,3 +151,11 @@ fn stop_reports_a_stream_that_it_could_not_finish() {
         assert!(me.stop().await.is_err());
     });
 }
+
+#[test]
+fn concurrent_broadcasts_keep_their_order() {
+    let (mut net, me, _peer) = pair(Handlers::new);
+
+    let numbers = net.run(join_all((0..1000).map(|_| me.broadcast(""))));
+    assert!(numbers.into_iter().eq((0..1000).map(Ok)));
+}

@@ -25,9 +25,9 @@ const OWNERS: &str = "owners";
 const OWNED_KEYS: u8 = 16;
 /// Time within which a broadcast reaches all members.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of messages without an outcome. They all fit into the client's queue of calls, which
-/// keeps them in order.
-const UNSENT_MAX: usize = ifrit_driver::internals::CALLS_MAX / 2;
+/// Maximum number of messages without an outcome. It exceeds the client's queue of calls, so that the order of
+/// waiting callers is checked too.
+const UNSENT_MAX: usize = 4 * ifrit_driver::internals::CALLS_MAX;
 
 pub(in crate::world) fn service() -> Service {
     Service::new(|builder| async { start(builder).await.map(|client| (client, ())) })
