@@ -26,9 +26,10 @@ impl Client {
     /// 2. It drains as in [`Client::stop`], and also waits until neighbours have its last [values](Client::values).
     /// 3. It tells all members that it has left, which takes another Δ/2, and stops.
     ///
-    /// Requests that are routed by [`Client::owner`] or [`Client::watch`] therefore do not fail, unless the
-    /// announcement is delayed by more than Δ/2. With handlers that observe [`Context::stopping`](super::Context::stopping),
-    /// leaving takes about a second.
+    /// Requests that are routed by [`Client::owner`] or [`Client::watch`] therefore do not fail, provided that they
+    /// reach the member within that Δ/2. A later one fails with [`Refused`](super::error::RequestError::Refused), and can
+    /// safely go to the new owner. With handlers that observe [`Context::stopping`](super::Context::stopping), leaving
+    /// takes about a second.
     ///
     /// ```
     /// # async fn example(me: ifrit_driver::Client) -> Result<(), ifrit_driver::error::ShutdownError> {

@@ -69,7 +69,7 @@ impl<K: Ord + Clone> Usage<K> {
 ///
 /// The group is what tends to be slow as a whole: the topic for incoming requests, and otherwise
 /// the peer. A group gets at most half of the budget, and a single flow a third. Beyond that, each flow can have one
-/// item until the budget is full, which that item may exceed.
+/// item while the reserve lasts. The last item may exceed the budget.
 #[derive(Debug)]
 pub struct Budget<G, F> {
     capacity: usize,
@@ -109,11 +109,12 @@ impl<G: Ord + Clone, F: Ord + Clone> Budget<G, F> {
 
     /// Returns `true` if the flow may take another item.
     pub fn admits(&self, group: &G, flow: &F) -> bool {
-        let held = match self.held(group, flow) {
-            0 => 0,
-            held => held + self.held_by_group(group),
-        };
-        has_share(held, self.used, self.capacity)
+        let free = self.capacity.saturating_sub(self.used);
+        match (self.held_by_group(group), self.held(group, flow)) {
+            // Half of the reserve is left for groups that hold nothing.
+            (1.., 0) => free > self.capacity / RESERVE_DIVISOR / 2,
+            (by_group, by_flow) => has_share(by_group + by_flow, self.used, self.capacity),
+        }
     }
 
     /// Charges `amount`, which must not be 0, to a flow.
@@ -255,6 +256,15 @@ mod tests {
         for group in 0..1000 {
             assert!(fill(&mut budget, group, 0) > 0, "group {group}");
         }
+    }
+
+    #[test]
+    fn group_with_many_flows_leaves_capacity_for_other_groups() {
+        let mut budget = Budget::new(16);
+        for flow in 0..100 {
+            fill(&mut budget, 0, flow);
+        }
+        assert!(budget.admits(&1, &0));
     }
 
     #[test]

@@ -50,10 +50,10 @@ impl Intake {
         self.budget.admits(flow, peer) && self.receiving.usage(peer) < self.receiving_per_peer
     }
 
-    /// Returns a request to evict if the budget is full and `source` has none of it. Peers that never complete
+    /// Returns a request to evict if `source` has none of the budget, and can get none. Peers that never complete
     /// their requests could otherwise lock out all others. The victim's peer keeps more than `source`'s has.
     pub(super) fn victim(&self, (flow, peer): &Source) -> Option<RequestToken> {
-        if !self.budget.is_full() || self.budget.held(flow, peer) > 0 {
+        if self.budget.admits(flow, peer) || self.budget.held(flow, peer) > 0 {
             return None;
         }
 
