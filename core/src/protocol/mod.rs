@@ -151,6 +151,8 @@ pub struct Protocol {
     wait: Wait,
     /// Whether the driver has received the last `Wait` and nothing has changed since.
     is_waiting: bool,
+    /// Whether the event loop has performed its first save or wait. A member may be created long before that.
+    is_started: bool,
 }
 
 /// When the member next needs an [`Input::Wake`], and why.
@@ -292,6 +294,7 @@ impl Protocol {
             now,
             wait: Wait { until: Some(mono), reason: WaitReason::Idle },
             is_waiting: false,
+            is_started: false,
         };
 
         member.reserve(draft.reservation);
@@ -341,6 +344,7 @@ impl Protocol {
         let delay = if let Input::RunQueueDelay(delay) = input { delay } else { Duration::ZERO };
         self.on_time(delay, now);
         self.outcomes.on_input(&input);
+        self.is_started |= matches!(input, Input::Wake | Input::Persisted { .. });
 
         // One signature is reserved for the local note.
         let has_reseeded =
@@ -581,6 +585,7 @@ impl Protocol {
 
     /// Returns how late `now` is for a deadline, not counting the time before the previous input.
     fn lateness(&self, deadline: Option<Mono>, now: Mono) -> Duration {
+        let deadline = deadline.filter(|_| self.is_started);
         now.since(deadline.unwrap_or(now).max(self.now.mono))
     }
 
