@@ -152,7 +152,7 @@ impl Host {
                     return Err("this member is revoked: enrol again in a new directory".into());
                 }
                 Event::Problem(problem) => eprintln!("{problem}"),
-                _ => {}
+                other => println!("{other:?}"),
             },
 
             NodeEvent::Request { token, from, body, .. } => {
