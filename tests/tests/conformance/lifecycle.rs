@@ -186,7 +186,7 @@ pub(crate) async fn panic_in_query_does_not_hang<D: Driver>() {
     D::within("end of stream", async { while events.next().await.is_some() {} }).await;
     assert_eq!(
         D::within("request", member.request(member.id(), "x")).await,
-        Err(RequestError::Cancelled)
+        Err(RequestError::Stopped)
     );
 }
 

@@ -34,11 +34,14 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
         loop {
             let live = watch.next().await.expect("member is running");
             if let Some(Change::Removed(row)) = live.changes.last() {
-                return (live.members.len(), row.id, row.state.to_string());
+                return (live.members.len(), row.id, row.is_draining);
             }
         }
     };
-    assert_eq!(D::within("member removal", left).await, (1, two.id(), "left".to_owned()));
+    assert_eq!(D::within("member removal", left).await, (1, two.id(), true));
+    let id = two.id();
+    let has_left = one.wait_for(move |view| view.state_of(&id) == Some(ifrit_driver::State::Left));
+    D::within("departure", has_left).await.expect("member is running");
     let peers = one.peers().await.expect("member is running");
     assert_eq!(peers.iter().map(|peer| peer.id).collect::<Vec<_>>(), [three]);
     cluster.stop::<D>().await;

@@ -249,7 +249,8 @@ fn last_member_to_leave_does_not_wait_for_a_value_that_has_spread() {
     net.run(members[0].values().set("offset", "1")).expect("value is small");
     net.run_for(SETTLE_TIME);
     net.run(members[1].stop()).expect("nothing is unfinished");
-    assert_eq!(net.run(members[0].leave()), Ok(()));
+    // `Unfinished` would take precedence.
+    assert_eq!(net.run(members[0].leave()), Err(ifrit_driver::error::ShutdownError::Unheard));
 }
 
 /// Returns the bodies of the buffered broadcasts. Panics if there is a gap.
