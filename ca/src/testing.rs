@@ -26,7 +26,8 @@ macro_rules! networks_for {
         pub use $crate::testing::{Network, NetworkError};
 
         /// Starts a CA and `count` members, and waits until all members see each other. The members
-        /// run entirely on the calling runtime, so they follow its clock even if that is paused.
+        /// run entirely on the calling runtime, so they follow its clock even if that is paused. The network
+        /// has the preset `local`, whose timers are about twice as fast as the default.
         ///
         /// # Errors
         /// Returns [`NetworkError`] if the network fails to start.

@@ -7,8 +7,8 @@
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
 //! member's identity is in DIR.
 //!
-//! Each key is stored on the member that owns it, and migrates as members join and leave. The
-//! entries of a crashed member are lost; use `owners(key, 2)` for replication.
+//! Each key is stored on the member that owns it, and migrates when a new member takes it over. The
+//! entries of a member that leaves or crashes are lost; use `owners(key, 2)` for replication.
 
 use ifrit_tokio::{Bytes, Client, Context, Failure, Handlers, builder};
 use std::{
@@ -39,7 +39,7 @@ async fn main() -> Result<(), Error> {
     loop {
         tokio::select! {
             biased; // a random order would make simulated runs irreproducible
-            live = watch.next() => match live {
+            snapshot = watch.next() => match snapshot {
                 Some(_) => shard.rebalance(&me).await?,
                 None => return Err("the member has stopped".into()),
             },
@@ -92,7 +92,9 @@ impl Shard {
         let text = text.strip_prefix(MIGRATION_PREFIX).unwrap_or(text);
 
         // Views differ briefly while a change spreads, so the caller may have the wrong owner.
-        if !context.client()?.owns(key_of(text)).await? {
+        let me = context.client()?;
+        me.joined().await?;
+        if !me.owns(key_of(text)).await? {
             return Err(Failure::new(421, "another member owns this key: retry"));
         }
 

@@ -33,10 +33,16 @@
 //! }
 //! ```
 //!
-//! Listen for TCP and UDP on the same [advertised address](crate::Config::addrs).
-//! `ifrit_node::TlsConfigs` provides the rustls configurations, and `ifrit_driver::store::Store` loads the
-//! identity and saves the state. The example `tls` of `ifrit-driver` is a complete member, which also renews
-//! its certificate and leaves.
+//! # Sockets, TLS and state
+//!
+//! - Listen for TCP and UDP on the same [advertised address](crate::Config::addrs), and set `TCP_NODELAY`.
+//! - `ifrit_node::TlsConfigs` provides the rustls configurations, and describes how to follow a rotation of the root.
+//!   Pass the peer's first certificate to [`on_authenticated`] before any of its bytes.
+//! - `ifrit_driver::store::Store` loads the identity and saves the state. Each [`Persist`] has a `Save` of the same name.
+//!   For tests without a CA, the example `udp` of `ifrit-node` creates identities in memory.
+//! - A message can arrive before this member has joined, and before its sender is reported up.
+//!
+//! The example `tls` of `ifrit-driver` is a complete member, which also renews its certificate and leaves.
 //!
 //! # Limitations
 //!

@@ -18,8 +18,10 @@ impl Client {
     ///
     /// A member that is [draining](Member::is_draining) owns no keys, unless all members are.
     ///
-    /// Views may differ briefly while a member joins or leaves. The recipient of a request for a
-    /// key can detect this with [`Client::owns`]. Ownership is not a lock: during a partition, each
+    /// Views differ briefly while a member joins or leaves, so a request can reach a member that does not own its key,
+    /// or is not ready yet. A handler that cannot serve such a request checks [`Client::owns`], and its caller retries.
+    ///
+    /// Ownership is not a lock: during a partition, each
     /// side has its own owner. Every item of [`Client::watch`] may change the owners, and nothing
     /// else does. If not all members serve the keys, use [`Client::among`].
     ///
@@ -27,15 +29,28 @@ impl Client {
     /// # use ifrit_driver::{Client, Context, error::RequestError};
     /// # use bytes::Bytes;
     /// # use ifrit_node::Failure;
+    /// # use ifrit_driver::Code;
+    /// # async fn backoff() {}
+    /// const WRONG_OWNER: u32 = 421;
+    ///
     /// async fn get(me: &Client, key: &str) -> Result<Bytes, Failure> {
-    ///     let owner = me.owner(key).await?.ok_or_else(|| Failure::new(503, "no live members"))?;
-    ///     Ok(me.request(owner.id, key.to_owned()).await?)
+    ///     for _ in 0..10 {
+    ///         let owner = me.owner(key).await?.ok_or("this member is not ready")?;
+    ///         match me.request(owner.id, key.to_owned()).await {
+    ///             Err(RequestError::Remote(failure)) if failure.code == Code::from(WRONG_OWNER) => backoff().await,
+    ///             result => return Ok(result?),
+    ///         }
+    ///     }
+    ///     Err("the members disagree about the owner".into())
     /// }
     ///
     /// /// Serves a request on the key's owner.
-    /// async fn handle(ctx: Context, key: Bytes) -> Result<Bytes, Failure> {
-    ///     if !ctx.client()?.owns(&key).await? {
-    ///         return Err(Failure::new(421, "another member owns this key: retry"));
+    /// async fn handle(context: Context, key: Bytes) -> Result<Bytes, Failure> {
+    ///     let me = context.client()?;
+    ///     // Peers can list a restarted member before it has joined.
+    ///     me.joined().await?;
+    ///     if !me.owns(&key).await? {
+    ///         return Err(Failure::new(WRONG_OWNER, "another member owns this key: retry"));
     ///     }
     ///     Ok(key) // a real cache would return the value
     /// }
@@ -48,7 +63,7 @@ impl Client {
     }
 
     /// Returns the top `count` live members for `key`, starting with the owner. Useful for placing
-    /// replicas.
+    /// replicas. The list is empty until this member has [joined](Client::joined), and handlers can run before that.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.

@@ -24,7 +24,7 @@ impl Client {
     /// 1. The member announces that it is [draining](super::Member::is_draining). It stays live, but owns no keys,
     ///    and [`Client::watch`] no longer offers it. It keeps serving for Δ/2 (0.45 s on a LAN) while that spreads.
     /// 2. It drains as in [`Client::stop`], and also waits until neighbours have its last [values](Client::values).
-    /// 3. It tells all members that it has left, which takes another Δ/2, and stops.
+    /// 3. It tells all members that it has left, which takes another Δ/2, and stops. [`Client::owner`] returns `None` by then.
     ///
     /// Requests that are routed by [`Client::owner`] or [`Client::watch`] therefore do not fail, provided that they
     /// reach the member within that Δ/2. A later one fails with [`Refused`](super::error::RequestError::Refused), and can
@@ -56,6 +56,9 @@ impl Client {
     /// [`Client::stopping`] completes. It waits until its handlers have returned and their responses are delivered.
     /// From then on, its own new calls fail with `Stopped`, and it waits for those in flight. Only connected neighbours
     /// confirm broadcasts: a member that is unreachable gets them later only from a member that still runs.
+    ///
+    /// A stream that this member has opened may be idle, so draining waits for it only while it is being finished.
+    /// Complete your own transfers before you stop.
     ///
     /// The member then closes its links, completes pending saves, and releases the socket and the
     /// data directory, which takes at most 5 s.
