@@ -250,6 +250,8 @@ pub(crate) const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
 /// Bytes that one flow may write to a link whose send window is full, before it is the next flow's turn. Sixteen
 /// flows thus get a turn in each round trip.
 pub(crate) const SEND_QUANTUM: usize = SEND_WINDOW as usize / 16;
+/// Send window reserved for small writes, beyond that of large ones. It leaves half of the lowest lane's reserve.
+pub(crate) const SMALL_RESERVE: u64 = LANE_RESERVE / 2;
 /// Send window reserved for each lane beyond the limit of lower-priority lanes, so that an
 /// accusation is not delayed when other lanes, requests or streams fill [`SEND_WINDOW`].
 pub(crate) const LANE_RESERVE: u64 = 64 * 1024;

@@ -23,10 +23,13 @@ pub(super) fn lane_of(opener: u8) -> Option<Lane> {
     Lane::ALL.into_iter().find(|&lane| lane as u8 == opener)
 }
 
-/// Returns the stream priority of a lane. Earlier lanes rank higher. Application messages share
-/// priority 0 with small requests.
+/// Returns the stream priority of a lane. Earlier lanes rank higher. Application messages take turns
+/// with requests and streams.
 fn priority(lane: Lane) -> i32 {
-    Lane::App as i32 - lane as i32
+    match lane {
+        Lane::App => super::send_queue::BULK_PRIORITY,
+        _ => Lane::App as i32 - lane as i32,
+    }
 }
 
 /// The peer sent invalid framing or closed a lane. The link must be closed.

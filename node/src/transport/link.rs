@@ -95,7 +95,6 @@ pub(super) struct Link {
     send_queue: SendQueue,
     /// Total number of streams accepted from the peer.
     accepted_streams: u64,
-    send_window: u64,
     /// Maximum number of unread bytes from the peer, excluding paused lanes.
     receive_window: u64,
     #[cfg(test)]
@@ -126,7 +125,6 @@ impl Link {
             unidentified: Vec::new(),
             send_queue: SendQueue::default(),
             accepted_streams: 0,
-            send_window: SEND_WINDOW,
             receive_window: LINK_WINDOW.into(),
             #[cfg(test)]
             panic_next: false,
@@ -380,7 +378,7 @@ impl Link {
     pub(super) fn flush(&mut self, on_written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
         let flushed = self.flush_lanes(on_written);
         // Withdraw the lanes' reserve, even after an error, so that streams cannot use it.
-        self.conn.set_send_window(self.send_window);
+        self.conn.set_send_window(self.send_queue.window());
         flushed
     }
 
@@ -399,7 +397,7 @@ impl Link {
 
     /// Sets the maximum number of unacknowledged bytes, excluding the reserve for lanes.
     pub(super) fn set_send_window(&mut self, window: u64) {
-        self.send_window = window;
+        self.send_queue.set_window(window);
         self.conn.set_send_window(window);
     }
 
@@ -411,7 +409,7 @@ impl Link {
             }
 
             let rank = Lane::App as u64 - lane as u64;
-            self.conn.set_send_window(self.send_window + rank * LANE_RESERVE);
+            self.conn.set_send_window(self.send_queue.window() + rank * LANE_RESERVE);
             let bytes = out.flush(lane, &mut self.conn)?;
             if bytes > 0 {
                 on_written(lane, bytes);

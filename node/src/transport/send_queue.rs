@@ -11,7 +11,7 @@
 //! a round trip: a request fits into its stream's window, and a message stream stays within its credit.
 
 use crate::{
-    limits::{SEND_QUANTUM, fair::RoundRobin},
+    limits::{SEND_QUANTUM, SEND_WINDOW, SMALL_RESERVE, fair::RoundRobin},
     types::flow::{BySize, Flow, Size},
 };
 use bytes::Bytes;
@@ -21,28 +21,43 @@ use std::{
     ops::Range,
 };
 
+/// The priority of all application data that is not expedited. quinn's priorities are strict, so anything above it
+/// must be limited.
+pub(super) const BULK_PRIORITY: i32 = -1;
+
 #[derive(Default)]
 pub(super) struct SendQueue {
     /// The streams that have unwritten data.
     streams: BTreeMap<StreamId, Backlog>,
     classes: BySize<Class>,
-    lead: Lead,
+    window: Window,
     next_ticket: u64,
 }
 
-/// Bytes by which small writes are ahead of large ones.
-#[derive(Default)]
-struct Lead(usize);
+/// The link's send window, and how the two sizes have used it.
+struct Window {
+    /// Maximum number of unacknowledged bytes, excluding any reserve.
+    size: u64,
+    /// Bytes by which small writes are ahead of large ones.
+    lead: usize,
+}
 
-impl Lead {
-    fn allows_more(&self) -> bool {
-        self.0 < SEND_QUANTUM
+impl Default for Window {
+    fn default() -> Self {
+        Self { size: SEND_WINDOW, lead: 0 }
+    }
+}
+
+impl Window {
+    /// Returns `true` if a write of this size may overtake large ones.
+    fn expedites(&self, size: Size) -> bool {
+        size == Size::Small && self.lead < SEND_QUANTUM
     }
 
     fn on_written(&mut self, size: Size, bytes: usize) {
-        self.0 = match size {
-            Size::Small => (self.0 + bytes).min(2 * SEND_QUANTUM),
-            Size::Large => self.0.saturating_sub(bytes),
+        self.lead = match size {
+            Size::Small => (self.lead + bytes).min(2 * SEND_QUANTUM),
+            Size::Large => self.lead.saturating_sub(bytes),
         };
     }
 }
@@ -83,27 +98,39 @@ impl Write {
         conn: &mut Connection,
         id: StreamId,
         max: usize,
-        lead: &mut Lead,
+        window: &mut Window,
     ) -> Result<usize, WriteError> {
-        // quinn may need several round trips to send what it has buffered, so the order matters there too. Its
-        // priorities are strict, so small writes have the higher one only within their lead.
-        let priority = if self.size == Size::Small && lead.allows_more() { 0 } else { -1 };
+        // In slow start, quinn needs several round trips to send a full window. An expedited write therefore waits
+        // neither for space in the window, nor for what is already in it.
+        let (priority, reserve) =
+            if window.expedites(self.size) { (0, SMALL_RESERVE) } else { (BULK_PRIORITY, 0) };
         conn.send_stream(id).set_priority(priority).map_err(|_| WriteError::ClosedStream)?;
 
         let part = self.part.start..self.part.start + self.part.len().min(max);
-        let written = if part.start > self.message.len() / 2 {
-            conn.send_stream(id).write(&self.message[part])?
+        conn.set_send_window(window.size + reserve);
+        let result = if part.start > self.message.len() / 2 {
+            conn.send_stream(id).write(&self.message[part])
         } else {
-            conn.send_stream(id).write_chunks(&mut [self.message.slice(part)])?.bytes
+            conn.send_stream(id).write_chunks(&mut [self.message.slice(part)]).map(|it| it.bytes)
         };
+        conn.set_send_window(window.size);
 
+        let written = result?;
         self.part.start += written;
-        lead.on_written(self.size, written);
+        window.on_written(self.size, written);
         Ok(written)
     }
 }
 
 impl SendQueue {
+    pub(super) fn window(&self) -> u64 {
+        self.window.size
+    }
+
+    pub(super) fn set_window(&mut self, size: u64) {
+        self.window.size = size;
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.streams.is_empty()
     }
@@ -113,7 +140,7 @@ impl SendQueue {
         self.streams.contains_key(&id)
     }
 
-    /// Writes `message[part]` if nothing is waiting, and queues what remains.
+    /// Writes `message[part]` if nothing has precedence, and queues what remains.
     pub(super) fn write(
         &mut self,
         conn: &mut Connection,
@@ -122,8 +149,12 @@ impl SendQueue {
         part: Range<usize>,
     ) -> Result<(), WriteError> {
         let mut write = Write { size: Size::of(part.len()), message, part };
-        while self.is_empty() && !write.part.is_empty() {
-            match write.advance(conn, id, usize::MAX, &mut self.lead) {
+        let may_overtake = self.window.expedites(write.size)
+            && self.classes[Size::Small].queue.is_empty()
+            && !self.contains(id);
+
+        while (self.is_empty() || may_overtake) && !write.part.is_empty() {
+            match write.advance(conn, id, usize::MAX, &mut self.window) {
                 Ok(_) => {}
                 Err(WriteError::Blocked) => break,
                 Err(error) => return Err(error),
@@ -169,7 +200,8 @@ impl SendQueue {
             let Some(write) = backlog.writes.front_mut() else { return };
             let class = &mut self.classes[size];
 
-            let written = match write.advance(conn, id, SEND_QUANTUM - class.turn, &mut self.lead) {
+            let written = match write.advance(conn, id, SEND_QUANTUM - class.turn, &mut self.window)
+            {
                 Ok(written) => written,
                 Err(WriteError::Blocked) => return,
                 // The stream's owner learns of this from quinn's event.
@@ -194,7 +226,7 @@ impl SendQueue {
     /// Returns the stream whose turn it is, and the size of its write.
     fn next(&self) -> Option<(Size, StreamId)> {
         let first = |size| self.classes[size].queue.heads().next().map(|(_, (_, id))| (size, id));
-        if self.lead.allows_more() {
+        if self.window.expedites(Size::Small) {
             first(Size::Small).or_else(|| first(Size::Large))
         } else {
             first(Size::Large).or_else(|| first(Size::Small))
