@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 /// The last eighth of a budget is reserved for parties that hold nothing.
 const RESERVE_DIVISOR: usize = 8;
-/// Number of flows in a row that [`RoundRobin::next_admitted`] may pass over. Peers choose the number of flows,
-/// so a full scan would let them choose the cost of each request.
-pub(crate) const SCAN_MAX: usize = 64;
+/// Number of flows that [`RoundRobin::next_admitted`] tries at the front, and again further back. Peers choose the
+/// number of flows, so a full scan would let them choose the cost of each request.
+const SCAN_MAX: usize = 32;
 
 /// Returns `true` if a party that holds `held` may take more of a budget of which `used` is taken. On its
 /// own, a party gets half.
@@ -144,6 +144,8 @@ pub struct RoundRobin<F, T> {
     /// The flows that have items, in the order of their turns.
     turns: BTreeMap<u64, F>,
     next_turn: u64,
+    /// The last turn that a search has tried without success, or 0.
+    cursor: u64,
 }
 
 #[derive(Debug)]
@@ -154,7 +156,7 @@ struct FlowQueue<T> {
 
 impl<F, T> Default for RoundRobin<F, T> {
     fn default() -> Self {
-        Self { flows: BTreeMap::new(), turns: BTreeMap::new(), next_turn: 0 }
+        Self { flows: BTreeMap::new(), turns: BTreeMap::new(), next_turn: 0, cursor: 0 }
     }
 }
 
@@ -207,17 +209,36 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
         self.turns.insert(queue.turn, flow);
     }
 
-    /// Removes and returns the first item of the next flow that `admits` accepts. That flow, and those that are
-    /// passed over, end their turns.
-    pub fn next_admitted(&mut self, admits: impl Fn(&F) -> bool) -> Option<(F, T)> {
-        for _ in 0..self.flows.len().min(SCAN_MAX) {
-            let (flow, item) = self.heads().next().map(|(flow, item)| (flow.clone(), item))?;
-            self.end_turn(&flow);
+    /// Removes and returns the first item of the next flow that `admits` accepts, and ends that flow's turn. The
+    /// others keep theirs. The search is bounded, but successive ones cover all flows.
+    pub fn next_admitted(&mut self, mut admits: impl FnMut(&F) -> bool) -> Option<(F, T)> {
+        let flow = self.find(&mut admits)?;
+        let item = self.first_of(&flow)?;
 
-            if admits(&flow) {
-                self.remove(&flow, item);
-                return Some((flow, item));
+        self.end_turn(&flow);
+        self.remove(&flow, item);
+        Some((flow, item))
+    }
+
+    fn find(&mut self, admits: &mut impl FnMut(&F) -> bool) -> Option<F> {
+        for (turn, flow) in self.turns.iter().take(SCAN_MAX) {
+            if admits(flow) {
+                return Some(flow.clone());
             }
+            self.cursor = self.cursor.max(*turn);
+        }
+
+        // Flows that stay blocked gather at the front, and must not hide the others.
+        let mut rest = self.turns.range(self.cursor + 1..);
+        for (turn, flow) in rest.by_ref().take(SCAN_MAX) {
+            if admits(flow) {
+                return Some(flow.clone());
+            }
+            self.cursor = *turn;
+        }
+
+        if rest.next().is_none() {
+            self.cursor = 0;
         }
         None
     }
@@ -265,6 +286,24 @@ mod tests {
             fill(&mut budget, 0, flow);
         }
         assert!(budget.admits(&1, &0));
+    }
+
+    #[test]
+    fn failed_searches_change_no_turn_and_reach_every_flow() {
+        let mut queue = RoundRobin::default();
+        for flow in 0..200 {
+            queue.push(flow, ());
+        }
+
+        for flow in 0..10 {
+            assert_eq!(queue.next_admitted(|_| false), None);
+            assert_eq!(queue.next_admitted(|_| true), Some((flow, ())));
+        }
+        for wanted in [199, 50] {
+            assert!(
+                (0..=200 / SCAN_MAX).any(|_| queue.next_admitted(|flow| *flow == wanted).is_some())
+            );
+        }
     }
 
     #[test]

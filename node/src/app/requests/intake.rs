@@ -5,7 +5,7 @@ use crate::{
     app::api::RequestToken,
     limits::{
         RECEIVING_LARGE_PER_PEER, RECEIVING_SMALL_PER_PEER, REQUEST_BYTES_TOTAL,
-        fair::{Budget, RoundRobin, SCAN_MAX},
+        fair::{Budget, RoundRobin},
     },
     types::flow::{Flow, Size},
 };
@@ -105,33 +105,25 @@ impl Intake {
         released: MemberId,
         is_ready: impl Fn(&Source) -> bool,
     ) -> Option<RequestToken> {
-        // While nothing fits, all sources keep their turns.
-        if self.budget.is_full() {
-            return None;
-        }
-
-        for _ in 0..self.waiting.len().min(SCAN_MAX) {
-            let (&peer, ()) = self.turns.heads().next()?;
-            self.turns.end_turn(&peer);
-
-            if let Some(token) = self.next_of(peer, &is_ready) {
-                return Some(token);
+        let mut next = None;
+        let mut take_from = |peer: &MemberId| {
+            if self.receiving.usage(peer) >= self.receiving_per_peer {
+                return false;
             }
-        }
-        self.next_of(released, &is_ready)
-    }
 
-    fn next_of(
-        &mut self,
-        peer: MemberId,
-        is_ready: impl Fn(&Source) -> bool,
-    ) -> Option<RequestToken> {
-        if self.receiving.usage(&peer) >= self.receiving_per_peer {
-            return None;
-        }
+            let fits =
+                |flow: &Flow| self.budget.admits(flow, peer) && is_ready(&(flow.clone(), *peer));
+            next = self.waiting.get_mut(peer).and_then(|flows| flows.next_admitted(fits));
+            next.is_some()
+        };
+        let peer = match self.turns.next_admitted(&mut take_from) {
+            Some((peer, ())) => peer,
+            None => take_from(&released).then_some(released)?,
+        };
 
-        let fits = |flow: &Flow| self.budget.admits(flow, &peer) && is_ready(&(flow.clone(), peer));
-        let (flow, token) = self.waiting.get_mut(&peer)?.next_admitted(fits)?;
+        // The peer queues again, unless this was its last request.
+        let (flow, token) = next?;
+        self.turns.push(peer, ());
         self.dequeue(&(flow, peer), token);
         Some(token)
     }
