@@ -102,9 +102,14 @@ impl Write {
     ) -> Result<usize, WriteError> {
         // In slow start, quinn needs several round trips to send a full window. An expedited write therefore waits
         // neither for space in the window, nor for what is already in it.
-        let (priority, reserve) =
-            if window.expedites(self.size) { (0, SMALL_RESERVE) } else { (BULK_PRIORITY, 0) };
-        conn.send_stream(id).set_priority(priority).map_err(|_| WriteError::ClosedStream)?;
+        let is_expedited = window.expedites(self.size);
+        let reserve = if is_expedited { SMALL_RESERVE } else { 0 };
+        // A stream never regains its initial priority, which would apply to all of its buffered data.
+        if !is_expedited {
+            conn.send_stream(id)
+                .set_priority(BULK_PRIORITY)
+                .map_err(|_| WriteError::ClosedStream)?;
+        }
 
         let part = self.part.start..self.part.start + self.part.len().min(max);
         conn.set_send_window(window.size + reserve);
