@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of topics with an estimate. Peers choose the topics, and an application may respond to any.
 const ESTIMATES_MAX: usize = 1024;
-/// Bytes that a source may use whatever others hold, so that small responses never wait for large ones.
+/// Bytes that a source may use whatever others hold, so that an idle topic never waits for large ones.
 const SHARE_MIN: usize = SEND_WINDOW as usize;
 
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub(super) struct Backlog {
     unsent: Ledger<RequestToken>,
     /// Those responses, and the reservations.
     usage: Usage<Source>,
+    usage_by_flow: Usage<Flow>,
     /// The expected size of a response, for the flows where that is large.
     estimates: BTreeMap<Flow, usize>,
 }
@@ -36,12 +37,18 @@ impl Backlog {
             capacity: capacity.max(2 * REQUEST_MAX),
             unsent: Ledger::default(),
             usage: Usage::default(),
+            usage_by_flow: Usage::default(),
             estimates: BTreeMap::new(),
         }
     }
 
     /// Returns `true` if `source` may start further handlers.
     pub(super) fn admits(&self, source: &Source) -> bool {
+        // Reservations cannot be evicted, so those of a hung topic could otherwise block all others.
+        if self.usage_by_flow.of(&source.0) == 0 {
+            return true;
+        }
+
         let held = self.usage.of(source);
         let estimate = self.estimates.get(&source.0).copied().unwrap_or(0);
 
@@ -54,24 +61,30 @@ impl Backlog {
     /// Reserves memory for a response, and returns the amount.
     pub(super) fn reserve(&mut self, source: &Source) -> usize {
         let Some(&estimate) = self.estimates.get(&source.0) else { return 0 };
-        self.usage.add(source, estimate);
+        self.charge(source, estimate);
         estimate
     }
 
     pub(super) fn unreserve(&mut self, source: &Source, amount: usize) {
         self.usage.remove(source, amount);
+        self.usage_by_flow.remove(&source.0, amount);
+    }
+
+    fn charge(&mut self, source: &Source, amount: usize) {
+        self.usage.add(source, amount);
+        self.usage_by_flow.add(&source.0, amount);
     }
 
     /// Adds a response of `len` bytes after its status byte.
     pub(super) fn add(&mut self, source: &Source, token: RequestToken, len: usize) {
         self.unsent.set(source.1, token, 0, 1 + len);
-        self.usage.add(source, 1 + len);
+        self.charge(source, 1 + len);
         self.update_estimate(&source.0, len);
     }
 
     pub(super) fn remove(&mut self, source: &Source, token: RequestToken, len: usize) {
         self.unsent.set(source.1, token, 1 + len, 0);
-        self.usage.remove(source, 1 + len);
+        self.unreserve(source, 1 + len);
     }
 
     /// An estimate rises at once, because one that is too low loses responses. It falls by a quarter per response.
@@ -117,6 +130,7 @@ mod tests {
         }
 
         assert_eq!((backlog.usage.len(), backlog.victim()), (19, None));
+        backlog.update_estimate(&Flow::of_type(2), REQUEST_MAX);
         assert!(
             backlog.admits(&(Flow::of_type(2), MemberId([0; 32]))),
             "small responses never wait"
