@@ -165,7 +165,7 @@ impl Node {
             return true;
         }
         if self.stopped {
-            return self.transport.events().pop().is_some() || self.transport.transmit(now);
+            return self.transport.next_event().is_some() || self.transport.transmit(now);
         }
 
         self.dispatch_link_event(now)

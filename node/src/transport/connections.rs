@@ -7,7 +7,7 @@ use super::{
 use ifrit_core::MemberId;
 use quinn_proto::ConnectionHandle;
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     panic::{AssertUnwindSafe, catch_unwind},
     time::Instant,
 };
@@ -29,6 +29,8 @@ struct Slot {
 #[derive(Default)]
 pub(super) struct Connections {
     slots: Vec<Option<Box<Slot>>>,
+    /// Removed links whose events may still be queued. The data that they have received stays readable.
+    removed: BTreeMap<LinkKey, Box<Slot>>,
     generations: u32,
     panics: u64,
     /// Links with new events, each listed once.
@@ -58,10 +60,27 @@ impl Connections {
         self.mark_busy(slot);
     }
 
-    pub(super) fn remove(&mut self, slot: usize) -> Option<Link> {
+    pub(super) fn remove(&mut self, slot: usize) {
         self.set_deadline(slot, None);
-        let entry = self.slots.get_mut(slot)?.take()?;
-        Some(entry.link)
+        let Some(entry) = self.slots.get_mut(slot).and_then(Option::take) else { return };
+
+        if !entry.is_poisoned && entry.link.member().is_some() {
+            self.removed.insert(LinkKey { slot, generation: entry.generation }, entry);
+        }
+    }
+
+    pub(super) fn drop_removed(&mut self) {
+        self.removed.clear();
+    }
+
+    /// Like [`Connections::update`], but also for a link that has just been removed.
+    pub(super) fn read<R>(&mut self, key: LinkKey, f: impl FnOnce(&mut Link) -> R) -> Option<R> {
+        let Some(mut entry) = self.removed.remove(&key) else { return self.update(key, f) };
+
+        // After a panic, the link is not put back.
+        let result = catch_unwind(AssertUnwindSafe(|| f(&mut entry.link))).ok()?;
+        self.removed.insert(key, entry);
+        Some(result)
     }
 
     pub(super) fn get(&self, slot: usize) -> Option<&Link> {

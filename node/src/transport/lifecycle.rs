@@ -356,11 +356,21 @@ impl Transport {
         }
     }
 
+    /// Returns the next event. Once there is none, nothing refers to the discarded links any more.
+    pub(crate) fn next_event(&mut self) -> Option<LinkEvent> {
+        let event = self.events.pop();
+        if event.is_none() {
+            self.connections.drop_removed();
+        }
+        event
+    }
+
     /// Removes a connection that is drained, poisoned or evicted.
     pub(super) fn discard(&mut self, slot: usize) {
         self.on_ended(slot);
 
-        let was_half_open = self.connections.remove(slot).is_some_and(|link| link.is_half_open());
+        let was_half_open = self.connections.get(slot).is_some_and(Link::is_half_open);
+        self.connections.remove(slot);
         if was_half_open {
             self.acceptor.on_finished();
         }

@@ -100,7 +100,7 @@ impl<'a> Stream<'a> {
     }
 
     fn read_with(&mut self, read: impl FnOnce(&mut Chunks<'_>) -> Read) -> Read {
-        let outcome = self.connections.update(self.key.link, |link| {
+        let outcome = self.connections.read(self.key.link, |link| {
             let mut stream = link.quic().recv_stream(self.key.id);
             let mut chunks = stream.read(true).ok()?;
             let outcome = read(&mut chunks);

@@ -159,3 +159,21 @@ fn concurrent_broadcasts_keep_their_order() {
     let numbers = net.run(join_all((0..1000).map(|_| me.broadcast(""))));
     assert!(numbers.into_iter().eq((0..1000).map(Ok)));
 }
+
+#[test]
+fn finished_stream_can_be_read_after_a_stateless_reset() {
+    let (mut net, me, peer) = pair(|| {
+        Handlers::new().on_stream(|_, mut stream| async move {
+            stream.send("last").await?;
+            Ok(stream.finish().await?)
+        })
+    });
+    let mut stream = net.run(me.open_stream(peer.id())).unwrap();
+    net.run_for(Duration::from_secs(1));
+
+    // The new run answers this request's packet, which belongs to the old link, with a reset.
+    net.crash(1);
+    net.restart(1);
+    assert!(net.run(me.request(peer.id(), vec![7; 1000])).is_err());
+    assert_eq!(net.run(stream.recv()), Ok(Some("last".into())));
+}
