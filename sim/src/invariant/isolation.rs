@@ -97,7 +97,8 @@ impl Isolation {
         };
 
         if call.result.is_ok() {
-            let (since, until) = self.in_use.entry((flow.from, to)).or_default();
+            let (since, until) =
+                self.in_use.entry((flow.from, to)).or_insert((call.ended, call.ended));
             if *until + DIAL < call.ended {
                 *since = call.ended;
             }
@@ -113,8 +114,8 @@ impl Isolation {
 
     /// Returns the time within which a call must complete, if there is one.
     fn bound(&self, snapshot: &Snapshot<'_>, flow: &Flow, to: usize, at: Mono) -> Option<Duration> {
-        let (since, until) = self.in_use.get(&(flow.from, to)).copied().unwrap_or_default();
-        let is_linked = since <= at && at <= until + DIAL / 2;
+        let in_use = self.in_use.get(&(flow.from, to));
+        let is_linked = in_use.is_some_and(|&(since, until)| since <= at && at <= until + DIAL / 2);
 
         let dial = if is_linked { Duration::ZERO } else { DIAL };
         Some(call_time(snapshot, flow, to)? + dial)
