@@ -1,18 +1,22 @@
 //! Shares a link's send window among its streams.
 //!
 //! quinn sends the streams that have data in turn, but gives free space in the window to whichever stream is
-//! written first. All writes therefore pass through this queue, which has three levels:
+//! written first. All writes therefore pass through this queue:
 //!
-//! 1. Small writes go first, unless they are a quantum ahead of large ones.
-//! 2. Within each size, [flows](Flow) take turns of one quantum.
+//! 1. A small write is *expedited* if its [flow](Flow) has sent little, like a sparse flow in FQ-CoDel (RFC 8290). It
+//!    waits neither for the queue, nor for space in the window, nor for what quinn has buffered.
+//! 2. For all other writes, flows take turns of one quantum, separately for each size.
 //! 3. Within a flow, writes go in order, so that few bodies are incomplete at the receiver.
 //!
 //! A stream that is blocked blocks the queue. With a correct peer, only the link's windows do that for longer than
 //! a round trip: a request fits into its stream's window, and a message stream stays within its credit.
 
 use crate::{
-    limits::{SEND_QUANTUM, SEND_WINDOW, SMALL_RESERVE, fair::RoundRobin},
-    types::flow::{BySize, Flow, Size},
+    limits::{
+        SEND_QUANTUM, SEND_WINDOW, SMALL_RESERVE,
+        fair::{RoundRobin, Usage, has_share},
+    },
+    types::flow::{Flow, Size},
 };
 use bytes::Bytes;
 use quinn_proto::{Connection, StreamId, WriteError};
@@ -25,50 +29,31 @@ use std::{
 /// must be limited.
 pub(super) const BULK_PRIORITY: i32 = -1;
 
-#[derive(Default)]
 pub(super) struct SendQueue {
+    /// Maximum number of unacknowledged bytes, excluding any reserve.
+    window: u64,
     /// The streams that have unwritten data.
     streams: BTreeMap<StreamId, Backlog>,
-    classes: BySize<Class>,
-    window: Window,
+    /// Those streams with their tickets, by the size of their next write.
+    order: RoundRobin<(Flow, Size), (u64, StreamId)>,
     next_ticket: u64,
-}
-
-/// The link's send window, and how the two sizes have used it.
-struct Window {
-    /// Maximum number of unacknowledged bytes, excluding any reserve.
-    size: u64,
-    /// Bytes by which small writes are ahead of large ones.
-    lead: usize,
-}
-
-impl Default for Window {
-    fn default() -> Self {
-        Self { size: SEND_WINDOW, lead: 0 }
-    }
-}
-
-impl Window {
-    /// Returns `true` if a write of this size may overtake large ones.
-    fn expedites(&self, size: Size) -> bool {
-        size == Size::Small && self.lead < SEND_QUANTUM
-    }
-
-    fn on_written(&mut self, size: Size, bytes: usize) {
-        self.lead = match size {
-            Size::Small => (self.lead + bytes).min(2 * SEND_QUANTUM),
-            Size::Large => self.lead.saturating_sub(bytes),
-        };
-    }
-}
-
-/// The streams whose next write has one size.
-#[derive(Default)]
-struct Class {
-    /// Each stream is listed with its ticket.
-    queue: RoundRobin<Flow, (u64, StreamId)>,
-    /// Bytes that the first flow has written in its turn.
+    /// Bytes of ordinary writes in this turn, which ends after a quantum.
     turn: usize,
+    /// Bytes of expedited writes in this turn. They are limited, so that they cannot starve the others.
+    expedited: Usage<Flow>,
+}
+
+impl Default for SendQueue {
+    fn default() -> Self {
+        Self {
+            window: SEND_WINDOW,
+            streams: BTreeMap::new(),
+            order: RoundRobin::default(),
+            next_ticket: 0,
+            turn: 0,
+            expedited: Usage::default(),
+        }
+    }
 }
 
 struct Backlog {
@@ -98,42 +83,38 @@ impl Write {
         conn: &mut Connection,
         id: StreamId,
         max: usize,
-        window: &mut Window,
     ) -> Result<usize, WriteError> {
-        // In slow start, quinn needs several round trips to send a full window. An expedited write therefore waits
-        // neither for space in the window, nor for what is already in it.
-        let is_expedited = window.expedites(self.size);
-        let reserve = if is_expedited { SMALL_RESERVE } else { 0 };
-        // A stream never regains its initial priority, which would apply to all of its buffered data.
-        if !is_expedited {
-            conn.send_stream(id)
-                .set_priority(BULK_PRIORITY)
-                .map_err(|_| WriteError::ClosedStream)?;
-        }
-
         let part = self.part.start..self.part.start + self.part.len().min(max);
-        conn.set_send_window(window.size + reserve);
-        let result = if part.start > self.message.len() / 2 {
-            conn.send_stream(id).write(&self.message[part])
+        let written = if part.start > self.message.len() / 2 {
+            conn.send_stream(id).write(&self.message[part])?
         } else {
-            conn.send_stream(id).write_chunks(&mut [self.message.slice(part)]).map(|it| it.bytes)
+            conn.send_stream(id).write_chunks(&mut [self.message.slice(part)])?.bytes
         };
-        conn.set_send_window(window.size);
 
-        let written = result?;
         self.part.start += written;
-        window.on_written(self.size, written);
         Ok(written)
+    }
+
+    /// Like [`Write::advance`], for a write that is not expedited. Its stream never regains the initial priority,
+    /// which would apply to all of its buffered data.
+    fn advance_as_bulk(
+        &mut self,
+        conn: &mut Connection,
+        id: StreamId,
+        max: usize,
+    ) -> Result<usize, WriteError> {
+        conn.send_stream(id).set_priority(BULK_PRIORITY).map_err(|_| WriteError::ClosedStream)?;
+        self.advance(conn, id, max)
     }
 }
 
 impl SendQueue {
     pub(super) fn window(&self) -> u64 {
-        self.window.size
+        self.window
     }
 
     pub(super) fn set_window(&mut self, size: u64) {
-        self.window.size = size;
+        self.window = size;
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -154,16 +135,9 @@ impl SendQueue {
         part: Range<usize>,
     ) -> Result<(), WriteError> {
         let mut write = Write { size: Size::of(part.len()), message, part };
-        let may_overtake = self.window.expedites(write.size)
-            && self.classes[Size::Small].queue.is_empty()
-            && !self.contains(id);
-
-        while (self.is_empty() || may_overtake) && !write.part.is_empty() {
-            match write.advance(conn, id, usize::MAX, &mut self.window) {
-                Ok(_) => {}
-                Err(WriteError::Blocked) => break,
-                Err(error) => return Err(error),
-            }
+        match self.write_directly(conn, (id, flow), &mut write) {
+            Ok(()) | Err(WriteError::Blocked) => {}
+            Err(error) => return Err(error),
         }
         if write.part.is_empty() {
             return Ok(());
@@ -184,6 +158,44 @@ impl SendQueue {
         Ok(())
     }
 
+    fn write_directly(
+        &mut self,
+        conn: &mut Connection,
+        (id, flow): (StreamId, &Flow),
+        write: &mut Write,
+    ) -> Result<(), WriteError> {
+        if write.part.is_empty() || self.contains(id) {
+            return Ok(());
+        }
+
+        let is_sparse =
+            has_share(self.expedited.of(flow), self.expedited.total(), SMALL_RESERVE as usize);
+        if write.size == Size::Small && is_sparse {
+            conn.set_send_window(self.window + SMALL_RESERVE);
+            let written = write.advance(conn, id, usize::MAX);
+            conn.set_send_window(self.window);
+            self.expedited.add(flow, written?);
+        }
+
+        while self.is_empty() && !write.part.is_empty() {
+            let written = write.advance_as_bulk(conn, id, usize::MAX)?;
+            self.advance_turn(written);
+        }
+        Ok(())
+    }
+
+    /// Counts the bytes of an ordinary write. Returns `true` if they end the turn.
+    fn advance_turn(&mut self, written: usize) -> bool {
+        self.turn += written;
+        if self.turn < SEND_QUANTUM {
+            return false;
+        }
+
+        self.turn = 0;
+        self.expedited = Usage::default();
+        true
+    }
+
     /// Finishes a stream after its queued data.
     pub(super) fn finish(&mut self, conn: &mut Connection, id: StreamId) {
         match self.streams.get_mut(&id) {
@@ -200,13 +212,11 @@ impl SendQueue {
 
     /// Writes until the link is blocked. Calls `on_flushed` for each stream that has no more queued data.
     pub(super) fn flush(&mut self, conn: &mut Connection, mut on_flushed: impl FnMut(StreamId)) {
-        while let Some((size, id)) = self.next() {
+        while let Some((class, id)) = self.next() {
             let Some(backlog) = self.streams.get_mut(&id) else { return };
             let Some(write) = backlog.writes.front_mut() else { return };
-            let class = &mut self.classes[size];
 
-            let written = match write.advance(conn, id, SEND_QUANTUM - class.turn, &mut self.window)
-            {
+            let written = match write.advance_as_bulk(conn, id, SEND_QUANTUM - self.turn) {
                 Ok(written) => written,
                 Err(WriteError::Blocked) => return,
                 // The stream's owner learns of this from quinn's event.
@@ -216,26 +226,20 @@ impl SendQueue {
                 }
             };
 
-            class.turn += written;
-            if class.turn == SEND_QUANTUM {
-                class.turn = 0;
-                class.queue.end_turn(&backlog.flow);
+            let is_complete = write.part.is_empty();
+            if self.advance_turn(written) {
+                self.order.end_turn(&class);
             }
 
-            if write.part.is_empty() && self.end_write(conn, id) {
+            if is_complete && self.end_write(conn, id) {
                 on_flushed(id);
             }
         }
     }
 
-    /// Returns the stream whose turn it is, and the size of its write.
-    fn next(&self) -> Option<(Size, StreamId)> {
-        let first = |size| self.classes[size].queue.heads().next().map(|(_, (_, id))| (size, id));
-        if self.window.expedites(Size::Small) {
-            first(Size::Small).or_else(|| first(Size::Large))
-        } else {
-            first(Size::Large).or_else(|| first(Size::Small))
-        }
+    /// Returns the stream whose turn it is, and the key under which it is listed.
+    fn next(&self) -> Option<((Flow, Size), StreamId)> {
+        self.order.heads().next().map(|(class, (_, id))| (class.clone(), id))
     }
 
     /// Moves on to a stream's next write. Returns `true` if there is none.
@@ -256,14 +260,14 @@ impl SendQueue {
     /// Lists a stream under the size of its next write.
     fn enqueue(&mut self, id: StreamId, backlog: Backlog) {
         let Some(write) = backlog.writes.front() else { return };
-        self.classes[write.size].queue.push(backlog.flow.clone(), (backlog.ticket, id));
+        self.order.push((backlog.flow.clone(), write.size), (backlog.ticket, id));
         self.streams.insert(id, backlog);
     }
 
     fn dequeue(&mut self, id: StreamId) -> Option<Backlog> {
         let backlog = self.streams.remove(&id)?;
         let size = backlog.writes.front()?.size;
-        self.classes[size].queue.remove(&backlog.flow, (backlog.ticket, id));
+        self.order.remove(&(backlog.flow.clone(), size), (backlog.ticket, id));
         Some(backlog)
     }
 }
