@@ -22,7 +22,7 @@
 //!
 //! | to send | use | size | delivery |
 //! |---|---|---|---|
-//! | a question to one member | [`Client::request`], [`Handlers::on_request`] | 1 MiB | a reply or a [`RequestError`]; unordered |
+//! | a question to one member | [`Client::request`], [`Handlers::on_request`] | 1 MiB | a reply or a [`RequestError`](error::RequestError); unordered |
 //! | events to one member | [`Client::send`], [`Handlers::on_message`] | 64 KiB | at most once, in order, confirmed |
 //! | bulk data or a connection, as for hyper | [`Client::open_stream`], [`Handlers::on_stream`] | any | in order, both ways, with back-pressure |
 //! | events to all current members | [`Client::broadcast`], [`Handlers::on_broadcast`] | 64 KiB | once, in order for each author and name |
@@ -99,7 +99,7 @@ use tokio::{
 #[doc = include_str!("migration.md")]
 pub mod migration {
     #[expect(unused_imports, reason = "used by intra-doc links")]
-    use super::{error::*, identity::*, low_level::*, *};
+    use super::*;
 }
 
 /// Configures and starts a member on tokio.

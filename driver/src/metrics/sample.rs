@@ -14,7 +14,7 @@ use std::{
 /// Maximum number of members that a metric names. It bounds the series of a mass failure.
 const NAMED_MAX: usize = 64;
 
-/// A snapshot of the stats from which the [`METRICS`](crate::METRICS) are derived.
+/// A snapshot of the stats from which the [`METRICS`](super::METRICS) are derived.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MetricsSample {
