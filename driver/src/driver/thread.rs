@@ -51,6 +51,10 @@ where
         _ = guard_released.await;
     });
 
+    // In this order, so that dropping the guard does not block the application's runtime.
+    let in_use = (running, release_guard);
+    let (keep_until_exit, kept) = oneshot::channel();
+
     let preparing = prepare(spawn);
     let task = async move {
         // A start that was cancelled must not take the directory from the next one.
@@ -67,12 +71,9 @@ where
                 event_loop.await;
             }
             Some(Err(error)) => _ = outcome_tx.send(Err(error)),
-            None => {}
+            // Its blocking work may still write to the directory. The executor waits for that as it shuts down.
+            None => _ = keep_until_exit.send(in_use),
         }
-
-        // In this order, so that dropping the guard does not block the application's runtime.
-        drop(running);
-        drop(release_guard);
     };
     let task = Box::pin(task.in_current_span());
 
@@ -84,6 +85,7 @@ where
         if let Err(error) = block_on(task) {
             _ = failure_tx.send(error);
         }
+        drop(kept);
     })?;
 
     match outcome_rx.await {
