@@ -1,8 +1,5 @@
 //! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
 
-#[cfg(feature = "driver")]
-pub use crate::driver::inbox::CALLS_MAX;
-
 use ifrit_node::Node;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -12,6 +9,10 @@ use std::{
 /// The role that permits tags other than plain words. Proxies read such tags as configuration, which
 /// can redirect the traffic of any service.
 pub const ROUTES_ROLE: &str = "routes";
+
+/// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
+/// capacity.
+pub const CALLS_MAX: usize = 256;
 
 /// The place where an event loop leaves its node while it waits. Whoever takes the node out must put
 /// it back before the loop is polled again.

@@ -79,7 +79,8 @@ pub use self::{
     types::{
         addr::Contact,
         code::Code,
-        event::{DownReason, Event, Evidence},
+        event::{DownReason, Event},
+        evidence::Evidence,
         member::Member,
         notice::Notice,
         problem::{Problem, ProblemKind},

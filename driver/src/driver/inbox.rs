@@ -18,10 +18,6 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
-/// capacity.
-pub const CALLS_MAX: usize = 256;
-
 /// Identifies a request or a stream before the node has assigned its id.
 pub(crate) type Ticket = u64;
 /// Predicate over the current time and the node, evaluated until it returns `true`.

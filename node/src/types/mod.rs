@@ -3,6 +3,7 @@
 pub(crate) mod addr;
 pub(crate) mod code;
 pub(crate) mod event;
+pub(crate) mod evidence;
 pub(crate) mod flow;
 pub(crate) mod member;
 pub(crate) mod notice;

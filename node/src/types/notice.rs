@@ -1,6 +1,6 @@
 //! Observations that are neither a change of membership nor a lasting fault.
 
-use super::{event::Evidence, member::Member};
+use super::{evidence::Evidence, member::Member};
 use ifrit_core::{MemberId, Misbehaviour};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};

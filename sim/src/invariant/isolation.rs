@@ -1,4 +1,4 @@
-//! Isolation: what the library promises to applications under [load](Load).
+//! Isolation: what the library promises to applications under [load](Workload).
 //!
 //! - A call to a healthy, listed member does not fail, except by its timeout. Neither does a call to the
 //!   owner of a key, while members leave and restart.
@@ -12,10 +12,9 @@
 use super::{Findings, Invariant};
 use crate::{
     numbers,
-    scenario::{CallKind, Load},
     world::{
         client::TICK,
-        loads::{Call, CallError, Departure, Flow},
+        loads::{Call, CallError, CallKind, Departure, Flow, Workload},
         snapshot::Snapshot,
     },
 };
@@ -158,7 +157,7 @@ fn check_departure(snapshot: &Snapshot<'_>, departure: &Departure, findings: &mu
     let mut bound = round_trip(snapshot).map(|rtt| snapshot.params.delta + LEAVE_MARGIN + rtt * 2);
     let mut slowest = Duration::ZERO;
     for flow in &world.loads.flows {
-        let is_over = flow.began + flow.load.span + flow.load.timeout() < began;
+        let is_over = flow.began + flow.load.span + flow.load.timeout < began;
         let is_involved = flow.from == member || flow.to.is_none_or(|to| to == member);
         if is_involved && !is_over {
             match call_time(snapshot, flow, flow.to.unwrap_or(member)) {
@@ -181,7 +180,7 @@ fn check_departure(snapshot: &Snapshot<'_>, departure: &Departure, findings: &mu
 }
 
 /// Returns the time for which the handler of a stream has nothing to do, and does not delay a departure.
-fn idle_time(load: &Load) -> Duration {
+fn idle_time(load: &Workload) -> Duration {
     if load.response_bytes <= SMALL { load.unread } else { Duration::ZERO }
 }
 
@@ -231,17 +230,17 @@ fn call_time(snapshot: &Snapshot<'_>, flow: &Flow, to: usize) -> Option<Duration
     Some(handling + round_trip * (ROUND_TRIPS + ramp_up + transfer as u32))
 }
 
-fn is_small(load: &Load) -> bool {
+fn is_small(load: &Workload) -> bool {
     load.call == CallKind::Request && load.bytes.max(load.response_bytes) <= SMALL
 }
 
 /// Returns the size of the calls that a flow has in flight.
-fn in_flight(load: &Load) -> usize {
+fn in_flight(load: &Workload) -> usize {
     load.concurrency * (CALL_OVERHEAD + load.bytes + load.response_bytes)
 }
 
 fn describe(flow: &Flow) -> String {
-    let Load { call, bytes, response_bytes, topic, concurrency, .. } = *flow.load;
+    let Workload { call, bytes, response_bytes, topic, concurrency, .. } = *flow.load;
     let calls = numbers::plural(concurrency, call.as_str());
     let size = format!("{bytes} B, response {response_bytes} B, topic {topic}");
     if concurrency == 1 {

@@ -1,6 +1,6 @@
 //! The entries of a scenario's timeline.
 
-use super::{Line, Load, attack::Act, is_default, value};
+use super::{Line, Load, Selector, attack::Act, is_default, value};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -433,16 +433,4 @@ pub enum Contacts {
     All,
     /// Byzantine members, including those that join at the same time.
     Liars,
-}
-
-/// Selects members.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Selector {
-    /// The given number of random members.
-    Count(usize),
-    /// A random fraction of the running members.
-    Fraction(#[serde(deserialize_with = "value::fraction")] f64),
-    /// The members with the given indices.
-    Ids(Vec<usize>),
 }

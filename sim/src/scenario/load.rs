@@ -1,6 +1,7 @@
 //! The load that the applications of real clients put on each other.
 
 use super::{Selector, is_default, value};
+use crate::world::loads::{CallKind, Route, Workload};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -52,8 +53,6 @@ pub struct Load {
 }
 
 impl Load {
-    /// Number of topics for which clients have handlers.
-    pub(crate) const TOPICS: u8 = 8;
     /// Maximum `concurrency`. Each loop is a task.
     pub(super) const CONCURRENCY_MAX: usize = 100_000;
 
@@ -64,6 +63,23 @@ impl Load {
     pub(crate) fn interval(&self) -> Duration {
         self.interval.unwrap_or(Duration::from_millis(10))
     }
+
+    pub(crate) fn workload(&self) -> Workload {
+        Workload {
+            route: self.route,
+            call: self.call,
+            topic: self.topic,
+            concurrency: self.concurrency,
+            bytes: self.bytes,
+            response_bytes: self.response_bytes,
+            delay: self.delay,
+            unread: self.unread,
+            cancel_after: self.cancel_after,
+            span: self.span,
+            timeout: self.timeout(),
+            interval: self.interval(),
+        }
+    }
 }
 
 fn one() -> usize {
@@ -72,39 +88,4 @@ fn one() -> usize {
 
 fn is_one(number: &usize) -> bool {
     *number == 1
-}
-
-/// The kind of the calls of a [`Load`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum CallKind {
-    /// A request.
-    #[default]
-    Request,
-    /// A stream that carries one message in each direction. The handler keeps it open until the caller
-    /// finishes it, like an HTTP connection with keep-alive.
-    Stream,
-    /// A broadcast. It has no recipients and no response.
-    Broadcast,
-}
-
-impl CallKind {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Request => "request",
-            Self::Stream => "stream",
-            Self::Broadcast => "broadcast",
-        }
-    }
-}
-
-/// How a [`Load`] finds the owner of a key.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Route {
-    /// With `Client::owner`.
-    #[default]
-    Owner,
-    /// In the latest snapshot of `Client::watch`.
-    Watch,
 }

@@ -11,19 +11,22 @@ mod expect;
 mod fault_trace;
 pub(crate) mod generate;
 mod load;
+mod selector;
 mod setting;
 mod shrink;
 mod validate;
 mod value;
 mod write;
 
+pub use crate::world::loads::{CallKind, Route};
 pub(crate) use action::PathKeys;
-pub use action::{Action, At, Contacts, Selector};
+pub use action::{Action, At, Contacts};
 pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
 pub use generate::{generate, generated_name, theme_names};
-pub use load::{CallKind, Load, Route};
+pub use load::Load;
+pub use selector::Selector;
 pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
 

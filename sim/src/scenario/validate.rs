@@ -303,7 +303,11 @@ impl Validator<'_> {
         let bytes_max = if is_broadcast { BROADCAST_MAX } else { REQUEST_MAX };
         self.at_most(&format!("{key}.bytes"), load.bytes, bytes_max)?;
         self.at_most(&format!("{key}.response_bytes"), load.response_bytes, REQUEST_MAX)?;
-        self.at_most(&format!("{key}.topic"), load.topic.into(), usize::from(Load::TOPICS) - 1)?;
+        self.at_most(
+            &format!("{key}.topic"),
+            load.topic.into(),
+            usize::from(crate::world::loads::Workload::TOPICS) - 1,
+        )?;
         self.at_most(&format!("{key}.concurrency"), load.concurrency, Load::CONCURRENCY_MAX)?;
         self.ensure(load.concurrency > 0, &format!("{key}.concurrency"), "must be above 0")?;
         self.mean(&format!("{key}.interval"), load.interval())

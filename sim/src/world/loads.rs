@@ -1,15 +1,71 @@
 //! The loads of a scenario, and the outcomes of their calls.
 
-use super::{World, process::Program};
-use crate::scenario::Load;
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// The calls of a scenario's load, with the defaults filled in.
+#[derive(Clone, Debug)]
+pub(crate) struct Workload {
+    pub(crate) route: Route,
+    pub(crate) call: CallKind,
+    pub(crate) topic: u8,
+    pub(crate) concurrency: usize,
+    pub(crate) bytes: usize,
+    pub(crate) response_bytes: usize,
+    pub(crate) delay: Duration,
+    pub(crate) unread: Duration,
+    pub(crate) cancel_after: Option<Duration>,
+    pub(crate) span: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) interval: Duration,
+}
+
+impl Workload {
+    /// Number of topics for which clients have handlers.
+    pub(crate) const TOPICS: u8 = 8;
+}
+
+/// The kind of the calls of a load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CallKind {
+    /// A request.
+    #[default]
+    Request,
+    /// A stream that carries one message in each direction. The handler keeps it open until the caller
+    /// finishes it, like an HTTP connection with keep-alive.
+    Stream,
+    /// A broadcast. It has no recipients and no response.
+    Broadcast,
+}
+
+impl CallKind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Request => "request",
+            Self::Stream => "stream",
+            Self::Broadcast => "broadcast",
+        }
+    }
+}
+
+/// How a load finds the owner of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Route {
+    /// With `Client::owner`.
+    #[default]
+    Owner,
+    /// In the latest snapshot of `Client::watch`.
+    Watch,
+}
 
 /// A load, as one sender puts it on one recipient.
 #[derive(Clone, Debug)]
 pub(crate) struct Flow {
-    pub(crate) load: Arc<Load>,
+    pub(crate) load: Arc<Workload>,
     pub(crate) from: usize,
     /// `None` for broadcasts, and if each call goes to the owner of its key.
     pub(crate) to: Option<usize>,
@@ -49,25 +105,4 @@ pub(crate) struct Loads {
     pub(crate) flows: Vec<Flow>,
     pub(crate) calls: Vec<Call>,
     pub(crate) departures: Vec<Departure>,
-}
-
-impl World {
-    /// Makes each of `members` put `load` on each member in `to`, or on the owners of keys.
-    pub(crate) fn start_load(&mut self, load: &Load, members: &[usize], to: Option<&[usize]>) {
-        let load = Arc::new(load.clone());
-        let recipients = match to {
-            Some(to) => to.iter().copied().map(Some).collect(),
-            None => vec![None],
-        };
-
-        for from in members.iter().copied() {
-            let Some(Program::Client(client)) = &self.processes[from].program else { continue };
-            for to in recipients.iter().copied() {
-                let flow = Flow { load: Arc::clone(&load), from, to, began: self.now() };
-                client.start_flow(self.loads.flows.len(), &flow, to.map(|to| self.id(to)));
-                self.loads.flows.push(flow);
-            }
-        }
-        self.wake_clients();
-    }
 }

@@ -21,6 +21,7 @@
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
 
 mod activity;
+mod callers;
 pub(crate) mod client;
 mod clients;
 mod control;

@@ -13,7 +13,6 @@ use crate::{
     driver::{
         DRAIN_TIMEOUT, Driver, DriverConfig, Runtime, STOP_TIMEOUT, Socket,
         events::Publisher,
-        inbox::CALLS_MAX,
         registry::Registry,
         signal::signal,
         socket::BufferedSocket,
@@ -22,6 +21,7 @@ use crate::{
         trace::TraceWriter,
     },
     enrol,
+    internals::CALLS_MAX,
     store::{self, SavedState, Store, StoreError, load_identity},
 };
 use ifrit_core::{Command, RngSeed, SetValue};

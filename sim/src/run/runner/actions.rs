@@ -234,7 +234,7 @@ impl Runner<'_> {
                 self.chooser = chooser;
 
                 members.retain(|member| self.is_active(*member));
-                self.state.world.start_load(load, &members, to.as_deref());
+                self.state.world.start_load(&load.workload(), &members, to.as_deref());
                 members
             }
             Action::Greet(selector) => {

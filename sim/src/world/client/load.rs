@@ -1,12 +1,9 @@
-//! The callers and handlers of a scenario's [loads](Load).
+//! The callers and handlers of a scenario's [loads](Workload).
 //!
 //! A call's body starts with the size of its response and the handler's delay, so handlers need no state.
 
 use super::{Virtual, host::Output, process::ClientProcess};
-use crate::{
-    scenario::{CallKind, Load, Route},
-    world::loads::{Call, CallError, Flow},
-};
+use crate::world::loads::{Call, CallError, CallKind, Flow, Route, Workload};
 use core::{fmt::Display, time::Duration};
 use futures_util::{
     FutureExt,
@@ -28,7 +25,7 @@ fn topic(number: u8) -> String {
     format!("load-{number}")
 }
 
-fn body(load: &Load) -> Bytes {
+fn body(load: &Workload) -> Bytes {
     let delay_ms = u32::try_from(load.delay.as_millis()).unwrap_or(u32::MAX);
     let mut body = [load.response_bytes as u32, delay_ms].map(u32::to_be_bytes).concat();
     body.resize(body.len().max(load.bytes), 0);
@@ -36,7 +33,7 @@ fn body(load: &Load) -> Bytes {
 }
 
 pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
-    for number in 0..Load::TOPICS {
+    for number in 0..Workload::TOPICS {
         let for_requests = builder.runtime();
         let for_streams = builder.runtime();
         let handlers = Handlers::for_topic(topic(number))
@@ -93,7 +90,7 @@ impl ClientProcess {
 /// A task that makes one call after the other.
 struct Loop {
     flow: usize,
-    load: Arc<Load>,
+    load: Arc<Workload>,
     to: Option<MemberId>,
     body: Bytes,
     time: Virtual,
@@ -118,7 +115,7 @@ impl Loop {
                 host.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
             }
 
-            self.time.sleep((began + self.load.interval()).since(host.shared.now())).await;
+            self.time.sleep((began + self.load.interval).since(host.shared.now())).await;
         }
     }
 
@@ -168,21 +165,21 @@ async fn call(
     topic: TopicClient,
     to: Option<MemberId>,
     body: Bytes,
-    load: Arc<Load>,
+    load: Arc<Workload>,
     time: Virtual,
 ) -> Result<(), CallError> {
     let response = match (load.call, to) {
         (CallKind::Broadcast, _) => return topic.broadcast(body).await.map(drop).map_err(other),
         (_, None) => return Err(other("the key has no owner")),
         (CallKind::Request, Some(to)) => {
-            match topic.request(to, body).timeout(load.timeout()).await {
+            match topic.request(to, body).timeout(load.timeout).await {
                 Err(RequestError::Timeout) => return Err(CallError::Timeout),
                 result => result.map(Some).map_err(other)?,
             }
         }
         (CallKind::Stream, Some(to)) => {
             let exchange = exchange(topic, to, body, time.clone(), load.unread);
-            match within(time, load.timeout(), exchange).await {
+            match within(time, load.timeout, exchange).await {
                 None | Some(Err(StreamError::Timeout)) => return Err(CallError::Timeout),
                 Some(result) => result.map_err(other)?,
             }
