@@ -40,7 +40,7 @@
 //!    key to a member.
 //! 3. **Observe.** [`Client::events`] reports changes of membership, each lasting [`Problem`], and each [`Notice`].
 //!    [`Client::explain`] gives the reason for a member's state, with any signed evidence.
-//! 4. **Leave.** [`Client::leave`] has peers route around the member, and then finishes its work, so a rolling restart fails no request.
+//! 4. **Leave.** [`Client::leave`] has peers route around the member, and then finishes its work. Use it for rolling restarts.
 //!    If the last client is dropped or the process is killed, peers report the member down.
 //!
 //! Independent components share a member through [topics](Client::topic).

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of topics with an estimate. Peers choose the topics, and an application may respond to any.
 const ESTIMATES_MAX: usize = 1024;
-/// Bytes that a source may use whatever others hold, so that an idle topic never waits for large ones.
+/// Bytes below which a source is entitled to its equal share, so that small responses do not wait for large ones.
 const SHARE_MIN: usize = SEND_WINDOW as usize;
 
 #[derive(Debug)]
@@ -133,7 +133,7 @@ mod tests {
         backlog.update_estimate(&Flow::of_type(2), REQUEST_MAX);
         assert!(
             backlog.admits(&(Flow::of_type(2), MemberId([0; 32]))),
-            "small responses never wait"
+            "an idle topic does not wait"
         );
     }
 }
