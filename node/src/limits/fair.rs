@@ -4,6 +4,7 @@
 //! of Choudhury and Hahne (1998). It needs no knowledge of how many parties there are, and a party that never
 //! releases anything leaves capacity for all others.
 
+use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 /// The last eighth of a budget is reserved for parties that hold nothing.
@@ -246,6 +247,71 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     /// Returns all items.
     pub(crate) fn into_items(self) -> impl Iterator<Item = T> {
         self.flows.into_values().flat_map(|queue| queue.items)
+    }
+}
+
+/// A queue in which peers take turns, and so do the flows of each. With a single level, a flow would lose its turn
+/// whenever its peer is at a limit, and a peer could buy turns by inventing topics.
+#[derive(Debug)]
+pub(crate) struct PeerQueue<F, T> {
+    turns: RoundRobin<MemberId, ()>,
+    peers: BTreeMap<MemberId, RoundRobin<F, T>>,
+}
+
+impl<F, T> Default for PeerQueue<F, T> {
+    fn default() -> Self {
+        Self { turns: RoundRobin::default(), peers: BTreeMap::new() }
+    }
+}
+
+impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    pub(crate) fn first_of(&self, peer: &MemberId, flow: &F) -> Option<T> {
+        self.peers.get(peer)?.first_of(flow)
+    }
+
+    pub(crate) fn push(&mut self, peer: MemberId, flow: F, item: T) {
+        self.peers.entry(peer).or_default().push(flow, item);
+        self.turns.push(peer, ());
+    }
+
+    pub(crate) fn remove(&mut self, peer: &MemberId, flow: &F, item: T) {
+        let Some(flows) = self.peers.get_mut(peer) else { return };
+        flows.remove(flow, item);
+
+        if flows.is_empty() {
+            self.peers.remove(peer);
+            self.turns.remove(peer, ());
+        }
+    }
+
+    /// Removes and returns the next item whose peer and flow are both admitted. The search is bounded, but always
+    /// includes the peer that has `released` something.
+    pub(crate) fn next_admitted(
+        &mut self,
+        released: MemberId,
+        admits_peer: impl Fn(&MemberId) -> bool,
+        admits_flow: impl Fn(&MemberId, &F) -> bool,
+    ) -> Option<T> {
+        let mut next = None;
+        let mut take_from = |peer: &MemberId| {
+            let flows = self.peers.get_mut(peer).filter(|_| admits_peer(peer));
+            next = flows.and_then(|flows| flows.next_admitted(|flow| admits_flow(peer, flow)));
+            next.is_some()
+        };
+        let peer = match self.turns.next_admitted(&mut take_from) {
+            Some((peer, ())) => peer,
+            None => take_from(&released).then_some(released)?,
+        };
+
+        // The peer queues again, unless this was its last item.
+        let (flow, item) = next?;
+        self.turns.push(peer, ());
+        self.remove(&peer, &flow, item);
+        Some(item)
     }
 }
 

@@ -5,12 +5,11 @@ use crate::{
     app::api::RequestToken,
     limits::{
         RECEIVING_LARGE_PER_PEER, RECEIVING_SMALL_PER_PEER, REQUEST_BYTES_TOTAL,
-        fair::{Budget, RoundRobin},
+        fair::{Budget, PeerQueue},
     },
     types::flow::{Flow, Size},
 };
 use ifrit_core::MemberId;
-use std::collections::BTreeMap;
 
 /// The requests of one flow from one peer.
 pub(super) type Source = (Flow, MemberId);
@@ -22,10 +21,7 @@ pub(super) struct Intake {
     /// Those of them that are being received. Only these can be evicted.
     receiving: Ledger<RequestToken>,
     receiving_per_peer: usize,
-    /// The peers with waiting requests take turns, and so do the flows of each. With a single level, a flow would
-    /// lose its turn whenever its peer is at the limit, and a peer could buy turns by inventing topics.
-    turns: RoundRobin<MemberId, ()>,
-    waiting: BTreeMap<MemberId, RoundRobin<Flow, RequestToken>>,
+    waiting: PeerQueue<Flow, RequestToken>,
 }
 
 impl Intake {
@@ -37,8 +33,7 @@ impl Intake {
                 Size::Small => RECEIVING_SMALL_PER_PEER,
                 Size::Large => RECEIVING_LARGE_PER_PEER,
             },
-            turns: RoundRobin::default(),
-            waiting: BTreeMap::new(),
+            waiting: PeerQueue::default(),
         }
     }
 
@@ -80,22 +75,15 @@ impl Intake {
     }
 
     pub(super) fn first_waiting(&self, (flow, peer): &Source) -> Option<RequestToken> {
-        self.waiting.get(peer)?.first_of(flow)
+        self.waiting.first_of(peer, flow)
     }
 
     pub(super) fn enqueue(&mut self, (flow, peer): Source, token: RequestToken) {
-        self.waiting.entry(peer).or_default().push(flow, token);
-        self.turns.push(peer, ());
+        self.waiting.push(peer, flow, token);
     }
 
     pub(super) fn dequeue(&mut self, (flow, peer): &Source, token: RequestToken) {
-        let Some(flows) = self.waiting.get_mut(peer) else { return };
-        flows.remove(flow, token);
-
-        if flows.is_empty() {
-            self.waiting.remove(peer);
-            self.turns.remove(peer, ());
-        }
+        self.waiting.remove(peer, flow, token);
     }
 
     /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts. The search is
@@ -105,27 +93,11 @@ impl Intake {
         released: MemberId,
         is_ready: impl Fn(&Source) -> bool,
     ) -> Option<RequestToken> {
-        let mut next = None;
-        let mut take_from = |peer: &MemberId| {
-            if self.receiving.usage(peer) >= self.receiving_per_peer {
-                return false;
-            }
-
-            let fits =
-                |flow: &Flow| self.budget.admits(flow, peer) && is_ready(&(flow.clone(), *peer));
-            next = self.waiting.get_mut(peer).and_then(|flows| flows.next_admitted(fits));
-            next.is_some()
-        };
-        let peer = match self.turns.next_admitted(&mut take_from) {
-            Some((peer, ())) => peer,
-            None => take_from(&released).then_some(released)?,
-        };
-
-        // The peer queues again, unless this was its last request.
-        let (flow, token) = next?;
-        self.turns.push(peer, ());
-        self.dequeue(&(flow, peer), token);
-        Some(token)
+        self.waiting.next_admitted(
+            released,
+            |peer| self.receiving.usage(peer) < self.receiving_per_peer,
+            |peer, flow| self.budget.admits(flow, peer) && is_ready(&(flow.clone(), *peer)),
+        )
     }
 }
 
