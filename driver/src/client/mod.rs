@@ -607,7 +607,8 @@ impl Client {
     }
 
     /// Opens a message stream to a member, possibly this one, waiting [by default](PendingCall::timeout) up to 10 s
-    /// for a link and for capacity. If the member does not accept streams, the first send or receive fails.
+    /// until the member accepts it. That takes a round trip, given a link and capacity. If the member has no handler for
+    /// streams, the first send or receive fails.
     ///
     /// # Cancel safety
     /// If cancelled, a stream that has already been opened is reset.

@@ -194,10 +194,8 @@ pub(crate) enum TaskResult {
     CaResponded(CaResponse),
     /// The application performed an operation on a stream.
     Stream(StreamId, StreamCall),
-    StreamHandled {
-        from: MemberId,
-        topic: Topic,
-    },
+    /// The handler of a stream has ended.
+    StreamHandled(StreamId),
     /// A handler has ended. `response` is `None` if it was cancelled.
     Responded {
         id: JobId,

@@ -649,7 +649,7 @@ impl<R: Runtime> Driver<R> {
                 self.feed(now, Input::Resolved { seed, addrs });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
-            TaskResult::StreamHandled { from, topic } => self.mux.handler_returned(&from, &topic),
+            TaskResult::StreamHandled(id) => self.mux.handler_returned(now, &mut self.node, id),
             TaskResult::CaResponded(response) => self.feed(now, Input::Ca(response)),
             TaskResult::Responded { id, response } => {
                 self.handlers.on_finished(&self.tasks, id);

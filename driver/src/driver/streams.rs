@@ -14,10 +14,7 @@ use super::{
 use async_channel::Sender;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Now};
-use ifrit_node::{
-    Code, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId, Topic,
-    internals::{Budget, STREAMS_TOTAL},
-};
+use ifrit_node::{Code, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId};
 use std::{
     collections::BTreeMap,
     future::poll_fn,
@@ -157,8 +154,8 @@ async fn handle(handler: StreamHandler, peer: Peer, halves: StreamHalves) {
 
 /// All message streams of one member.
 pub(crate) struct StreamMux {
-    /// The running handlers, which may outlive their streams.
-    running: Budget<MemberId, Topic>,
+    /// Number of running handlers.
+    running: usize,
     opening: BTreeMap<StreamId, (Ticket, MemberId, StreamReply<StreamHalves>)>,
     /// The ids of the streams that are opening.
     tickets: BTreeMap<Ticket, StreamId>,
@@ -170,7 +167,7 @@ impl StreamMux {
     /// Creates a multiplexer whose streams send their calls to `results`.
     pub(crate) fn new(results: Sender<TaskResult>) -> Self {
         Self {
-            running: Budget::new(STREAMS_TOTAL),
+            running: 0,
             opening: BTreeMap::new(),
             tickets: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -253,7 +250,7 @@ impl StreamMux {
 
     /// Returns the number of running stream handlers.
     pub(crate) fn handlers(&self) -> usize {
-        self.running.used()
+        self.running
     }
 
     pub(crate) fn on_event<R: Runtime>(
@@ -274,13 +271,8 @@ impl StreamMux {
                 _ = reply.send(halves);
             }
             StreamEvent::Incoming { id, from, topic } => {
-                let handler = registry.streams.get(&topic);
                 let peer = Peer::new(from, node);
-                if let Err(code) = self.accept(tasks, handler, id, peer, topic) {
-                    let mut stream = node.stream(now, id);
-                    stream.reset(code);
-                    stream.stop(code);
-                }
+                self.accept(tasks, registry.streams.get(&topic), node.stream(now, id), id, peer);
             }
             StreamEvent::Readable { id } => {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
@@ -324,29 +316,31 @@ impl StreamMux {
         StreamHalf::pair(id, peer, is_incoming, &self.results)
     }
 
-    /// Starts the handler for an incoming stream, or returns the error code with which to refuse
-    /// the stream.
+    /// Starts the handler for an incoming stream, or resets the stream if there is none.
     fn accept<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
         handler: Option<&StreamHandler>,
+        mut stream: Stream<'_>,
         id: StreamId,
         peer: Peer,
-        topic: Topic,
-    ) -> Result<(), Code> {
-        let from = peer.id;
-        let handler = handler.cloned().ok_or(Code::NoHandler)?;
-        if !self.running.admits(&from, &topic) {
-            return Err(Code::Busy);
-        }
-        self.running.take(&from, &topic, 1);
+    ) {
+        let Some(handler) = handler.cloned() else {
+            stream.reset(Code::NoHandler);
+            stream.stop(Code::NoHandler);
+            return;
+        };
 
-        let stream = self.register(id, from, true);
-        spawn(tasks, handle(handler, peer, stream), TaskResult::StreamHandled { from, topic });
-        Ok(())
+        // A handler may outlive its stream, so the node's limit must count it.
+        if stream.hold() {
+            self.running += 1;
+            let halves = self.register(id, peer.id, true);
+            spawn(tasks, handle(handler, peer, halves), TaskResult::StreamHandled(id));
+        }
     }
 
-    pub(crate) fn handler_returned(&mut self, from: &MemberId, topic: &Topic) {
-        self.running.release(from, topic, 1);
+    pub(crate) fn handler_returned(&mut self, now: Now, node: &mut Node, id: StreamId) {
+        self.running -= 1;
+        node.stream(now, id).release();
     }
 }

@@ -30,8 +30,7 @@ pub enum StreamError {
     /// The stream could not be opened in time.
     #[error("timed out opening the stream")]
     Timeout,
-    /// The peer refused the stream, because it is stopping, does not list the local member, or has too many
-    /// incoming streams.
+    /// The peer refused the stream, because it is stopping or does not list the local member. No handler has run.
     #[error("the member refused the stream")]
     Refused,
     /// The peer reset the stream.

@@ -153,6 +153,10 @@ impl Dials {
         }
     }
 
+    pub(super) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
     pub(super) fn next_ready(&mut self) -> Option<MemberId> {
         self.ready.pop_front()
     }
@@ -180,7 +184,7 @@ impl Dials {
 /// The reason that a link is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkUse {
-    /// An outgoing request.
+    /// An outgoing request, or an incoming stream that waits to be accepted. Neither needs a receive window.
     Request,
     /// A locally opened message stream.
     LocalStream,

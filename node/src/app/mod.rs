@@ -105,7 +105,7 @@ impl Parts {
             stream_type::REQUEST | stream_type::GOSSIP => {
                 return self.incoming.accept(key, from, header, io);
             }
-            stream_type::MESSAGES => self.messages.accept(key, from, header.flow, io),
+            stream_type::MESSAGES => self.messages.enqueue(key, from, header.flow, io),
             _ => None,
         };
         owner.ok_or(Reset::Refused)
@@ -133,7 +133,7 @@ impl App {
             outgoing: OutgoingRequests::new(limits.outgoing_bytes),
             incoming: IncomingRequests::new(limits.response_bytes),
             local_requests: LocalRequests::new(limits.outgoing_bytes),
-            local_streams: LocalStreams::default(),
+            local_streams: LocalStreams::new(limits.outgoing_bytes),
             gossip: Gossip::new(signer.network(), gossip_interval),
             messages: Messages::new(limits.outgoing_bytes),
             framing: Framing::default(),
@@ -195,9 +195,9 @@ impl App {
         .min()
     }
 
-    /// Returns `true` if a stream has data that was not read in this turn.
+    /// Returns `true` if a stream has data that was not read in this turn, or one that waits may now open.
     pub(crate) fn has_backlog(&self) -> bool {
-        self.streams.has_readable() || self.parts.messages.has_deferred()
+        self.streams.has_readable() || self.parts.messages.has_deferred() || self.dials.has_ready()
     }
 
     /// Returns the next member to whom requests or streams need a working link. Pass the outcome to
@@ -425,10 +425,11 @@ impl<'a> Session<'a> {
     }
 
     /// Opens QUIC streams for pending requests and message streams whose target has a link with
-    /// stream credit, and resumes queued requests and responses.
+    /// stream credit, and resumes queued requests, responses and incoming streams.
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
         parts.incoming.advance_queues(io);
+        parts.messages.accept_waiting(io);
 
         while let Some(to) = io.dials.next_ready() {
             if !io.transport.is_up(&to) || io.view.is_link_stale(&to) {
@@ -439,7 +440,7 @@ impl<'a> Session<'a> {
             while let Some(waiter) = io.dials.next(&to) {
                 let is_opened = match waiter {
                     Waiter::Request(id) => parts.outgoing.open(id, to, io),
-                    Waiter::Stream(id) => parts.messages.connect(id, to, io),
+                    Waiter::Stream(id) => parts.messages.offer(id, to, io),
                 };
                 if !is_opened {
                     break;
@@ -521,7 +522,7 @@ impl<'a> Session<'a> {
             Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
             Some(Owner::In(token)) => parts.incoming.read(token, key, budget, io),
             Some(Owner::Messages(id)) => {
-                parts.messages.on_readable(id, io);
+                parts.messages.on_readable(id, key, io);
                 0
             }
             Some(Owner::Relay(from)) => parts.relay.read(from, key, budget, io),

@@ -28,10 +28,11 @@ pub(crate) const REQUEST_ATTEMPTS_MAX: u8 = 8;
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
 /// queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
 pub const STREAMS_PER_PEER: usize = 2048;
-/// Maximum number of open incoming message streams per peer (see `REQUESTS_FROM_PEER`).
+/// Maximum number of incoming message streams per peer that are accepted, and of those that wait (see
+/// `REQUESTS_FROM_PEER`).
 pub(crate) const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
-/// Maximum number of incoming message streams, which peers and their topics share. If left unread, this many
-/// streams buffer 320 MiB, plus 80 MiB for `STREAM_EXTRA_WINDOW_TOTAL`.
+/// Maximum number of incoming message streams, which peers and their topics share. Further ones wait. If left
+/// unread, this many streams buffer 320 MiB, plus 80 MiB for `STREAM_EXTRA_WINDOW_TOTAL`.
 pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
@@ -270,7 +271,7 @@ pub(crate) const STREAMS_BUSY: u64 = 64;
 pub(crate) const STREAMS_TURNOVER: u64 = 4;
 /// Maximum number of open streams of all types per peer: the sum of the per-type limits.
 pub(crate) const PEER_STREAMS_MAX: usize =
-    REQUESTS_FROM_PEER + STREAMS_FROM_PEER + INTERNAL_STREAMS;
+    REQUESTS_FROM_PEER + 2 * STREAMS_FROM_PEER + INTERNAL_STREAMS;
 /// Number of streams reserved for gossip and broadcast (one or two each) and for streams whose type
 /// is not yet known.
 pub(crate) const INTERNAL_STREAMS: usize = 64;

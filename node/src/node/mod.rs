@@ -501,8 +501,8 @@ impl Node {
     }
 
     /// Opens a message stream, and dials the member if there is no link to it. Exactly one
-    /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. If the member refuses the stream, the
-    /// first send or receive fails.
+    /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. It reports success once the
+    /// member has accepted the stream, which takes a round trip if it has capacity.
     pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
         self.open_stream_on_topic(now, to, Topic::default(), timeout)
     }

@@ -460,10 +460,8 @@ pub(crate) async fn stuck_stream_handlers_are_bounded<D: Driver>() {
             assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"here".to_vec())), "{n}");
             // The stream is dropped here, but its handler keeps running.
         }
-        let mut stream = open::<D>(&opener, to).await;
-        let refused =
-            if kept { StreamError::Refused } else { StreamError::Reset { code: Code::Busy } };
-        assert_eq!(recv::<D>(&mut stream).await, Err(refused));
+        let excess = opener.open_stream(to).timeout(Duration::from_millis(100));
+        assert_eq!(D::within("timeout", excess).await.err(), Some(StreamError::Timeout));
         cluster.converge::<D>().await;
         cluster.stop_without_draining::<D>().await;
     }

@@ -95,16 +95,15 @@ fn refused_streams_do_not_use_up_the_credit_for_requests() {
 
     net.run(async {
         // This handler keeps the peer draining, and so refusing streams.
-        let mut streams = vec![me.open_stream(peer.id()).await.unwrap()];
+        let _stream = me.open_stream(peer.id()).await.unwrap();
         me.ping(peer.id()).await.unwrap();
         let stop = peer.stop().drain_timeout(Duration::from_secs(60));
         select(stop, pin!(peer.stopping())).await;
 
         for _ in 0..100 {
-            streams.push(me.open_stream(peer.id()).await.unwrap());
+            assert_eq!(me.open_stream(peer.id()).await.err(), Some(StreamError::Refused));
         }
         assert_eq!(me.ping(peer.id()).await, Ok(()));
-        assert_eq!(streams[1].finish().await, Err(StreamError::Refused));
     });
 }
 

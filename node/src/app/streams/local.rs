@@ -6,7 +6,7 @@ use crate::{
         api::{StreamError, StreamId},
         event::{NodeEvent, StreamEvent},
     },
-    limits::{STREAM_INITIAL_WINDOW, STREAM_MESSAGE_MAX, STREAMS_PER_PEER},
+    limits::{CALL_OVERHEAD, STREAM_INITIAL_WINDOW, STREAM_MESSAGE_MAX},
     types::topic::Topic,
 };
 use bytes::Bytes;
@@ -20,8 +20,10 @@ const MESSAGE_OVERHEAD: usize = 64;
 
 type Events = VecDeque<NodeEvent>;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LocalStreams {
+    /// Maximum number of streams.
+    capacity: usize,
     next: u64,
     /// Both directions of every stream, keyed by the id of the sending end.
     pipes: BTreeMap<StreamId, Pipe>,
@@ -49,6 +51,10 @@ fn other_end(id: StreamId) -> StreamId {
 }
 
 impl LocalStreams {
+    pub(crate) fn new(outgoing_bytes: usize) -> Self {
+        Self { capacity: outgoing_bytes / CALL_OVERHEAD, next: 0, pipes: BTreeMap::new() }
+    }
+
     pub(super) fn owns(id: StreamId) -> bool {
         id.0 & LOCAL != 0
     }
@@ -57,7 +63,7 @@ impl LocalStreams {
         let id = StreamId(LOCAL | self.next);
         self.next += 2;
 
-        let has_capacity = self.pipes.len() / 2 < STREAMS_PER_PEER;
+        let has_capacity = self.pipes.len() / 2 < self.capacity;
         let result = if has_capacity { Ok(()) } else { Err(StreamError::Busy) };
         events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result }));
 

@@ -1,20 +1,30 @@
 //! State of the application's message streams. Each stream is bidirectional, and its two halves
 //! close independently.
 //!
+//! A stream is open once its recipient has accepted it. Until then, it costs the recipient only its header:
+//!
+//! ```text
+//!  opener     waits for a link ─► header ─────────────────────► Connected ─► messages
+//!  recipient                        └─► queued ─► Incoming, continue ─┘
+//! ```
+//!
 //! The application reads at its own pace. Unread bytes stay in the stream's QUIC window and block
 //! only that stream.
 
 #[cfg(test)]
 mod tests;
 
-use super::credit::{Credit, Window};
+use super::{
+    admission::{Admission, Waiting},
+    credit::{Credit, Window},
+};
 use crate::{
     app::{
         api::{StreamError, StreamId},
         dials::{Class, LinkUse, Waiter},
         event::{NodeEvent, StreamEvent},
         io::{Io, Owner},
-        stream_type::{self, Header},
+        stream_type::{self, Header, REPLY_CONTINUE},
     },
     limits::{
         fair::{Budget, Usage, has_share},
@@ -47,7 +57,7 @@ enum HalfState {
     /// All bytes have been written, or the end of the stream has been received but not yet
     /// reported.
     Finishing,
-    /// The peer no longer reads the sending half, which the next write reports.
+    /// The peer has ended this half, which the next write or read reports.
     Stopped(Reset),
     Closed,
 }
@@ -58,8 +68,10 @@ struct AppStream {
     flow: Flow,
     /// The side that opened the stream: [`LinkUse::LocalStream`] or [`LinkUse::RemoteStream`].
     initiator: LinkUse,
-    /// The QUIC stream, or `None` while waiting for a link.
+    /// The QUIC stream, once the recipient has accepted it.
     key: Option<StreamKey>,
+    /// The QUIC stream of an outgoing stream that waits to be accepted.
+    offered: Option<StreamKey>,
     sending: HalfState,
     receiving: HalfState,
     /// Whether the last write was incomplete, so that the application is waiting for `Writable`.
@@ -74,6 +86,23 @@ struct AppStream {
 }
 
 impl AppStream {
+    fn new(peer: MemberId, flow: Flow, initiator: LinkUse) -> Self {
+        Self {
+            peer,
+            flow,
+            initiator,
+            key: None,
+            offered: None,
+            sending: HalfState::Open,
+            receiving: HalfState::Open,
+            blocked: false,
+            is_readable_reported: false,
+            deadline: None,
+            window: Window::default(),
+            remainder: None,
+        }
+    }
+
     fn release_link(&self, credit: &mut Credit, io: &mut Io<'_>) {
         let Some(key) = self.key else { return };
         io.streams.remove(key);
@@ -100,9 +129,9 @@ pub(crate) struct Messages {
     next: u64,
     streams: BTreeMap<StreamId, AppStream>,
     deadlines: BTreeSet<(Mono, StreamId)>,
-    /// The numbers of streams that were opened locally, including those that wait, and by peers.
+    /// The number of streams that were opened locally, including those that wait.
     outgoing: Budget<MemberId, Flow>,
-    incoming: Budget<MemberId, Flow>,
+    incoming: Admission,
     /// Streams that could not be read because the turn's budget was exhausted.
     deferred: BTreeSet<StreamId>,
     /// The sizes of the remainders.
@@ -117,7 +146,7 @@ impl Messages {
             streams: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             outgoing: Budget::new(outgoing_bytes / CALL_OVERHEAD),
-            incoming: Budget::new(STREAMS_TOTAL),
+            incoming: Admission::default(),
             deferred: BTreeSet::new(),
             remainders: Usage::default(),
             credit: Credit::default(),
@@ -151,37 +180,6 @@ impl Messages {
         Err(cause.into())
     }
 
-    fn budget(&mut self, initiator: LinkUse) -> &mut Budget<MemberId, Flow> {
-        if initiator == LinkUse::RemoteStream { &mut self.incoming } else { &mut self.outgoing }
-    }
-
-    fn add(
-        &mut self,
-        peer: MemberId,
-        flow: Flow,
-        initiator: LinkUse,
-        key: Option<StreamKey>,
-    ) -> StreamId {
-        self.budget(initiator).take(&peer, &flow, 1);
-
-        let id = self.next_id();
-        let stream = AppStream {
-            peer,
-            flow,
-            initiator,
-            key,
-            sending: HalfState::Open,
-            receiving: HalfState::Open,
-            blocked: false,
-            is_readable_reported: false,
-            deadline: None,
-            window: Window::default(),
-            remainder: None,
-        };
-        self.streams.insert(id, stream);
-        id
-    }
-
     fn next_id(&mut self) -> StreamId {
         let id = StreamId(self.next);
         self.next += 1;
@@ -199,14 +197,20 @@ impl Messages {
             self.remainders.remove(&stream.peer, remainder.get_ref().len());
         }
 
-        self.budget(stream.initiator).release(&stream.peer, &stream.flow, 1);
+        if stream.initiator == LinkUse::RemoteStream {
+            self.incoming.on_closed(id);
+            return Some(stream);
+        }
+
+        self.outgoing.release(&stream.peer, &stream.flow, 1);
         let class = Class::Streams(stream.flow.clone());
-        match (stream.initiator, stream.key) {
-            (LinkUse::LocalStream, Some(_)) => io.dials.on_closed(stream.peer, &class),
-            (LinkUse::LocalStream, None) => {
-                io.dials.remove_waiter(&stream.peer, &class, Waiter::Stream(id))
-            }
-            _ => {}
+        match stream.key.or(stream.offered) {
+            Some(_) => io.dials.on_closed(stream.peer, &class),
+            None => io.dials.remove_waiter(&stream.peer, &class, Waiter::Stream(id)),
+        }
+
+        if let Some(key) = stream.offered {
+            abandon(key, LinkUse::LocalStream, io);
         }
         Some(stream)
     }
@@ -239,37 +243,56 @@ impl Messages {
             return id;
         }
 
-        let id = self.add(to, flow.clone(), LinkUse::LocalStream, None);
+        let id = self.next_id();
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
+        let stream = AppStream::new(to, flow.clone(), LinkUse::LocalStream);
+        self.streams.insert(id, AppStream { deadline: Some(deadline), ..stream });
         self.deadlines.insert((deadline, id));
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.deadline = Some(deadline);
-        }
+        self.outgoing.take(&to, &flow, 1);
 
         io.dials.wait_for_stream(to, Class::Streams(flow), Waiter::Stream(id));
         id
     }
 
-    /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if
-    /// there is no stream credit.
-    pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
-        let Some(stream) = self.streams.get(&id) else { return false };
+    /// Sends the header of an outgoing stream once a link is available. Returns `false` if there is no stream
+    /// credit.
+    pub(crate) fn offer(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
+        let Some(stream) = self.streams.get_mut(&id) else { return false };
         let header = Header::of(stream.flow.clone());
         let Some(key) = io.open_stream(to, &header, Owner::Messages(id)) else { return false };
 
+        stream.offered = Some(key);
         io.dials.on_opened(to, &Class::Streams(header.flow), Waiter::Stream(id));
         io.uses.begin(key.link, LinkUse::LocalStream, io.transport);
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.key = Some(key);
-            if let Some(at) = stream.deadline.take() {
-                self.deadlines.remove(&(at, id));
-            }
+        true
+    }
+
+    /// Reads the recipient's decision on an outgoing stream.
+    fn read_decision(&mut self, id: StreamId, key: StreamKey, io: &mut Io<'_>) {
+        let mut byte = Vec::new();
+        let receiving = match io.transport.stream(key).read(1, &mut byte) {
+            Read::Blocked => return,
+            Read::Bytes(_) if byte == [REPLY_CONTINUE] => HalfState::Open,
+            // Only an accepted stream gets an application's code. Its reset has overtaken the byte.
+            Read::Reset(cause @ Reset::Code(_)) => HalfState::Stopped(cause),
+            Read::Reset(cause) => return self.fail(id, cause.into(), io),
+            Read::Bytes(_) | Read::Finished => return self.fail(id, StreamError::Lost, io),
+        };
+
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.key = stream.offered.take();
+        stream.receiving = receiving;
+        if let Some(at) = stream.deadline.take() {
+            self.deadlines.remove(&(at, id));
         }
 
-        tracing::trace!(?id, %to, "opened stream");
+        tracing::trace!(?id, to = %stream.peer, "opened stream");
         io.counters.streams_out += 1;
         io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Ok(()) }));
-        true
+
+        // Messages, or a stop, may have arrived with the decision.
+        self.on_readable(id, key, io);
+        self.on_writable(id, io);
     }
 
     /// Removes an outgoing stream that failed to open, and reports the error.
@@ -280,28 +303,56 @@ impl Messages {
         }
     }
 
-    /// Accepts an incoming stream. Returns `None` to refuse it.
-    pub(crate) fn accept(
+    /// Queues an incoming stream for [`Messages::accept_waiting`]. Returns `None` to refuse it.
+    pub(crate) fn enqueue(
         &mut self,
         key: StreamKey,
-        from: MemberId,
+        peer: MemberId,
         flow: Flow,
         io: &mut Io<'_>,
     ) -> Option<Owner> {
-        let has_capacity = self.incoming.admits(&from, &flow)
-            && self.incoming.held_by_group(&from) < STREAMS_FROM_PEER;
-        if !has_capacity || !io.view.admits(&from) {
+        let id = self.next_id();
+        if !io.view.admits(&peer) || !self.incoming.enqueue(id, Waiting { peer, flow, key }) {
             return None;
         }
 
-        let topic = flow.topic.clone();
-        let id = self.add(from, flow, LinkUse::RemoteStream, Some(key));
-        io.uses.begin(key.link, LinkUse::RemoteStream, io.transport);
-
-        tracing::trace!(?id, %from, "accepted stream");
-        io.counters.streams_in += 1;
-        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from, topic }));
+        io.uses.begin(key.link, LinkUse::Request, io.transport);
         Some(Owner::Messages(id))
+    }
+
+    /// Accepts the incoming streams whose peer and topic have a share of the limit.
+    pub(crate) fn accept_waiting(&mut self, io: &mut Io<'_>) {
+        while let Some((id, Waiting { peer, flow, key })) = self.incoming.accept_next() {
+            let decision = Bytes::from_static(&[REPLY_CONTINUE]);
+            if io.transport.stream(key).send(&flow, decision).is_err() {
+                self.incoming.on_closed(id);
+                abandon(key, LinkUse::Request, io);
+                continue;
+            }
+
+            io.uses.begin(key.link, LinkUse::RemoteStream, io.transport);
+            io.uses.end(key.link, LinkUse::Request, io.transport);
+
+            let topic = flow.topic.clone();
+            let stream = AppStream::new(peer, flow, LinkUse::RemoteStream);
+            self.streams.insert(id, AppStream { key: Some(key), ..stream });
+
+            tracing::trace!(?id, from = %peer, "accepted stream");
+            io.counters.streams_in += 1;
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from: peer, topic }));
+        }
+    }
+
+    /// Drops an incoming stream, if it waits to be accepted.
+    fn drop_waiting(&mut self, id: StreamId, io: &mut Io<'_>) {
+        if let Some(Waiting { key, .. }) = self.incoming.dequeue(id) {
+            abandon(key, LinkUse::Request, io);
+        }
+    }
+
+    /// See [`Stream::hold`](super::Stream::hold).
+    pub(super) fn set_held(&mut self, id: StreamId, is_held: bool) -> bool {
+        self.incoming.set_held(id, is_held)
     }
 
     /// Appends up to `max` received bytes, and charges them to the turn's `budget`.
@@ -333,6 +384,7 @@ impl Messages {
         let (read, outcome) = match stream.receiving {
             // The end of the stream arrived with the previous read.
             HalfState::Finishing => (0, Read::Finished),
+            HalfState::Stopped(cause) => (0, Read::Reset(cause)),
             _ => io.transport.stream(key).read_all(max.min(*budget), into),
         };
         *budget -= read;
@@ -365,9 +417,9 @@ impl Messages {
         }
     }
 
-    /// Returns `true` if any stream is waiting for the next turn's budget.
+    /// Returns `true` if any stream is waiting for the next turn, to be read or accepted.
     pub(crate) fn has_deferred(&self) -> bool {
-        !self.deferred.is_empty()
+        !self.deferred.is_empty() || self.incoming.has_changed()
     }
 
     /// Reports streams that ran out of budget in the previous turn as readable.
@@ -481,11 +533,19 @@ impl Messages {
         }
     }
 
-    pub(crate) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
-        if let Some(stream) = self.streams.get_mut(&id)
-            && stream.receiving != HalfState::Closed
-            && !stream.is_readable_reported
-        {
+    pub(crate) fn on_readable(&mut self, id: StreamId, key: StreamKey, io: &mut Io<'_>) {
+        if self.incoming.is_waiting(id) {
+            // The opener has given up, or has not waited for the decision.
+            if io.transport.stream(key).read(1, &mut Vec::new()) != Read::Blocked {
+                self.drop_waiting(id, io);
+            }
+            return;
+        }
+
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if stream.offered.is_some() {
+            self.read_decision(id, key, io);
+        } else if stream.receiving != HalfState::Closed && !stream.is_readable_reported {
             stream.is_readable_reported = true;
             io.events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
         }
@@ -593,37 +653,37 @@ impl Messages {
         stream.release_link(&mut self.credit, io);
 
         self.end_sending(id, key, Reset::Dropped, io);
-        self.on_readable(id, io);
+        self.on_readable(id, key, io);
         true
     }
 
     /// Handles the loss of a stream's link. The QUIC stream has already been removed from the
     /// stream table.
     pub(crate) fn on_lost(&mut self, id: StreamId, cause: StreamError, io: &mut Io<'_>) {
-        if self.remove(id, io).is_some() {
-            io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: cause }));
-        }
+        self.drop_waiting(id, io);
+
+        let event = match self.remove(id, io) {
+            Some(AppStream { key: Some(_), .. }) => StreamEvent::Ended { id, reason: cause },
+            Some(_) => StreamEvent::Connected { id, result: Err(cause) },
+            None => return,
+        };
+        io.events.push_back(NodeEvent::Stream(event));
     }
 
     /// Resets a stream whose peer is down, although its link is still open.
     pub(crate) fn abort(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        if let Some(key) = stream.key {
+        if let Some(stream @ &AppStream { key: Some(key), .. }) = self.streams.get(&id) {
             io.transport.stream(key).abandon(Reset::Dropped);
+            stream.release_link(&mut self.credit, io);
         }
-
-        stream.sending = HalfState::Closed;
-        stream.receiving = HalfState::Closed;
-        self.remove_if_closed(id, io);
-
-        let ended = StreamEvent::Ended { id, reason: StreamError::Lost };
-        io.events.push_back(NodeEvent::Stream(ended));
+        self.on_lost(id, StreamError::Lost, io);
     }
 
-    /// Returns the number of incoming streams whose sending half is open, and of finished streams
+    /// Returns the number of incoming streams that wait or whose sending half is open, and of finished streams
     /// whose data has not been acknowledged.
     pub(crate) fn unfinished(&self) -> usize {
-        self.streams.values().filter(|stream| stream.is_unfinished()).count()
+        let open = self.streams.values().filter(|stream| stream.is_unfinished()).count();
+        self.incoming.waiting() + open
     }
 
     /// Fails all streams that could not be opened before their deadline.
@@ -635,20 +695,21 @@ impl Messages {
 
     /// Ends all streams when the node shuts down.
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
+        while let Some(id) = self.incoming.first_waiting() {
+            self.drop_waiting(id, io);
+        }
+
         while let Some((&id, stream)) = self.streams.first_key_value() {
-            match stream.key {
-                Some(key) => {
-                    io.streams.remove(key);
-                    self.on_lost(id, StreamError::Stopped, io);
-                }
-                None => self.fail(id, StreamError::Stopped, io),
+            if let Some(key) = stream.key {
+                io.streams.remove(key);
             }
+            self.on_lost(id, StreamError::Stopped, io);
         }
     }
 
     #[cfg(test)]
     pub(crate) fn count(&self) -> [usize; 2] {
-        let counts = [self.outgoing.used(), self.incoming.used()];
+        let counts = [self.outgoing.used(), self.incoming.accepted()];
         assert_eq!(counts[0] + counts[1], self.streams.len());
         counts
     }
@@ -657,6 +718,13 @@ impl Messages {
     pub(crate) fn window(&mut self, id: StreamId) -> Option<&mut Window> {
         self.streams.get_mut(&id).map(|stream| &mut stream.window)
     }
+}
+
+/// Ends the QUIC stream of a stream that has not been accepted.
+fn abandon(key: StreamKey, purpose: LinkUse, io: &mut Io<'_>) {
+    io.streams.remove(key);
+    io.transport.stream(key).abandon(Reset::Dropped);
+    io.uses.end(key.link, purpose, io.transport);
 }
 
 /// Returns the error for a stream that no longer exists. The cause may be in an event that the

@@ -1,11 +1,12 @@
 //! Message streams: bidirectional, ordered sequences of messages. Each direction is closed
 //! independently.
 //!
-//! `framing` splits the bytes of a stream into messages, `messages` tracks both halves of each
-//! stream, and `credit` gives each stream its own window. The window starts small and grows while
+//! `admission` decides when an incoming stream is accepted. `framing` splits the bytes of a stream into messages,
+//! `messages` tracks both halves of each stream, and `credit` gives each stream its own window. The window starts small and grows while
 //! the application reads, so an unread stream blocks nothing else and a busy stream can saturate a
 //! high-latency link.
 
+mod admission;
 mod credit;
 mod framing;
 mod local;
@@ -131,5 +132,18 @@ impl Stream<'_> {
 
         parts.framing.drop_incoming(self.id);
         parts.messages.stop(self.id, code, io);
+    }
+
+    /// Keeps an incoming stream counted towards its peer's share of the limit until [`release`](Self::release), even
+    /// after it has ended. This bounds work that may outlive the stream, such as a handler's task.
+    ///
+    /// Returns `false` if the stream has already ended, or is not incoming.
+    pub fn hold(&mut self) -> bool {
+        LocalStreams::owns(self.id) || self.session.parts.messages.set_held(self.id, true)
+    }
+
+    /// Undoes [`hold`](Self::hold).
+    pub fn release(&mut self) {
+        self.session.parts.messages.set_held(self.id, false);
     }
 }

@@ -24,7 +24,8 @@ fn open_and_accept(world: &mut World) -> (StreamId, StreamId) {
     let (now, before) = (world.at(), incoming(world).len());
     let end = world.end(1);
     let local = end.session(now).open_stream(id(2), Topic::default(), LONG);
-    world.until(|world| incoming(world).len() > before);
+    let connected = NodeEvent::Stream(StreamEvent::Connected { id: local, result: Ok(()) });
+    world.until(|world| world.end(1).app_events.contains(&connected));
     (local, incoming(world)[before])
 }
 

@@ -185,6 +185,9 @@ fn lost_link_releases_reserved_memory() {
 fn pending_message_blocks_send_and_finish() {
     let (mut world, mut reader) = (World::joined(2), Reader::default());
     let stream = world.call(2, |node, now| node.open_stream(now, id(1), Duration::from_secs(30)));
+    let connected = NodeEvent::Stream(StreamEvent::Connected { id: stream, result: Ok(()) });
+    world.until(|world| world.end(2).events.contains(&connected));
+
     world.call(2, |node, now| {
         let mut stream = node.stream(now, stream);
         let too_large = StreamError::TooLarge { limit: STREAM_MESSAGE_MAX };

@@ -17,7 +17,7 @@ fn open(world: &mut World, from: u8, to: u8) -> StreamId {
 fn open_and_accept(world: &mut World, from: u8, to: u8) -> (StreamId, StreamId) {
     let before = incoming(world, to).len();
     let local = open(world, from, to);
-    world.until(|world| incoming(world, to).len() > before);
+    world.until(|world| connect_result(world, from, local).is_some());
     assert_eq!(connect_result(world, from, local), Some(Ok(())));
     (local, incoming(world, to)[before].0)
 }
@@ -303,6 +303,7 @@ fn requests_still_work_when_stream_quota_is_exhausted() {
     }
     let excess = open(&mut world, 1, 2);
     world.until(|world| (2..=4).all(|n| incoming(world, n).len() == OPEN_MAX));
+    world.until(|world| world.end(1).app.counters().streams_out == 3 * OPEN_MAX as u64);
     for (_, stream) in &streams {
         assert_eq!(connect_result(&mut world, 1, *stream), Some(Ok(())));
         assert_eq!(write(&mut world, 1, *stream, &[7; 100]), Ok(100));
@@ -368,9 +369,7 @@ fn stream_from_unadmitted_member_is_refused() {
     let mut world = World::pair();
     world.end(2).view.admits = false;
     let local = open(&mut world, 1, 2);
-    let mut received = Vec::new();
-    world.until(|world| read(world, 1, local, &mut received) == Err(StreamError::Refused));
-    assert_eq!(write(&mut world, 1, local, b"?"), Err(StreamError::Refused));
+    world.until(|world| connect_result(world, 1, local) == Some(Err(StreamError::Refused)));
     assert!(incoming(&mut world, 2).is_empty());
     assert_no_streams(&world);
 }
@@ -432,4 +431,56 @@ fn stream_flood_does_not_starve_other_peers() {
     world.until(|world| incoming(world, 1).iter().any(|(_, from)| *from == id(7)));
     let [_, opened] = world.end(1).app.parts.messages.count();
     assert!(opened <= STREAMS_TOTAL);
+}
+
+/// Lets member 1 use up its share of member 2's incoming streams with streams that only member 2 keeps.
+fn use_up_share(world: &mut World) {
+    for _ in 0..STREAMS_TOTAL.div_ceil(3) {
+        let (local, _) = open_and_accept(world, 1, 2);
+        reset(world, 1, local, 0);
+        stop(world, 1, local, 0);
+        world.end(1).app_events.clear();
+    }
+}
+
+#[test]
+fn stream_waits_until_its_recipient_has_capacity() {
+    let mut world = World::pair();
+    use_up_share(&mut world);
+
+    // The way back works repeatedly, and only once the application has released the slot too.
+    for turn in 0..2 {
+        let waiting = open(&mut world, 1, 2);
+        let (ended, _) = incoming(&mut world, 2)[turn];
+        let budget = &mut 0;
+        assert!(world.session(2).stream(ended, budget).hold());
+        world.session(2).stream(ended, budget).reset(0);
+        world.session(2).stream(ended, budget).stop(0);
+
+        world.run(RTT * 10);
+        assert_eq!(connect_result(&mut world, 1, waiting), None);
+
+        world.session(2).stream(ended, budget).release();
+        assert!(world.end(2).app.has_backlog(), "the node must take another turn");
+        world.session(2).wake();
+        world.until(|world| connect_result(world, 1, waiting) == Some(Ok(())));
+    }
+}
+
+#[test]
+fn waiting_stream_ends_with_its_timeout_or_its_link() {
+    let mut world = World::pair();
+    use_up_share(&mut world);
+    let waiting = |world: &mut World| world.end(2).app.parts.messages.incoming.waiting();
+
+    let short = world.session(1).open_stream(id(2), Topic::default(), RTT * 10);
+    let long = world.session(1).open_stream(id(2), Topic::default(), LONG * 10);
+    world.until(|world| waiting(world) == 2);
+    world.until(|world| waiting(world) == 1);
+    assert_eq!(connect_result(&mut world, 1, short), Some(Err(StreamError::Timeout)));
+
+    world.blackholed.insert(2);
+    world.until(|world| connect_result(world, 1, long) == Some(Err(StreamError::Lost)));
+    world.until(|world| waiting(world) == 0);
+    assert_no_streams(&world);
 }
