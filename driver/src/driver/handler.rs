@@ -147,8 +147,12 @@ impl HandlerPool {
         {
             self.resume(tasks, id);
         }
-        // That search is bounded, so it may have missed this source.
+
+        // That search is bounded, so it may have missed this source, and a topic that has become idle.
         self.resume_source(tasks, &source);
+        if let Some(other) = self.waiting.any_of(&source.0).cloned() {
+            self.resume_source(tasks, &other);
+        }
     }
 }
 
@@ -248,6 +252,22 @@ mod tests {
             pool.on_finished(&tasks, request(finished));
             assert!(is_running(&pool, next), "{next}");
         }
+    }
+
+    #[test]
+    fn stuck_topics_do_not_hide_a_job_for_a_topic_that_has_become_idle() {
+        let (tasks, _results) = Tasks::immediate();
+        let mut pool = pool(64);
+        for from in 0..=u8::MAX {
+            pool.start(&tasks, stuck(from.into(), "stuck", from));
+        }
+
+        pool.start(&tasks, stuck(1000, "", 1));
+        pool.start(&tasks, stuck(1001, "", 2));
+        assert!(is_running(&pool, 1000) && !is_running(&pool, 1001));
+
+        pool.on_finished(&tasks, request(1000));
+        assert!(is_running(&pool, 1001));
     }
 
     #[test]

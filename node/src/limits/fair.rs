@@ -250,17 +250,27 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     }
 }
 
+impl<G: Ord + Clone, T> RoundRobin<(G, MemberId), T> {
+    /// Returns a flow of `group` that has items.
+    pub fn any_of(&self, group: &G) -> Option<&(G, MemberId)> {
+        let (flow, _) = self.flows.range((group.clone(), MemberId([0; 32]))..).next()?;
+        (flow.0 == *group).then_some(flow)
+    }
+}
+
 /// A queue in which peers take turns, and so do the flows of each. With a single level, a flow would lose its turn
 /// whenever its peer is at a limit, and a peer could buy turns by inventing topics.
 #[derive(Debug)]
 pub(crate) struct PeerQueue<F, T> {
     turns: RoundRobin<MemberId, ()>,
     peers: BTreeMap<MemberId, RoundRobin<F, T>>,
+    /// The same queues, by flow.
+    by_flow: BTreeSet<(F, MemberId)>,
 }
 
 impl<F, T> Default for PeerQueue<F, T> {
     fn default() -> Self {
-        Self { turns: RoundRobin::default(), peers: BTreeMap::new() }
+        Self { turns: RoundRobin::default(), peers: BTreeMap::new(), by_flow: BTreeSet::new() }
     }
 }
 
@@ -273,7 +283,14 @@ impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
         self.peers.get(peer)?.first_of(flow)
     }
 
+    /// Returns a peer that has items in `flow`.
+    pub(crate) fn any_peer_of(&self, flow: &F) -> Option<MemberId> {
+        let (found, peer) = self.by_flow.range((flow.clone(), MemberId([0; 32]))..).next()?;
+        (found == flow).then_some(*peer)
+    }
+
     pub(crate) fn push(&mut self, peer: MemberId, flow: F, item: T) {
+        self.by_flow.insert((flow.clone(), peer));
         self.peers.entry(peer).or_default().push(flow, item);
         self.turns.push(peer, ());
     }
@@ -282,6 +299,9 @@ impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
         let Some(flows) = self.peers.get_mut(peer) else { return };
         flows.remove(flow, item);
 
+        if flows.first_of(flow).is_none() {
+            self.by_flow.remove(&(flow.clone(), *peer));
+        }
         if flows.is_empty() {
             self.peers.remove(peer);
             self.turns.remove(peer, ());

@@ -339,7 +339,7 @@ impl IncomingRequests {
 
             for size in Size::ALL {
                 while let Some(token) =
-                    self.intakes[size].next_waiting(source.1, |it| self.backlog.admits(it))
+                    self.intakes[size].next_waiting(&source, |it| self.backlog.admits(it))
                 {
                     self.resume(token, io);
                 }

@@ -87,17 +87,19 @@ impl Intake {
     }
 
     /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts. The search is
-    /// bounded, but always includes the peer that has `released` something.
+    /// bounded, but always includes the peer that has released something, and another that waits for its flow.
     pub(super) fn next_waiting(
         &mut self,
-        released: MemberId,
+        (flow, peer): &Source,
         is_ready: impl Fn(&Source) -> bool,
     ) -> Option<RequestToken> {
-        self.waiting.next_admitted(
-            released,
-            |peer| self.receiving.usage(peer) < self.receiving_per_peer,
-            |peer, flow| self.budget.admits(flow, peer) && is_ready(&(flow.clone(), *peer)),
-        )
+        let admits_peer = |peer: &MemberId| self.receiving.usage(peer) < self.receiving_per_peer;
+        let admits_flow = |peer: &MemberId, flow: &Flow| {
+            self.budget.admits(flow, peer) && is_ready(&(flow.clone(), *peer))
+        };
+
+        let mut released = [Some(*peer), self.waiting.any_peer_of(flow)].into_iter().flatten();
+        released.find_map(|peer| self.waiting.next_admitted(peer, admits_peer, admits_flow))
     }
 }
 
@@ -119,7 +121,7 @@ mod tests {
     }
 
     fn next(intake: &mut Intake) -> Option<u64> {
-        intake.next_waiting(MemberId([9; 32]), |_| true).map(|token| token.0)
+        intake.next_waiting(&source(9, 0), |_| true).map(|token| token.0)
     }
 
     #[test]
@@ -132,6 +134,21 @@ mod tests {
 
         intake.end_receiving(MemberId([1; 32]), RequestToken(0), RECEIVING_LARGE_PER_PEER);
         assert_eq!(next(&mut intake), Some(1));
+    }
+
+    #[test]
+    fn blocked_peers_do_not_hide_a_request_for_a_topic_that_has_become_idle() {
+        let mut intake = Intake::new(Size::Small);
+        for peer in 0..200 {
+            intake.enqueue(source(peer, 1), RequestToken(peer.into()));
+        }
+        intake.enqueue(source(200, 2), RequestToken(200));
+
+        let idle = source(201, 2);
+        assert_eq!(
+            intake.next_waiting(&idle, |(flow, _)| *flow == idle.0),
+            Some(RequestToken(200))
+        );
     }
 
     #[test]
