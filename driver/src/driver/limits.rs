@@ -32,8 +32,9 @@ pub struct Limits {
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests handled concurrently (at least one). Further ones wait. One sender gets at most a
-    /// third, and one topic half plus one per sender, which leaves capacity for others. Defaults to 8192.
+    /// Maximum number of requests handled concurrently (at least one). Further ones wait. A topic gets half, and one
+    /// sender a third for each topic. Beyond that, each sender gets one handler per topic, until only a sixteenth is left
+    /// for topics that have none. Defaults to 8192.
     pub handlers: usize,
     /// Timeout for handling a request. Defaults to 30 s.
     pub handler_timeout: Duration,
