@@ -20,6 +20,8 @@ const VOTERS: usize = 7;
 const VOTERS_MIN: usize = 3;
 /// Minimum interval between votes triggered by peers.
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between votes while the local clock is found wrong, so that the problem ends soon after its cause.
+const WRONG_VOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
 /// respond, or there are too few voters.
 const ATTEMPTS: u8 = 3;
@@ -154,7 +156,6 @@ impl ClockCheck {
         }
 
         self.until = None;
-        self.next = now + VOTE_INTERVAL;
 
         let ahead =
             if has_quorum { majority_offset(&mut self.offsets, max_clock_skew) } else { None };
@@ -163,6 +164,8 @@ impl ClockCheck {
         if has_quorum {
             self.is_reported = is_wrong;
         }
+
+        self.next = now + if self.is_reported { WRONG_VOTE_INTERVAL } else { VOTE_INTERVAL };
 
         let renew = self.has_jumped && !is_wrong;
         self.has_jumped = false;
