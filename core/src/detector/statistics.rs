@@ -49,16 +49,26 @@ pub struct RecentPings {
     /// One bit per ping, set if it was missed. The lowest bit is the latest ping.
     misses: u32,
     sent: u32,
+    is_lossy: bool,
 }
 
 impl RecentPings {
     /// Number of pings that are remembered.
     pub const LEN: u32 = 20;
 
+    /// Misses that make a member lossy. At 2 % loss in each direction, that happens in one of 10,000 windows.
+    pub const LOSSY_MISSES: u32 = 6;
+
     /// Records the outcome of a ping.
     pub fn add(&mut self, is_missed: bool) {
         self.misses = ((self.misses << 1) | u32::from(is_missed)) & ((1 << Self::LEN) - 1);
         self.sent = (self.sent + 1).min(Self::LEN);
+        self.is_lossy = self.missed() >= Self::LOSSY_MISSES || (self.is_lossy && self.missed() > 1);
+    }
+
+    /// Returns `true` from [`RecentPings::LOSSY_MISSES`] misses until at most one is left.
+    pub fn is_lossy(&self) -> bool {
+        self.is_lossy
     }
 
     /// Returns the number of remembered pings.

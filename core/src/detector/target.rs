@@ -46,6 +46,8 @@ pub(super) struct Target {
 
     round_trip: RoundTrip,
     recent: RecentPings,
+    /// Whether the pending or next ping only measures the loss, so that a miss starts no volley.
+    is_sample: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +120,7 @@ impl Target {
             silence: None,
             round_trip: RoundTrip::default(),
             recent: RecentPings::default(),
+            is_sample: false,
         }
     }
 
@@ -156,6 +159,7 @@ impl Target {
 
     /// Brings the next ping forward to `at`, unless a response is awaited.
     pub(super) fn ping_by(&mut self, at: Mono) {
+        self.is_sample = false;
         if self.stage == Stage::Waiting {
             self.deadline = self.deadline.min(at);
         }
@@ -207,10 +211,18 @@ impl Target {
     fn poll_responsive(&mut self, params: &Params, now: Now) -> Due {
         if self.stage == Stage::Pinged {
             self.record_ping(true, params);
-            self.silence = Some(Silence { since: now.mono, misses: 1, is_probed: false });
             self.stage = Stage::Waiting;
+            if core::mem::take(&mut self.is_sample) {
+                self.deadline = self.turn;
+                return Due::Nothing;
+            }
+
+            self.silence = Some(Silence { since: now.mono, misses: 1, is_probed: false });
             return Due::Miss;
         }
+
+        // A monitor that wakes late must not spend its turn on a sample.
+        self.is_sample &= now.mono < self.turn;
 
         if self.deadline == self.turn {
             self.turns = self.turns.wrapping_add(1);
@@ -250,6 +262,7 @@ impl Target {
         self.turn = self.next_turn(params, now);
         self.stage = Stage::Waiting;
         self.deadline = self.turn;
+        self.is_sample = false;
     }
 
     /// Returns the time allowed for a response. It follows the member's round trips up to Δ/2, so a member
@@ -313,16 +326,29 @@ impl Target {
             return;
         }
 
-        if self.silence.take().is_none() {
-            self.record_ping(false, params);
-        }
+        let is_timely = self.silence.take().is_none();
         self.await_turn(params, now);
+        if is_timely {
+            self.record_ping(false, params);
+            self.plan_sample(params, now.mono);
+        }
+    }
+
+    /// Pings a lossy member again soon, because its loss may have ended. Turns alone would take minutes to show that.
+    /// A sample must be over before the next turn.
+    fn plan_sample(&mut self, params: &Params, now: Mono) {
+        let at = now + params.ping_period;
+        if self.recent.is_lossy() && params.slowdown == 1 && at + self.timeout(params) < self.turn {
+            self.is_sample = true;
+            self.deadline = at;
+        }
     }
 
     pub(super) fn on_link_up(&mut self, now: Mono) {
         self.silence = None;
         self.stage = Stage::Waiting;
         self.deadline = now;
+        self.is_sample = false;
     }
 
     // ---- statistics ----
