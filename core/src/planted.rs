@@ -20,6 +20,8 @@ macro_rules! planted {
 
 /// Records that this point is reached. A no-op in normal builds.
 #[cfg(not(ifrit_bug))]
+#[doc(hidden)]
+#[macro_export]
 macro_rules! mark {
     ($mark:ident) => {
         ()
@@ -41,6 +43,8 @@ macro_rules! planted {
 }
 
 #[cfg(ifrit_bug)]
+#[doc(hidden)]
+#[macro_export]
 macro_rules! mark {
     ($mark:ident) => {
         $crate::planted::reached(stringify!($mark))
@@ -73,7 +77,8 @@ mod on {
         PLANTED.read().expect("never poisoned").as_deref() == Some(bug)
     }
 
-    pub(crate) fn reached(mark: &'static str) {
+    /// Records that `mark` was reached.
+    pub fn reached(mark: &'static str) {
         REACHED.lock().expect("never poisoned").insert(mark);
     }
 

@@ -33,4 +33,7 @@ pub enum LinkError {
     /// The local member is leaving, so it opens no more links.
     #[error("this member is leaving")]
     Leaving,
+    /// The peer has refused the connection, and claims to have a link to another process with the local identity.
+    #[error("it says that it is already linked to this member")]
+    Duplicate,
 }
