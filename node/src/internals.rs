@@ -21,6 +21,6 @@ pub use crate::{
     types::{
         addr::{canonical, host_of, own_addrs},
         tags::{escaped, is_unprintable},
-        text::{format_duration, some_of},
+        text::{format_duration, format_offset, some_of},
     },
 };

@@ -262,7 +262,13 @@ mod tests {
         let resolved = Event::Resolved { problem: ProblemKind::NoLink, member: Some(member(1)) };
         let pairs = [
             [Event::Left { member: member(1) }, Event::Up { member: member(1) }],
-            [Event::Problem(Problem::NoLink { member: member(1) }), resolved],
+            [
+                Event::Problem(Problem::NoLink {
+                    member: member(1),
+                    reason: ifrit_core::LinkError::TimedOut,
+                }),
+                resolved,
+            ],
         ];
 
         for (pair, count) in pairs.iter().flat_map(|pair| [(pair, 19), (pair, 20)]) {

@@ -170,6 +170,11 @@ pub(super) fn dial_error(error: &ConnectionError) -> LinkError {
         ConnectionError::ConnectionClosed(close) if is_alert(close.error_code) => {
             LinkError::Authentication
         }
+        ConnectionError::ApplicationClosed(close)
+            if close.error_code == CloseReason::Duplicate.code() =>
+        {
+            LinkError::Duplicate
+        }
         _ => LinkError::Refused,
     }
 }

@@ -1,6 +1,10 @@
 //! Lasting faults.
 
-use super::{member::Member, text::format_duration};
+use super::{
+    member::Member,
+    text::{format_duration, format_offset},
+};
+use ifrit_core::LinkError;
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
@@ -33,6 +37,14 @@ pub enum Problem {
         /// ahead.
         behind_ms: i64,
     },
+    /// Several peers refuse this member's connections, and claim to be linked to it already. If they are right,
+    /// another process has the same identity.
+    ///
+    /// Ends like [`Problem::NoLink`].
+    DuplicateIdentity {
+        /// Number of peers that make the claim.
+        peers: u32,
+    },
     /// The operating system refuses to send this member's datagrams.
     ///
     /// Ends 20 s after the last failure.
@@ -61,7 +73,8 @@ pub enum Problem {
     },
     /// A live member misses many of this member's pings. If it is the local member, most peers do.
     ///
-    /// Ends when at most one of the latest pings was missed, or when there will be no more pings:
+    /// Ends when at most one of the latest pings was missed, which takes less than 30 s with the preset `lan`, or when
+    /// there will be no more pings:
     /// other members have taken over the monitoring, or no peer is left.
     Lossy {
         /// The member.
@@ -72,12 +85,14 @@ pub enum Problem {
         is_local: bool,
     },
     /// A live member answers probes, but every connection to it fails. Requests to it fail, and its
-    /// values may not arrive. The usual cause is an MTU that is too small for QUIC.
+    /// values may not arrive.
     ///
     /// Ends with the next link, or two minutes after the last attempt to connect.
     NoLink {
         /// The member.
         member: Member,
+        /// The reason that the last dial failed. A timeout suggests an MTU that is too small for QUIC.
+        reason: LinkError,
     },
     /// A live member does not answer this member's probes directly, but through a relay. Requests
     /// to it may fail.
@@ -113,6 +128,17 @@ pub enum Problem {
     CaRefused {
         /// The CA's reason.
         reason: String,
+    },
+    /// The CA's clock differs from the local one by more than the network's max clock skew, and the peers have not
+    /// found the local one wrong.
+    ///
+    /// Ends with the first check-in at which the clocks agree, or when [`Problem::ClockWrong`] begins.
+    CaClockWrong {
+        /// Milliseconds by which the CA's clock is ahead; negative if it is behind.
+        ahead_ms: i64,
+        /// Whether this member has a link to a peer, which would have disputed its clock. Otherwise either clock
+        /// may be the wrong one.
+        has_peers: bool,
     },
     /// An attempt to renew the certificate has failed. The member keeps retrying.
     ///
@@ -153,10 +179,12 @@ impl Problem {
     pub fn member(&self) -> Option<&Member> {
         match self {
             Self::Lossy { member, .. }
-            | Self::NoLink { member }
+            | Self::NoLink { member, .. }
             | Self::Unreachable { member }
             | Self::ValuesMissing { member } => Some(member),
             Self::ClockWrong { .. }
+            | Self::DuplicateIdentity { .. }
+            | Self::CaClockWrong { .. }
             | Self::SendFailed { .. }
             | Self::Overloaded { .. }
             | Self::SaveFailed { .. }
@@ -192,10 +220,26 @@ impl fmt::Display for Problem {
                  host's network for packet loss",
                 name(member)
             ),
-            Self::NoLink { member } => write!(
+            Self::NoLink { member, reason } => write!(
                 f,
-                "{} answers probes, which are small, but connections to it fail: {MTU_ADVICE}",
-                name(member)
+                "{} answers probes, which are small, but connections to it fail: {}",
+                name(member),
+                explain_dial_error(*reason)
+            ),
+            Self::DuplicateIdentity { peers } => write!(
+                f,
+                "this member is refused by {peers} of its peers, which say that they are already linked to it: if this \
+                 machine or its directory is a copy, stop it, empty the directory and enrol it anew"
+            ),
+            Self::CaClockWrong { ahead_ms, has_peers: true } => write!(
+                f,
+                "the CA's clock is {} this machine's, which its peers have not disputed: synchronise the CA's (NTP)",
+                format_offset(*ahead_ms)
+            ),
+            Self::CaClockWrong { ahead_ms, has_peers: false } => write!(
+                f,
+                "the CA's clock is {} this machine's: synchronise the one that is wrong (NTP)",
+                format_offset(*ahead_ms)
             ),
             Self::ValuesMissing { member } => {
                 write!(
@@ -289,6 +333,8 @@ impl ProblemKind {
     pub(super) fn resolution(self) -> &'static str {
         match self {
             Self::ClockWrong => "this machine's clock agrees with its peers again",
+            Self::DuplicateIdentity => "peers no longer refuse this member as a duplicate",
+            Self::CaClockWrong => "the CA's clock is no longer suspected",
             Self::SendFailed => "datagrams no longer fail to be sent",
             Self::Overloaded => "this member runs at full speed again",
             Self::SaveFailed => "state saved after earlier failures",
@@ -308,6 +354,12 @@ impl ProblemKind {
 
 /// QUIC needs 1,200 bytes of UDP payload, to which IPv6 and UDP add 48.
 pub(super) const MTU_ADVICE: &str = "check that the MTU is at least 1,248 bytes on the whole path";
+
+/// Returns the reason for failed dials to a member that answers probes. Only silence suggests that large packets
+/// are lost.
+pub(super) fn explain_dial_error(error: LinkError) -> String {
+    if error == LinkError::TimedOut { MTU_ADVICE.to_owned() } else { error.to_string() }
+}
 
 fn join(addrs: &[SocketAddr]) -> String {
     Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(", ")

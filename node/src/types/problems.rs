@@ -12,14 +12,13 @@ use super::{
     problem::{Problem, ProblemKind},
 };
 use ifrit_core::{
-    MemberId, Mono,
+    LinkError, MemberId, Mono,
     view::{Reachability, RecentPings, State, View},
 };
 use std::collections::BTreeMap;
 
-/// Missed pings among the last 20 that make a member lossy. At 2 % loss in each direction, that
-/// happens in one of 10,000 windows.
-const LOSSY_MISSES: u32 = 6;
+/// The share of missed pings up to which a loss has ended.
+const CLEAR_PERCENT: u32 = 10;
 /// Failed dials that show that connections are blocked. A single one may have raced with a restart.
 const BLOCKED_DIALS: u32 = 2;
 
@@ -65,6 +64,8 @@ impl Problems {
     /// Finds the problems that the view shows to have begun or ended, and returns their events. Takes time
     /// in proportion to the monitored members and the open problems.
     pub fn review(&mut self, view: &View<'_>, now: Mono) -> Vec<Event> {
+        let duplicate = find_duplicate(view);
+        let is_duplicate = duplicate.is_some();
         let mut events = Vec::new();
 
         self.open.retain(|(problem, id), open| {
@@ -74,7 +75,7 @@ impl Problems {
                 return false;
             }
 
-            let has_ended = has_ended(open, id.unwrap_or_else(|| view.me()), view);
+            let has_ended = has_ended(open, id.unwrap_or_else(|| view.me()), view, is_duplicate);
             if has_ended {
                 let member = id.map(|id| Member::in_view(id, view, State::Live));
                 events.push(Event::Resolved { problem: *problem, member });
@@ -82,7 +83,8 @@ impl Problems {
             !has_ended
         });
 
-        for problem in self.find_lossy(view).into_iter().chain(find_blocked(view)) {
+        let blocked = duplicate.into_iter().chain(find_blocked(view, is_duplicate));
+        for problem in self.find_lossy(view).into_iter().chain(blocked) {
             let is_new = self.record(&problem, now);
             if is_new {
                 events.push(problem.into());
@@ -94,7 +96,7 @@ impl Problems {
     /// Returns the monitored members that miss many pings, or the local member if most of them do.
     fn find_lossy(&self, view: &View<'_>) -> Vec<Problem> {
         let pings = pings_of_live_members(view);
-        let lossy = pings.iter().filter(|(_, pings)| is_lossy(pings));
+        let lossy = pings.iter().filter(|(_, pings)| pings.is_lossy());
         let problem = |id: MemberId, pings: &RecentPings| Problem::Lossy {
             member: Member::in_view(id, view, State::Live),
             loss_percent: pings.loss_percent().unwrap_or_default(),
@@ -103,7 +105,10 @@ impl Problems {
 
         // All peers are pinged equally often. If the loss is local, the others have therefore
         // missed about half as many pings by the time the first one counts as lossy.
-        let losing = pings.iter().filter(|(_, pings)| pings.missed() >= LOSSY_MISSES / 2).count();
+        let losing = pings
+            .iter()
+            .filter(|(_, pings)| pings.missed() >= RecentPings::LOSSY_MISSES / 2)
+            .count();
         let is_local = (losing >= 2 && 2 * losing > pings.len())
             || self.open.contains_key(&(ProblemKind::Lossy, Some(view.me())));
 
@@ -121,23 +126,43 @@ fn pings_of_live_members(view: &View<'_>) -> Vec<(MemberId, RecentPings)> {
 }
 
 /// Returns the live members to which connections fail. Those that stay accused are no longer monitored.
-fn find_blocked(view: &View<'_>) -> Vec<Problem> {
-    let blocked = view.blocked().filter(|id| is_blocked(&view.reachability(id)));
+fn find_blocked(view: &View<'_>, is_duplicate: bool) -> Vec<Problem> {
+    let blocked = view.blocked().filter(|id| is_unexplained(&view.reachability(id), is_duplicate));
     let members = blocked.map(|id| Member::in_view(id, view, State::Expired));
     members
         .filter(|member| member.state.is_live())
-        .map(|member| Problem::NoLink { member })
+        .map(|member| Problem::NoLink {
+            reason: dial_error(&view.reachability(&member.id)),
+            member,
+        })
         .collect()
 }
 
-pub(super) fn is_lossy(pings: &RecentPings) -> bool {
-    pings.missed() >= LOSSY_MISSES
+/// Returns the problem if two peers refuse this member as a duplicate, or its only peer does.
+fn find_duplicate(view: &View<'_>) -> Option<Problem> {
+    let peers = view.blocked().filter(|id| claims_duplicate(&view.reachability(id))).count();
+    let quorum = if view.live() > 2 { 2 } else { 1 };
+    (peers >= quorum).then_some(Problem::DuplicateIdentity { peers: peers as u32 })
 }
 
-/// Returns `true` if the pings show that the loss has ended. Half a window suffices, because the
-/// pings are forgotten whenever a member is not monitored.
+fn claims_duplicate(reachability: &Reachability) -> bool {
+    is_blocked(reachability) && reachability.dial_error == Some(LinkError::Duplicate)
+}
+
+/// Returns `true` if connections to a member fail, and the local member's identity does not explain that.
+fn is_unexplained(reachability: &Reachability, is_duplicate: bool) -> bool {
+    is_blocked(reachability) && !(is_duplicate && claims_duplicate(reachability))
+}
+
+/// Returns the reason that the last dial to a blocked member failed.
+pub(super) fn dial_error(reachability: &Reachability) -> LinkError {
+    reachability.dial_error.unwrap_or(LinkError::TimedOut)
+}
+
+/// Returns `true` if the pings show that the loss has ended. The window may be short, because the pings are
+/// forgotten whenever a member is not monitored.
 fn is_clear(pings: &RecentPings) -> bool {
-    pings.missed() <= 1 && pings.sent() >= RecentPings::LEN / 2
+    !pings.is_lossy() && pings.loss_percent().is_some_and(|percent| percent <= CLEAR_PERCENT)
 }
 
 pub(super) fn is_blocked(reachability: &Reachability) -> bool {
@@ -145,7 +170,7 @@ pub(super) fn is_blocked(reachability: &Reachability) -> bool {
 }
 
 /// Returns `true` if the view shows that a problem with `member` has ended.
-fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
+fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate: bool) -> bool {
     let reachability = view.reachability(&member);
     match open.problem.kind() {
         ProblemKind::ClockWrong => !view.is_clock_wrong(),
@@ -155,7 +180,8 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
         ProblemKind::Lossy if member == view.me() => {
             let pings = pings_of_live_members(view);
             let clear = pings.iter().filter(|(_, pings)| is_clear(pings)).count();
-            clear > 0 && 2 * clear >= pings.len()
+            let is_any_lossy = pings.iter().any(|(_, pings)| pings.is_lossy());
+            clear > 0 && (!is_any_lossy || 2 * clear >= pings.len())
         }
         ProblemKind::Lossy => {
             // Others have taken over as its monitors, so there will be no more pings.
@@ -163,7 +189,9 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
                 && !view.monitored().any(|peer| peer.id == member);
             is_clear(&reachability.pings) || is_handed_over
         }
-        ProblemKind::NoLink => !is_blocked(&reachability),
+        ProblemKind::DuplicateIdentity => !is_duplicate,
+        ProblemKind::NoLink => !is_unexplained(&reachability, is_duplicate),
+        ProblemKind::CaClockWrong => view.is_clock_wrong(),
         ProblemKind::Unreachable => reachability.relay.is_none(),
         ProblemKind::ValuesMissing => !view.has_overdue_values(&member),
         ProblemKind::SeedsUnreachable => view.is_ready() || view.links().next().is_some(),

@@ -1,12 +1,12 @@
 //! Explains one member's state in words. `ifrit explain`, recordings and the simulator all use this.
 
 use super::{
-    problem::MTU_ADVICE,
-    problems::{is_blocked, is_lossy},
+    problem::{MTU_ADVICE, explain_dial_error},
+    problems::{dial_error, is_blocked},
     text::{format_duration, some_of},
 };
 use ifrit_core::{
-    LinkError, MemberId, Mono, Notification,
+    MemberId, Mono, Notification,
     view::{MemberView, State, View},
 };
 use serde::{Deserialize, Serialize};
@@ -196,7 +196,7 @@ impl Writer<'_> {
             format!("{observer} reaches it only through {}", (self.name)(&relay))
         } else if is_blocked(&reachability) {
             format!("{observer} cannot connect to it")
-        } else if is_lossy(&reachability.pings) {
+        } else if reachability.pings.is_lossy() {
             let percent = reachability.pings.loss_percent()?;
             format!("{percent} % of the pings from {observer} go unanswered")
         } else if self.view.has_overdue_values(&self.id) {
@@ -281,11 +281,7 @@ impl Writer<'_> {
             ));
         }
         if is_blocked(&reachability) {
-            // Only silence suggests that large packets are lost.
-            let reason = match reachability.dial_error {
-                None | Some(LinkError::TimedOut) => MTU_ADVICE.to_owned(),
-                Some(error) => error.to_string(),
-            };
+            let reason = explain_dial_error(dial_error(&reachability));
             findings.push(format!(
                 "it answers probes, which are small, but {} dials have failed: {reason}",
                 reachability.blocked_dials

@@ -25,3 +25,9 @@ pub fn some_of(names: &[String]) -> String {
         _ => names.join(", "),
     }
 }
+
+/// Formats the offset of one clock from another, such as `2 h ahead of`.
+pub fn format_offset(ahead_ms: i64) -> String {
+    let span = format_duration(Duration::from_millis(ahead_ms.unsigned_abs()));
+    format!("{span} {}", if ahead_ms > 0 { "ahead of" } else { "behind" })
+}

@@ -65,6 +65,25 @@ fn packet_loss_is_reported_until_it_ends() {
 }
 
 #[test]
+fn r5_packet_loss_is_no_longer_reported_30_s_after_its_end() {
+    let mut net = Network::new(1);
+    let members = net.start(12, member);
+    let warning = |net: &mut Network| {
+        members.iter().filter(|member| is_open(net, member, ProblemKind::Lossy)).count()
+    };
+
+    for _ in 0..2 {
+        net.set_loss(0.35);
+        net.run_for(Duration::from_secs(120));
+        assert!(warning(&mut net) > 0);
+
+        net.set_loss(0.0);
+        net.run_for(Duration::from_secs(30));
+        assert_eq!(warning(&mut net), 0);
+    }
+}
+
+#[test]
 fn local_packet_loss_ends_with_the_last_peer() {
     let mut net = Network::new(1);
     let members = net.start(5, member);
