@@ -76,11 +76,13 @@ fn layers_depend_only_on_lower_layers() {
 #[test]
 fn default_features_link_no_database_or_metrics() {
     let links = |package, features, name| tree(package, features).iter().any(|line| line == name);
-    for package in ["ifrit-node", "ifrit-tokio", "ifrit-smol", "ifrit-sim"] {
+    for package in ["ifrit-node", "ifrit-tokio", "ifrit-smol"] {
         for name in ["redb", "prometheus-client"] {
             assert!(!links(package, "", name), "{package} links {name}");
         }
     }
+    // The simulator is only a dependency of tests, and runs the real CA.
+    assert!(!links("ifrit-sim", "", "prometheus-client"));
     assert!(!links("ifrit-driver", "driver", "redb"), "the driver must not link the CA");
     assert!(
         links("ifrit-smol", "ca", "redb") && !links("ifrit-smol", "ca", "tokio"),
