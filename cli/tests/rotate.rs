@@ -69,7 +69,7 @@ fn r14_root_can_be_rotated_without_downtime() {
         (Some(true), 64)
     );
     world
-        .run(&["ca", "rotate", "--dir", &ca.dir])
+        .run(&["ca", "rotate", "--dir", &ca.dir, "--overlap", "30d"])
         .expect_code(2)
         .expect_stderr(&["rotated recently", "the next rotation must wait for "]);
     for agent in [&a, &b] {
@@ -124,4 +124,15 @@ fn r14_open_network_cannot_be_rotated() {
     let dir = dir.to_str().unwrap();
     world.ok(&["ca", "init", "--open", "--dir", dir]);
     world.run(&["ca", "rotate", "--dir", dir]).expect_code(2).expect_stderr(&["open network"]);
+}
+
+#[test]
+fn key_is_not_replaced_without_an_overlap() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    let root = || std::fs::read(world.path("ca/root.pem")).unwrap();
+
+    let before = root();
+    world.run(&["ca", "rotate", "--dir", &ca.dir]).expect_code(2).expect_stderr(&["--overlap"]);
+    assert_eq!(root(), before);
 }

@@ -34,15 +34,14 @@ and forward it to their peers.
 With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
 apply the change without a restart. No other parameter can change.
 
-Otherwise, the old key signs a new one and is deleted. Agents renew their certificates during the first half \
-of the overlap, and a member that is offline throughout renews when it returns. The key cannot be replaced \
+With --overlap, the old key signs a new one and is deleted. That cannot be undone. Agents renew their certificates during the first half \
+of the overlap, and a member that is offline throughout renews when it returns. This also replaces a root that has expired. The key cannot be replaced \
 again until 20 minutes after the overlap ends.")]
 pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
-    /// Replace the key, and accept certificates from both keys for this long [default: 30d, unless
-    /// only parameters change]
+    /// Replace the key, and accept certificates from both keys for this long. 30d suits most networks.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
     /// Deployment environment. Also resets the patience to the preset's default. [default: unchanged]
@@ -62,8 +61,6 @@ pub(crate) struct RotateArgs {
     pub(crate) out: Option<PathBuf>,
 }
 
-const DEFAULT_OVERLAP: Duration = Duration::from_secs(30 * 86_400);
-
 pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     if !args.dir.join(DATABASE_FILE).exists() && args.dir.join(ROOT_FILE).exists() {
         return Err(bad_input(format!(
@@ -79,12 +76,15 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     }
 
     let change = ParamsChange { preset: args.preset.map(Into::into), patience: args.patience };
-    // An overlap replaces the key, which is the default unless a parameter changes.
-    let default_overlap = (change == ParamsChange::default()).then_some(DEFAULT_OVERLAP);
-    let overlap = args.overlap.or(default_overlap);
+    if args.overlap.is_none() && change == ParamsChange::default() {
+        return Err(bad_input(
+            "nothing to change: pass --overlap 30d to replace the CA's key, which cannot be undone, or --patience or \
+             --preset to change the timing",
+        ));
+    }
 
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let request = Request::Rotate { overlap_ms: overlap.map(to_ms), change };
+    let request = Request::Rotate { overlap_ms: args.overlap.map(to_ms), change };
     let Response::Rotated { fingerprint, until_ms, patience_ms, list } = call(&args.dir, &request)?
     else {
         return unexpected();
