@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 /// The directories of the packaged systemd units, which the tools use by default.
 pub(crate) const AGENT_DIR: &str = "/var/lib/ifrit";
 pub(crate) const CA_DIR: &str = "/var/lib/ifrit-ca";
+/// The settings of the packaged agent.
+pub(crate) const AGENT_CONFIG: &str = "/etc/ifrit/agent.toml";
 
 /// Selects the running agent to query.
 #[derive(Debug, Args)]

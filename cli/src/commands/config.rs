@@ -1,5 +1,6 @@
 //! `ifrit config show`.
 
+use super::args::{AGENT_CONFIG, AGENT_DIR};
 use crate::{
     output::{BOLD, DIM, Out, columns, error::bad_input, paint, parameters},
     settings::{DEFAULT, Flags, Loaded, Settings, agent::AgentSettings, as_toml},
@@ -8,6 +9,7 @@ use clap::{Args, Subcommand};
 use ifrit_core::params::NetworkParams;
 use ifrit_driver::store::load_identity;
 use serde_json::{Value, json};
+use std::path::Path;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
@@ -22,7 +24,8 @@ Examples:
   ifrit config show --dir node1 --effective        include the network parameters
   ifrit config show --config ifrit.toml --json | jq .settings.listen
 
-Shows the settings that an agent would use if started now with the same flags and environment. For the \
+Shows the settings that an agent would use if started now with the same flags and environment. Without \
+--dir and --config, these are the settings of the packaged agent, if /etc/ifrit/agent.toml exists. For the \
 settings of a running agent, use `GET /v1/agent`.")]
 pub(crate) struct ConfigShowArgs {
     /// Also print the network parameters and derived values. Requires an enrolled directory.
@@ -34,7 +37,12 @@ pub(crate) struct ConfigShowArgs {
 
 /// Prints the settings that an agent would use if started now.
 pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
-    let loaded = Loaded::load(&args.settings)?;
+    let is_packaged = args.settings.names_no_file() && Path::new(AGENT_CONFIG).exists();
+    let packaged = is_packaged.then_some(Path::new(AGENT_CONFIG));
+    let mut loaded = Loaded::load_with_default(&args.settings, packaged)?;
+    if is_packaged {
+        loaded.settings.dir = Some(AGENT_DIR.into());
+    }
     loaded.warn_about_misspelt_variables();
 
     let network = if args.effective { Some(network(&loaded.settings)?) } else { None };

@@ -7,7 +7,7 @@ use super::{
 use crate::output::error::bad_input;
 use anyhow::Context;
 use clap::ArgMatches;
-use ifrit_driver::store::{check_trusted, read_trusted};
+use ifrit_driver::host::{check_trusted, read_trusted};
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 use toml::de::{DeTable, Error};
 
@@ -37,10 +37,13 @@ pub(super) struct File<S> {
 
 impl<S: Settings> File<S> {
     /// Reads the file given by `--config`, or `ifrit.toml` in the directory if it exists.
-    pub(super) fn find(given: &ArgMatches) -> anyhow::Result<Option<Self>> {
-        let named = given.get_one::<PathBuf>("config");
+    pub(super) fn find(
+        given: &ArgMatches,
+        default: Option<&std::path::Path>,
+    ) -> anyhow::Result<Option<Self>> {
+        let named = given.get_one::<PathBuf>("config").map(PathBuf::as_path).or(default);
         let default_path = || Some(given.get_one::<PathBuf>("dir")?.join(FILE_NAME));
-        let Some(path) = named.cloned().or_else(default_path) else { return Ok(None) };
+        let Some(path) = named.map(PathBuf::from).or_else(default_path) else { return Ok(None) };
 
         if named.is_none()
             && path.exists()

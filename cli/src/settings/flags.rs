@@ -62,6 +62,13 @@ pub(crate) struct Flags<S> {
     settings: PhantomData<S>,
 }
 
+impl<S> Flags<S> {
+    /// Returns `true` if neither `--config` nor `--dir` says where the settings are.
+    pub(crate) fn names_no_file(&self) -> bool {
+        ["config", "dir"].iter().all(|key| self.given.get_one::<PathBuf>(key).is_none())
+    }
+}
+
 impl<S> fmt::Debug for Flags<S> {
     /// Omits the values, which may contain an invite.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

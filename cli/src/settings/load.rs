@@ -27,7 +27,15 @@ pub(crate) struct Loaded<S> {
 impl<S: Settings> Loaded<S> {
     /// Reads the config file, then applies environment variables and flags on top.
     pub(crate) fn load(flags: &Flags<S>) -> anyhow::Result<Self> {
-        let file = File::<S>::find(&flags.given)?;
+        Self::load_with_default(flags, None)
+    }
+
+    /// Like [`Loaded::load`], with a default for `--config`.
+    pub(crate) fn load_with_default(
+        flags: &Flags<S>,
+        config: Option<&std::path::Path>,
+    ) -> anyhow::Result<Self> {
+        let file = File::<S>::find(&flags.given, config)?;
         let (mut settings, path, lines) = match file {
             Some(File { settings, path, lines }) => (settings, Some(path), lines),
             None => (S::default(), None, BTreeMap::new()),
