@@ -14,7 +14,6 @@ use crate::{
     output::hex,
     settings::agent::AgentSettings,
 };
-use anyhow::Context;
 use data_encoding::HEXLOWER;
 use domain::{
     base::{
@@ -96,7 +95,8 @@ impl Dns {
 
         // With port 0, UDP must use the port that the kernel has chosen for TCP.
         let addr = tcp.local_addr()?;
-        let udp = UdpSocket::bind(addr).await.with_context(|| cannot_listen(addr, "--dns"))?;
+        let udp =
+            UdpSocket::bind(addr).await.map_err(|error| cannot_listen(error, addr, "--dns"))?;
         let udp_state = UdpSocketState::new((&udp).into())?;
         Ok(Self { udp, udp_state, tcp })
     }

@@ -1,7 +1,6 @@
 //! Accepts connections and serves a router, with every resource bounded.
 
 use super::ApiError;
-use anyhow::Context as _;
 use axum::{
     Router,
     http::{
@@ -132,13 +131,19 @@ impl Listener for UnixListener {
 
 /// Listens at `addr`, the value of the flag `option`.
 pub(crate) async fn bind(addr: SocketAddr, option: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(addr).await.with_context(|| cannot_listen(addr, option))
+    TcpListener::bind(addr).await.map_err(|error| cannot_listen(error, addr, option))
 }
 
-pub(crate) fn cannot_listen(addr: SocketAddr, option: &str) -> String {
-    format!(
-        "cannot listen on {addr} for {option}: if another program uses it, choose another address"
-    )
+pub(crate) fn cannot_listen(error: io::Error, addr: SocketAddr, option: &str) -> anyhow::Error {
+    let advice = match error.kind() {
+        io::ErrorKind::AddrInUse => ": another program uses it, so choose another address",
+        io::ErrorKind::AddrNotAvailable => ": choose an address of this machine",
+        io::ErrorKind::PermissionDenied if addr.port() < 1024 => {
+            ": a port below 1024 needs CAP_NET_BIND_SERVICE, and in the systemd unit also PrivateUsers=no"
+        }
+        _ => "",
+    };
+    anyhow::Error::new(error).context(format!("cannot listen on {addr} for {option}{advice}"))
 }
 
 /// Runs `converse` for each of at most `limit` connections, until dropped.
