@@ -85,6 +85,12 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
             args.uses,
             args.dir.display()
         );
+        if !args.grant.grant().ephemeral {
+            eprintln!(
+                "hint: if these machines are replaced often, add --ephemeral; otherwise every member remembers each one \
+                 until its certificate expires"
+            );
+        }
     }
 
     // Print only the invite, so that scripts can capture it.
