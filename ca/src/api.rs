@@ -4,16 +4,17 @@ use super::{
     Ca, Enrolled, Refusal,
     caller::{Applicant, Caller, Holder},
     presence::{Presence, Survey},
-    reach::{self, Target},
     tokens::{TokenError, Trust, Workload},
 };
 use ifrit_core::{
-    MemberId, Now, certificate::Certificate, crypto::PublicKey, internals::LISTS_ADVERTISED_MAX,
+    MemberId, Now, Wall, certificate::Certificate, crypto::PublicKey,
+    internals::LISTS_ADVERTISED_MAX,
 };
 use ifrit_driver::enrol::protocol::{
     Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
     EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest, TOKEN_PATH,
 };
+use ifrit_driver::host::Target;
 use ifrit_node::{
     CONTACTS_MAX, Contact, Contacts,
     internals::{KeyedRateLimiter, host_of, list_id, parse_base32},
@@ -160,7 +161,7 @@ impl HttpApi {
             return too_many();
         }
 
-        self.execute(now, source, request).unwrap_or_else(Response::from)
+        self.execute(now, source, request).unwrap_or_else(|refusal| refuse(refusal, now.wall))
     }
 
     /// Charges a request to its key. An applicant chooses its key, so its invite is charged too.
@@ -194,8 +195,9 @@ impl HttpApi {
             return Err(Self::too_large());
         }
 
+        let refuse = |refusal| refuse(refusal, now.wall);
         let caller = |certificate: &Bytes, csr: &Bytes| {
-            self.ca.authenticate(&certificate.0, &csr.0, now.wall)
+            self.ca.authenticate(&certificate.0, &csr.0, now.wall).map_err(refuse)
         };
         match (method, path) {
             ("POST", ENROL_PATH) => {
@@ -206,7 +208,8 @@ impl HttpApi {
                 validate_addr(addr.as_ref())?;
 
                 let previous = previous.as_ref().map(|der| &der.0[..]);
-                let applicant = self.ca.screen(&secret, &csr.0, previous, now.wall)?;
+                let applicant =
+                    self.ca.screen(&secret, &csr.0, previous, now.wall).map_err(refuse)?;
                 Ok(Request::Enrol(applicant, addr))
             }
             ("POST", TOKEN_PATH) => {
@@ -214,9 +217,10 @@ impl HttpApi {
                 validate_addr(addr.as_ref())?;
 
                 let trust = self.trust.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                let workload = trust.verify(&secret, now.wall).map_err(Refusal::from)?;
+                let workload =
+                    trust.verify(&secret, now.wall).map_err(|error| refuse(error.into()))?;
                 let previous = previous.as_ref().map(|der| &der.0[..]);
-                let holder = self.ca.screen_holder(&csr.0, previous, now.wall)?;
+                let holder = self.ca.screen_holder(&csr.0, previous, now.wall).map_err(refuse)?;
                 Ok(Request::Token(workload, holder, addr))
             }
             ("POST", RENEW_PATH) => {
@@ -244,7 +248,7 @@ impl HttpApi {
 
     fn execute(&self, now: Now, source: IpAddr, request: Request) -> Result<Response, Refusal> {
         let from = format_source(source);
-        self.ca.on_request(now);
+        self.ca.tick(now);
         self.presence().on_request(now.mono);
 
         Ok(match request {
@@ -352,7 +356,7 @@ impl HttpApi {
             targets.extend(targets_of(*member, *key, contact));
         }
 
-        Ok(matches!(reach::probe_any(&targets, &self.ca.root().params), Ok(false)))
+        Ok(matches!(self.ca.host.probe(&targets, &self.ca.root().params), Ok(false)))
     }
 
     /// Returns whether a member answers at any of its addresses, or `None` if this host cannot send to them.
@@ -362,7 +366,7 @@ impl HttpApi {
         let is_usable = |target: &Target| is_loopback(source) || !is_loopback(target.addr.ip());
 
         let targets = Vec::from_iter(targets_of(caller.id, caller.key, contact).filter(is_usable));
-        reach::probe_any(&targets, &self.ca.root().params).ok()
+        self.ca.host.probe(&targets, &self.ca.root().params).ok()
     }
 
     fn check_in(
@@ -419,8 +423,15 @@ impl HttpApi {
             self.presence().on_reached(&caller.id);
         }
 
-        let response =
-            CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached };
+        let response = CheckInResponse {
+            lists,
+            held,
+            roots,
+            contacts,
+            source: Some(source),
+            is_reached,
+            now_ms: Some(now.wall.0),
+        };
         Ok(json(200, &response))
     }
 
@@ -515,39 +526,47 @@ fn targets_of(member: MemberId, key: PublicKey, contact: &Contact) -> impl Itera
     contact.addrs().iter().map(move |addr| Target { member, key, addr: *addr })
 }
 
-impl From<Refusal> for Response {
-    fn from(refusal: Refusal) -> Self {
-        let (status, code) = match &refusal {
-            // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.
-            Refusal::Token(TokenError::UnknownKey | TokenError::Expired | TokenError::Early)
-            | Refusal::Ca(super::CaError::Restored) => (403, Code::NotYet),
-            Refusal::Token(_) | Refusal::NeedsToken => (403, Code::BadToken),
-            Refusal::OtherKey => (403, Code::OtherKey),
-            Refusal::NameTaken(_) => (403, Code::NameTaken),
-            Refusal::OtherWorkload => (403, Code::OtherWorkload),
-            Refusal::UnknownInvite => (403, Code::UnknownInvite),
-            Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
-            Refusal::UsedUpInvite => (403, Code::UsedUpInvite),
-            Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
-            Refusal::NotRenewable => (403, Code::NotRenewable),
-            Refusal::Revoked => (403, Code::Revoked),
-            Refusal::Csr(_) => (400, Code::BadCsr),
-            Refusal::Ca(error) => {
-                // Do not expose internal errors to clients.
-                tracing::error!(%error, "failed to issue a certificate");
-                return error_response(
-                    503,
-                    Code::Unavailable,
-                    "the CA is currently unable to issue certificates",
-                );
-            }
-        };
-        error_response(status, code, &refusal.to_string())
-    }
+/// Returns the response for a refusal. One that depends on the CA's clock states its time, so that the member can
+/// tell whether a clock is the cause.
+fn refuse(refusal: Refusal, now: Wall) -> Response {
+    let (status, code) = match &refusal {
+        // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.
+        Refusal::Token(TokenError::UnknownKey | TokenError::Expired | TokenError::Early)
+        | Refusal::Ca(super::CaError::Restored) => (403, Code::NotYet),
+        Refusal::Token(_) | Refusal::NeedsToken => (403, Code::BadToken),
+        Refusal::OtherKey => (403, Code::OtherKey),
+        Refusal::NameTaken(_) => (403, Code::NameTaken),
+        Refusal::OtherWorkload => (403, Code::OtherWorkload),
+        Refusal::UnknownInvite => (403, Code::UnknownInvite),
+        Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
+        Refusal::UsedUpInvite => (403, Code::UsedUpInvite),
+        Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
+        Refusal::NotRenewable => (403, Code::NotRenewable),
+        Refusal::Revoked => (403, Code::Revoked),
+        Refusal::Csr(_) => (400, Code::BadCsr),
+        Refusal::Ca(error) => {
+            // Do not expose internal errors to clients.
+            tracing::error!(%error, "failed to issue a certificate");
+            return error_response(
+                503,
+                Code::Unavailable,
+                "the CA is currently unable to issue certificates",
+            );
+        }
+    };
+
+    let depends_on_clock = matches!(
+        refusal,
+        Refusal::ExpiredInvite
+            | Refusal::NotRenewable
+            | Refusal::Token(TokenError::Expired | TokenError::Early)
+    );
+    let now_ms = depends_on_clock.then_some(now.0);
+    json(status, &ErrorResponse { error: code, message: refusal.to_string(), now_ms })
 }
 
 fn error_response(status: u16, error: Code, message: &str) -> Response {
-    json(status, &ErrorResponse { error, message: message.to_owned() })
+    json(status, &ErrorResponse { error, message: message.to_owned(), now_ms: None })
 }
 
 fn json(status: u16, body: &impl Serialize) -> Response {
@@ -558,4 +577,5 @@ fn json(status: u16, body: &impl Serialize) -> Response {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 mod tests;

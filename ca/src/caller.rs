@@ -72,7 +72,7 @@ impl Ca {
         let may_be_lost = record.is_none() && self.may_lack_former_certificates()?;
         let skew = root.params.max_clock_skew();
         let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
-        let unrecorded = self.verify(der, &key).filter(|certificate| {
+        let unrecorded = self.verify_certificate(der, &key).filter(|certificate| {
             is_recognised(certificate, may_be_lost, skew, now)
                 && Some(certificate.not_after) > recorded_until
         });
@@ -116,7 +116,7 @@ impl Ca {
         }
 
         let previous = previous
-            .and_then(|der| self.verify(der, &key))
+            .and_then(|der| self.verify_certificate(der, &key))
             .filter(|certificate| !certificate.is_issued_by_former());
         Ok(Applicant { invite, key, previous })
     }
@@ -134,7 +134,7 @@ impl Ca {
         let skew = self.root().params.max_clock_skew();
         let may_be_lost = !is_recorded && self.may_lack_former_certificates()?;
         let previous = previous
-            .and_then(|der| self.verify(der, &key))
+            .and_then(|der| self.verify_certificate(der, &key))
             .filter(|certificate| is_recognised(certificate, may_be_lost, skew, now));
 
         Ok(Holder { key, is_known: is_recorded || previous.is_some(), previous })
@@ -151,7 +151,7 @@ impl Ca {
     }
 
     /// Returns the certificate if the current or the former root has issued it for `key`.
-    fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
+    fn verify_certificate(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
         let root = self.root();
         let certificate = Certificate::parse(der, &root).ok()?;
         let is_valid = certificate.key() == *key && certificate.verify(&root, &RingVerifier);

@@ -13,10 +13,11 @@ use super::{
     database::{CHECK_INS, Ca},
     ephemeral,
     error::CaError,
+    restore::is_settled,
     rows::{CheckInRecord, Row},
 };
 use ifrit_core::{MemberId, RngSeed, Wall};
-use ifrit_node::{CONTACTS_MAX, Contact, Contacts, internals::fill_random};
+use ifrit_node::{CONTACTS_MAX, Contact, Contacts};
 use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -36,18 +37,22 @@ impl Ca {
         write: &WriteTransaction,
         me: Option<&MemberId>,
         addr: Option<&Contact>,
-        now: Wall,
     ) -> Result<Contacts, CaError> {
-        let started_at = *self.started_at.get_or_init(|| now);
         if let Some(checked) = self.checked_time() {
             ephemeral::forget_due(write, checked)?;
         }
-        let is_complete = self.settle(write, started_at, now)?;
+        let is_complete = is_settled(write)?;
 
         let mut table = write.open_table(CHECK_INS)?;
-        table.retain(|_, row| {
-            CheckInRecord::decode(row).is_ok_and(|row| row.deadline(started_at) + GRACE >= now)
+        let mut uptime = self.uptime();
+        uptime.forget_check_ins(CHECK_IN_INTERVAL_MAX + GRACE);
+        table.retain(|id, row| {
+            let silence = id.try_into().map(|id| uptime.silence(&MemberId(id)));
+            silence.is_ok_and(|silence| {
+                CheckInRecord::decode(row).is_ok_and(|row| silence <= row.interval() + GRACE)
+            })
         })?;
+        drop(uptime);
 
         let mut others = 0;
         let mut addrs = BTreeSet::new();
@@ -77,7 +82,10 @@ impl Ca {
         };
 
         Ok(Contacts {
-            addrs: sample(addrs.iter().filter_map(without_own).collect()),
+            addrs: sample(
+                addrs.iter().filter_map(without_own).collect(),
+                &RngSeed(self.host.random()),
+            ),
             others: is_complete.then_some(others),
         })
     }
@@ -104,7 +112,7 @@ impl Ca {
     ) -> Result<(), CaError> {
         let write = self.begin()?;
         for (id, addr) in members {
-            record_check_in(&write, &id, addr, Duration::ZERO, now)?;
+            self.record_check_in(&write, &id, addr, Duration::ZERO, now)?;
         }
         Ok(write.commit()?)
     }
@@ -115,15 +123,35 @@ impl Ca {
         let Some(row) = table.get(&id.0[..])? else { return Ok(false) };
         let check_in = CheckInRecord::decode(row.value())?;
 
-        let started_at = self.started_at.get().copied().unwrap_or_default();
-        Ok(!check_in.has_left() && check_in.deadline(started_at) + GRACE >= now)
+        // Without the service, only the date of the check-in is known.
+        let uptime = self.uptime();
+        let silence = uptime
+            .elapsed()
+            .map_or_else(|| now.since(Wall(check_in.at_ms)), |_| uptime.silence(id));
+        Ok(!check_in.has_left() && silence <= check_in.interval() + GRACE)
+    }
+
+    /// Records that a member is at `addr` and will check in again within `interval`. A zero interval
+    /// means that the member has left.
+    pub(super) fn record_check_in(
+        &self,
+        write: &WriteTransaction,
+        id: &MemberId,
+        addr: Contact,
+        interval: Duration,
+        now: Wall,
+    ) -> Result<(), CaError> {
+        let again_ms = interval.min(CHECK_IN_INTERVAL_MAX).as_millis() as u64;
+        let check_in = CheckInRecord { addr, at_ms: now.0, again_ms };
+        write.open_table(CHECK_INS)?.insert(&id.0[..], &check_in.encode()[..])?;
+
+        self.uptime().on_check_in(*id);
+        Ok(())
     }
 }
 
 /// Returns a random sample of up to [`CONTACTS_MAX`] contacts.
-fn sample(mut addrs: Vec<Contact>) -> Vec<Contact> {
-    let mut seed = RngSeed([0; 32]);
-    fill_random(&mut seed.0);
+fn sample(mut addrs: Vec<Contact>, seed: &RngSeed) -> Vec<Contact> {
     let mut rng = seed.rng();
 
     // A partial Fisher-Yates shuffle.
@@ -134,21 +162,6 @@ fn sample(mut addrs: Vec<Contact>) -> Vec<Contact> {
     }
     addrs.truncate(count);
     addrs
-}
-
-/// Records that a member is at `addr` and will check in again within `interval`. A zero interval
-/// means that the member has left.
-pub(super) fn record_check_in(
-    write: &WriteTransaction,
-    id: &MemberId,
-    addr: Contact,
-    interval: Duration,
-    now: Wall,
-) -> Result<(), CaError> {
-    let again_ms = interval.min(CHECK_IN_INTERVAL_MAX).as_millis() as u64;
-    let check_in = CheckInRecord { addr, at_ms: now.0, again_ms };
-    write.open_table(CHECK_INS)?.insert(&id.0[..], &check_in.encode()[..])?;
-    Ok(())
 }
 
 pub(super) fn last_check_in(

@@ -10,28 +10,31 @@ use super::{
     rows,
     step_guard::StepGuard,
     storage::{self, Storage},
+    uptime::Uptime,
 };
 use ifrit_core::{
-    NetworkId, Now, Wall,
+    Mono, NetworkId, Now, Wall,
     certificate::{Grant, Root},
     crypto::P256Signer,
     params::NetworkSpec,
 };
-use ifrit_driver::store::{self, ROOT_FILE, check_trusted};
+use ifrit_driver::{
+    host::{self, FileKind, Host},
+    store::ROOT_FILE,
+};
 use ifrit_node::{
-    internals::{ROOT_VALIDITY, backdated, fill_random},
-    pki::{Authority, generate_key, root_pem},
+    internals::{ROOT_VALIDITY, backdated, format_duration},
+    pki::{Authority, root_pem},
 };
 use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
     TableDefinition, WriteTransaction,
 };
 use std::{
-    fs,
+    io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
     time::Duration,
-    time::Instant,
 };
 
 /// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
@@ -54,8 +57,15 @@ pub(crate) const AUDIT_MAX: u64 = 100_000;
 /// Database format. Incremented when older versions could no longer use the database safely.
 const FORMAT: u8 = 3;
 
-/// Name prefix of a database that [`Ca::init`] has not finished.
-const UNFINISHED: &str = ".unfinished-ca-";
+/// Time for which a fault of the database makes the CA unhealthy. A full disk fails only the writes that need more
+/// space, so a success in between proves nothing.
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
+/// Interval between verifications of the open database. Each reads the whole file.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
+/// Least time before the root's end at which the warnings begin. They begin earlier if it shortens certificates.
+const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
+/// Interval between those warnings.
+const ROOT_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";
@@ -76,24 +86,42 @@ pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("
 
 /// A CA and its database, which stays locked by this process until the value is dropped.
 ///
-/// After an I/O error, such as a full disk, the next operation opens the database again.
+/// After an I/O error, such as a full disk, or if the file has been replaced, the next operation opens the
+/// database again.
 #[derive(Debug)]
 pub struct Ca {
+    pub(super) host: Arc<dyn Host>,
     pub(super) dir: PathBuf,
+    /// The database file, which has a temporary name while the CA is being created.
+    path: PathBuf,
     /// `None` from an I/O error until the file can be opened again.
     storage: Mutex<Option<Arc<Storage>>>,
     /// The current signer. Writers read it from within their transaction, so that they never sign
     /// with a root that has since been replaced.
     pub(super) authority: RwLock<Arc<Authority>>,
-    /// Time at which this process received its first request. Check-in deadlines are counted from
-    /// this time at the earliest.
-    pub(super) started_at: OnceLock<Wall>,
-    /// Time of the first request since the database was reopened, or `None` until that request. A
-    /// restore may have replaced the file in the meantime.
-    pub(super) reopened_at: Mutex<Option<Wall>>,
-    /// Time at which an I/O error was last noticed.
-    failed_at: Mutex<Option<Instant>>,
+    /// Starts again whenever the database is reopened, because a restore may have replaced the file.
+    uptime: Mutex<Uptime>,
+    health: Mutex<Health>,
     step_guard: Mutex<StepGuard>,
+}
+
+/// What the operator is told about the CA's condition.
+#[derive(Debug, Default)]
+struct Health {
+    /// Time of the latest tick.
+    now: Mono,
+    failed_at: Option<Mono>,
+    /// Whether the current fault has been logged.
+    is_logged: bool,
+    verified_at: Mono,
+    /// Earliest time of the next warning about the root's end.
+    next_root_warning: Mono,
+}
+
+impl Health {
+    fn on_failure(&mut self) {
+        self.failed_at = Some(self.now);
+    }
 }
 
 impl Ca {
@@ -104,52 +132,61 @@ impl Ca {
     /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other
     /// errors, and a crash, leave either a complete CA behind or none.
     pub fn init(dir: &Path, spec: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
-        Self::init_with(dir, spec, now, |_| Ok(()))
+        Self::init_on(host::system(), dir, spec, now, |_| Ok(()))
     }
 
-    /// Like [`Ca::init`], but the CA comes into being only after `configure` has succeeded.
+    /// Like [`Ca::init`], but on any host, and the CA comes into being only after `configure` has succeeded.
     ///
     /// # Errors
     /// Also returns the error of `configure`.
-    pub fn init_with(
+    pub fn init_on(
+        host: Arc<dyn Host>,
         dir: &Path,
         spec: &NetworkSpec,
         now: Wall,
         configure: impl FnOnce(&Self) -> Result<(), CaError>,
     ) -> Result<Self, CaError> {
-        let mut network = NetworkId([0; 32]);
-        fill_random(&mut network.0);
+        let network = NetworkId(host.random());
         let not_after = now + ROOT_VALIDITY;
         let authority =
-            Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
+            Authority::create(host.generate_key(), network, spec, backdated(now, 600), not_after)?;
 
-        check_trusted(dir, &[DATABASE_FILE])?;
+        host.check_trusted(dir, &[DATABASE_FILE])?;
         // Check for the root file too, because an open network has a root but no database.
-        if dir.join(ROOT_FILE).exists() {
+        let path = dir.join(DATABASE_FILE);
+        if host.exists(&dir.join(ROOT_FILE)) || host.exists(&path) {
             return Err(CaError::Exists(dir.into()));
         }
-        store::create_private_dir(dir).map_err(CaError::io(dir))?;
-        remove_unfinished(dir)?;
+        host.create_dir(dir)
+            .and_then(|()| host.remove_temp_files(dir))
+            .map_err(CaError::io(dir))?;
 
         // redb cannot open a file whose creation was interrupted, so it gets its name last.
-        let file = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(dir);
-        let file = file.map_err(CaError::io(dir))?.into_temp_path();
-        let ca = Self::from_parts(dir, Storage::open(&file)?, authority);
-        ca.create_tables(&file, now)?;
-        configure(&ca)?;
+        let (temp, file) = host.create_temp(dir).map_err(CaError::io(dir))?;
+        let create = || {
+            file.try_lock().map_err(CaError::io(&temp))?;
+            let mut ca = Self::from_parts(Arc::clone(&host), dir, Storage::new(file)?, authority);
+            ca.path.clone_from(&temp);
+            ca.create_tables(now)?;
+            configure(&ca)?;
 
-        let path = dir.join(DATABASE_FILE);
-        file.persist_noclobber(&path).map_err(|error| match error.error.kind() {
-            std::io::ErrorKind::AlreadyExists => CaError::Exists(dir.into()),
-            _ => CaError::io(&path)(error.error),
-        })?;
+            host.rename_new(&temp, &path).map_err(|error| match error.kind() {
+                io::ErrorKind::AlreadyExists => CaError::Exists(dir.into()),
+                _ => CaError::io(&path)(error),
+            })?;
+            ca.path = path;
+            Ok::<_, CaError>(ca)
+        };
+        // If the removal fails too, the next attempt repeats it.
+        let ca = create().inspect_err(|_| _ = host.remove(&temp))?;
+
         // This also syncs the directory.
         ca.write_root()?;
         Ok(ca)
     }
 
-    /// Fills the new database in `file` with the key, the root and empty tables.
-    fn create_tables(&self, file: &Path, now: Wall) -> Result<(), CaError> {
+    /// Fills the new database with the key, the root and empty tables.
+    fn create_tables(&self, now: Wall) -> Result<(), CaError> {
         let authority = self.authority();
         let write = self.begin()?;
         {
@@ -157,7 +194,7 @@ impl Ca {
             meta.insert("format", &[FORMAT][..])?;
             meta.insert("key", &authority.key().scalar()[..])?;
             meta.insert("root", authority.root().der())?;
-            meta.insert("file", file_identity(file).as_bytes())?;
+            meta.insert("file", self.file_identity()?.as_bytes())?;
 
             // A read transaction cannot create a missing table.
             write.open_table(ISSUED)?;
@@ -171,54 +208,111 @@ impl Ca {
         Ok(write.commit()?)
     }
 
-    /// Opens the CA in `dir`.
+    /// Verifies the database in `dir`, and opens it.
     ///
     /// # Errors
-    /// Returns [`CaError::Missing`], [`CaError::Busy`], or a database error. Returns
-    /// [`CaError::Newer`] or [`CaError::Older`] if the format is unsupported, and leaves the file unchanged.
+    /// Returns [`CaError::Missing`], [`CaError::Busy`], or a database error. Returns [`CaError::Corrupt`] if
+    /// the file is damaged, and [`CaError::Newer`] or [`CaError::Older`] if its format is unsupported. It is then
+    /// left unchanged.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
-        check_format(dir, &*storage::inspect(&find(dir)?)?)?;
-        Self::load(dir)
+        Self::open_on(host::system(), dir)
     }
 
-    /// Opens the database for writing, which changes the file even if it is then refused.
-    fn load(dir: &Path) -> Result<Self, CaError> {
-        let ca = Self::from_storage(dir, Storage::open(&find(dir)?)?)?;
+    /// Like [`Ca::open`], on another host than the operating system.
+    ///
+    /// # Errors
+    /// Same as [`Ca::open`].
+    pub fn open_on(host: Arc<dyn Host>, dir: &Path) -> Result<Self, CaError> {
+        let path = find(&*host, dir)?;
+        let file = storage::lock_file(&*host, &path)?;
+        let bytes = storage::read_all(&*file).map_err(CaError::io(&path))?;
+        let authority = read_authority(dir, &storage::verify(&bytes, &path)?)?;
+        drop(bytes);
+
+        let ca = Self::from_parts(host, dir, Storage::new(file)?, authority);
         // A previous process may have exited before writing the root file.
         ca.write_root()?;
         ca.detect_restore()?;
         Ok(ca)
     }
 
-    fn from_storage(dir: &Path, storage: Storage) -> Result<Self, CaError> {
-        let authority = read_authority(dir, &storage.db)?;
-        Ok(Self::from_parts(dir, storage, authority))
+    /// Verifies the database in `dir`, such as a backup, and returns its root. Changes nothing, and needs only
+    /// read access.
+    ///
+    /// # Errors
+    /// Same as [`Ca::open`]. The result says nothing about a database that a running CA is writing to.
+    pub fn verify(dir: &Path) -> Result<Root, CaError> {
+        let path = find(&host::System, dir)?;
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "a backup may belong to any user, which a `Host` refuses"
+        )]
+        let bytes = std::fs::read(&path).map_err(CaError::io(&path))?;
+        Ok(read_authority(dir, &storage::verify(&bytes, &path)?)?.root().clone())
     }
 
-    fn from_parts(dir: &Path, storage: Storage, authority: Authority) -> Self {
+    fn from_parts(host: Arc<dyn Host>, dir: &Path, storage: Storage, authority: Authority) -> Self {
         Self {
+            host,
             dir: dir.into(),
+            path: dir.join(DATABASE_FILE),
             storage: Mutex::new(Some(Arc::new(storage))),
             authority: RwLock::new(Arc::new(authority)),
-            started_at: OnceLock::new(),
+            uptime: Mutex::default(),
             step_guard: Mutex::default(),
-            reopened_at: Mutex::new(Some(Wall(0))),
-            failed_at: Mutex::default(),
+            health: Mutex::default(),
         }
     }
 
-    pub(super) fn failed_at(&self) -> Option<Instant> {
-        *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn uptime(&self) -> MutexGuard<'_, Uptime> {
+        self.uptime.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `true` if the database can be read, and has had no fault in the last 30 s of [ticks](Ca::tick). Also
+    /// verifies its file once a minute, and logs the beginning of a fault.
+    pub fn is_healthy(&self) -> bool {
+        let result = self.verify_if_due().and_then(|()| self.issued());
+
+        let mut health = self.health();
+        if let Err(error) = &result {
+            health.on_failure();
+            if !health.is_logged {
+                tracing::error!("cannot use the database: {error}");
+            }
+        }
+        health.is_logged = result.is_err();
+        health.failed_at.is_none_or(|at| health.now.since(at) > FAILURE_MEMORY)
+    }
+
+    /// Verifies the open file, whose damage the cache would hide until the next start.
+    fn verify_if_due(&self) -> Result<(), CaError> {
+        {
+            let mut health = self.health();
+            if health.now.since(health.verified_at) < VERIFY_INTERVAL {
+                return Ok(());
+            }
+            health.verified_at = health.now;
+        }
+
+        let storage = self.storage()?;
+        let bytes = {
+            let _no_commits = storage.db.begin_write()?;
+            storage.contents().map_err(CaError::io(&self.path))?
+        };
+        storage::verify(&bytes, &self.path).map(drop).inspect_err(|_| storage.abandon())
     }
 
     /// Returns the database, which is opened again if its I/O has failed.
     fn storage(&self) -> Result<Arc<Storage>, CaError> {
         let mut current = self.storage.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.as_ref().is_some_and(|storage| storage.has_failed()) {
-            *current = None;
-            #[expect(clippy::disallowed_methods, reason = "only reported, never used to decide")]
-            let now = Instant::now();
-            *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        if let Some(failed) = current.take_if(|storage| !storage.is_usable(&*self.host, &self.path))
+        {
+            failed.abandon();
+            self.health().on_failure();
         }
         if let Some(storage) = &*current {
             return Ok(storage.clone());
@@ -226,12 +320,15 @@ impl Ca {
 
         // The file may have been changed by a commit that seemed to fail, by another process or by
         // a restore, so the signer is loaded again too.
-        let reopened = Self::load(&self.dir)?;
+        let reopened = Self::open_on(Arc::clone(&self.host), &self.dir)?;
         let storage = reopened.storage()?;
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
-        *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.uptime() = Uptime::default();
+        ifrit_core::mark!(CaReopened);
 
-        tracing::warn!("opened the database again after an I/O error");
+        tracing::warn!(
+            "opened the database again, because its I/O had failed or its file was replaced"
+        );
         Ok(current.insert(storage).clone())
     }
 
@@ -248,6 +345,19 @@ impl Ca {
         Ok(self.storage()?.db.begin_read()?)
     }
 
+    /// Returns what tells the open database file from a copy of it.
+    pub(super) fn file_identity(&self) -> Result<String, CaError> {
+        self.storage()?.identity().map_err(CaError::io(&self.path))
+    }
+
+    /// Makes the next operation verify the file and open it again.
+    pub(super) fn abandon_storage(&self) {
+        if let Some(storage) = &*self.storage.lock().unwrap_or_else(PoisonError::into_inner) {
+            storage.abandon();
+        }
+        self.health().on_failure();
+    }
+
     pub(super) fn meta(&self, name: &str) -> Result<Option<Vec<u8>>, CaError> {
         read_meta(&self.storage()?.db, name)
     }
@@ -256,10 +366,56 @@ impl Ca {
         self.step_guard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Watches for steps of the wall clock.
-    pub(super) fn on_request(&self, now: Now) {
+    /// Tells the CA that its service is running, and what time it is. Call this every second or so, as
+    /// [`Server`](super::Server) does. [`HttpApi`](super::HttpApi) also calls it for each request.
+    ///
+    /// Without ticks, no member becomes overdue, a restore never settles, and nothing that has ended is deleted.
+    pub fn tick(&self, now: Now) {
         let skew = self.root().params.max_clock_skew();
-        self.step_guard().on_request(now, skew, ephemeral_lifetime(skew));
+        if let Some(step_ms) = self.step_guard().on_tick(now, skew, ephemeral_lifetime(skew)) {
+            let step = format_duration(Duration::from_millis(step_ms.unsigned_abs()));
+            ifrit_core::mark!(CaClockStep);
+            let direction = if step_ms > 0 { "forward" } else { "back" };
+            tracing::warn!(
+                "this machine's clock has jumped {direction} by {step}; unless that has corrected it, members are \
+                 refused or get unusable certificates until it is synchronised (NTP)"
+            );
+        }
+
+        {
+            let mut health = self.health();
+            health.now = health.now.max(now.mono);
+        }
+        self.uptime().tick(now.mono);
+
+        // The failed operation has no effect, and the next tick repeats it.
+        if let Err(error) = self.count_recovery().and_then(|()| self.warn_about_root(now)) {
+            tracing::debug!(%error, "failed to use the database");
+        }
+    }
+
+    /// Warns once a day if the root ends soon, or has ended.
+    fn warn_about_root(&self, now: Now) -> Result<(), CaError> {
+        if now.mono < self.health().next_root_warning {
+            return Ok(());
+        }
+
+        let left = self.root().not_after.since(now.wall);
+        let is_near =
+            left < self.duration("lifetime", MEMBER_VALIDITY)?.clamp(ROOT_WARNING, MEMBER_VALIDITY);
+        if is_near {
+            self.health().next_root_warning = now.mono + ROOT_WARNING_INTERVAL;
+            let when = if left.is_zero() {
+                "has expired".into()
+            } else {
+                format!("expires in {}", format_duration(left))
+            };
+            tracing::warn!(
+                "the network's root {when} by this machine's clock, and no certificate outlasts it: replace it with \
+                 `ifrit ca rotate --overlap 30d`"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the time up to which records that have ended may be deleted, if any.
@@ -282,10 +438,10 @@ impl Ca {
     pub(super) fn write_root(&self) -> Result<(), CaError> {
         let path = self.dir.join(ROOT_FILE);
         let pem = root_pem(&self.root());
-        if fs::read(&path).is_ok_and(|existing| existing == pem.as_bytes()) {
+        if self.host.read_regular(&path).is_ok_and(|existing| existing == pem.as_bytes()) {
             return Ok(());
         }
-        store::write_atomic(&path, pem.as_bytes()).map_err(CaError::io(&path))
+        self.host.write_atomic(&path, pem.as_bytes()).map_err(CaError::io(&path))
     }
 
     /// Stores the address of the CA service (`host:port`) for use in invites.
@@ -366,60 +522,26 @@ fn ephemeral_lifetime(max_clock_skew: Duration) -> Duration {
     (max_clock_skew * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN)
 }
 
-/// Identifies the database file itself, as opposed to a copy of it.
-pub(super) fn file_identity(file: &Path) -> String {
-    let meta = file.metadata().ok();
-    #[cfg(unix)]
-    let inode = meta.as_ref().map(std::os::unix::fs::MetadataExt::ino);
-    #[cfg(not(unix))]
-    let inode = None::<u64>;
-    let created =
-        meta.and_then(|meta| meta.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok());
-
-    format!("{} {}", inode.unwrap_or(0), created.unwrap_or_default().as_nanos())
-}
-
-/// Returns the path of the database in `dir`, which must exist and not be empty.
-fn find(dir: &Path) -> Result<PathBuf, CaError> {
+/// Returns the path of the database in `dir`, which must exist.
+fn find(host: &dyn Host, dir: &Path) -> Result<PathBuf, CaError> {
     let path = dir.join(DATABASE_FILE);
-    match fs::metadata(&path) {
-        Ok(file) if file.len() > 0 => Ok(path),
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound && dir.is_dir() => {
+    let is_dir = host.metadata(dir).is_ok_and(|dir| dir.kind == FileKind::Dir);
+    match host.metadata(&path) {
+        Ok(_) => Ok(path),
+        Err(error) if error.kind() != io::ErrorKind::NotFound && is_dir => {
             Err(CaError::io(&path)(error))
         }
-        _ => Err(CaError::Missing(dir.into())),
+        Err(_) => Err(CaError::Missing(dir.into())),
     }
 }
 
-fn check_format(dir: &Path, db: &dyn ReadableDatabase) -> Result<(), CaError> {
+fn check_format(dir: &Path, db: &Database) -> Result<(), CaError> {
     match read_meta(db, "format")?.as_deref() {
         Some([FORMAT]) => Ok(()),
         Some(&[format]) if format > FORMAT => Err(CaError::Newer { dir: dir.into(), format }),
         Some(&[format]) => Err(CaError::Older { dir: dir.into(), format }),
         _ => Err(CaError::Damaged("format")),
     }
-}
-
-/// Removes what an interrupted [`Ca::init`] has left. Fails if `dir` has a database.
-fn remove_unfinished(dir: &Path) -> Result<(), CaError> {
-    // A concurrent call may create the database at any moment, so only an empty file that was
-    // already there is removed.
-    let has_file = dir.join(DATABASE_FILE).exists();
-    match find(dir) {
-        Ok(_) => return Err(CaError::Exists(dir.into())),
-        Err(CaError::Missing(_)) => {}
-        Err(error) => return Err(error),
-    }
-
-    for entry in fs::read_dir(dir).map_err(CaError::io(dir))?.flatten() {
-        let name = entry.file_name();
-        let is_unfinished =
-            (has_file && name == DATABASE_FILE) || name.to_string_lossy().starts_with(UNFINISHED);
-        if is_unfinished {
-            fs::remove_file(entry.path()).map_err(CaError::io(&entry.path()))?;
-        }
-    }
-    Ok(())
 }
 
 fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
@@ -431,7 +553,7 @@ fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
     Ok(Authority::open(key, &root)?)
 }
 
-fn read_meta(db: &dyn ReadableDatabase, name: &str) -> Result<Option<Vec<u8>>, CaError> {
+fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, CaError> {
     match db.begin_read()?.open_table(META) {
         Ok(table) => Ok(table.get(name)?.map(|value| value.value().to_vec())),
         Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
@@ -458,4 +580,5 @@ pub(super) fn log(
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 mod tests;

@@ -1,4 +1,5 @@
-//! Forgets ephemeral members, so that the database does not grow with turnover.
+//! Forgets ephemeral members and superseded certificates, so that the database grows neither with turnover nor
+//! with renewals.
 
 use super::{
     database::{AUDIT, BY_KEY, ISSUED},

@@ -2,7 +2,7 @@
 
 use super::{DATABASE_FILE, OVERLAP_MIN, tokens::TokenError};
 use ifrit_core::{MemberId, certificate::GrantError};
-use ifrit_driver::store::Untrusted;
+use ifrit_driver::host::Untrusted;
 use ifrit_node::pki::{AuthorityError, CsrError};
 use std::{
     io,
@@ -51,6 +51,14 @@ pub enum CaError {
     /// The database is corrupt or cannot be written.
     #[error("CA database error: {0}; {advice}", advice = advise(.0))]
     Database(#[source] Box<redb::Error>),
+    /// The database file is damaged or empty.
+    #[error("{} is damaged ({reason}): restore it from a backup, which `ifrit ca serve --check --dir BACKUP` verifies; nothing was changed", path.display())]
+    Corrupt {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// A database record is invalid.
     #[error("the CA database is corrupt ({0}): restore {DATABASE_FILE} from a backup")]
     Damaged(&'static str),
@@ -118,6 +126,11 @@ pub enum CaError {
     /// The overlap is too short for members to renew.
     #[error("the overlap must be at least {} s, so that every member has time to renew", OVERLAP_MIN.as_secs())]
     ShortOverlap,
+    /// The root has expired, so only a rotation is possible.
+    #[error(
+        "the network's root has expired by this machine's clock: replace it with `ifrit ca rotate --overlap 30d`"
+    )]
+    RootExpired,
     /// The key belongs to a revoked member.
     #[error("this key belongs to a revoked member: generate a new key")]
     RevokedKey,

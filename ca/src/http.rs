@@ -8,11 +8,15 @@ use super::{
 use ifrit_driver::enrol::http::{HEADERS_MAX, content_length, read_body, read_head};
 use std::io::{self, Read, Write};
 
+/// An HTTP request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Request {
-    pub(super) method: String,
-    pub(super) path: String,
-    pub(super) body: Vec<u8>,
+pub struct Request {
+    /// The method, such as `POST`.
+    pub method: String,
+    /// The request's target.
+    pub path: String,
+    /// At most [`BODY_MAX`] bytes.
+    pub body: Vec<u8>,
 }
 
 /// The parts of a request head that the service uses.
@@ -23,7 +27,7 @@ struct Head {
 }
 
 /// Reads a request, or returns an error response if it is malformed or too large.
-pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Response>> {
+pub fn read_request(stream: &mut impl Read) -> io::Result<Result<Request, Response>> {
     let Some((head, rest)) = read_head(stream)? else { return Ok(Err(malformed())) };
     let Head { method, path, body_len } = match parse(&head) {
         Ok(head) => head,
@@ -57,7 +61,8 @@ fn malformed() -> Response {
     Response { status: 400, body: b"{}".to_vec() }
 }
 
-pub(super) fn write(stream: &mut impl Write, response: &Response) -> io::Result<()> {
+/// Writes a response, after which the connection must be closed.
+pub fn write_response(stream: &mut impl Write, response: &Response) -> io::Result<()> {
     let Response { status, body } = response;
     let head = format!(
         "HTTP/1.1 {status} \r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
@@ -86,12 +91,15 @@ mod tests {
         let request =
             |body: &[u8]| Request { method: "POST".into(), path: "/a".into(), body: body.to_vec() };
         let whole = b"POST /a HTTP/1.1\r\nHost: x\r\ncontent-length: 2\r\n\r\n{}rest";
-        assert_eq!(read(&mut SlowReader(whole)).expect("read succeeds"), Ok(request(b"{}")));
         assert_eq!(
-            read(&mut &b"POST /a HTTP/1.0\r\n\r\n"[..]).expect("read succeeds"),
+            read_request(&mut SlowReader(whole)).expect("read succeeds"),
+            Ok(request(b"{}"))
+        );
+        assert_eq!(
+            read_request(&mut &b"POST /a HTTP/1.0\r\n\r\n"[..]).expect("read succeeds"),
             Ok(request(b""))
         );
-        let error = read(&mut &whole[..40]).expect_err("request is truncated");
+        let error = read_request(&mut &whole[..40]).expect_err("request is truncated");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
         let large = format!("POST /a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", BODY_MAX + 1);
         let many = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(HEADERS_MAX + 1));
@@ -103,11 +111,12 @@ mod tests {
             // Garbage without a head terminator must be rejected immediately.
             (&[0xff; 100], 400),
         ] {
-            let response =
-                read(&mut &bytes[..]).expect("read succeeds").expect_err("request is invalid");
+            let response = read_request(&mut &bytes[..])
+                .expect("read succeeds")
+                .expect_err("request is invalid");
             assert_eq!(response.status, status, "{}", String::from_utf8_lossy(bytes));
         }
-        let endless = read(&mut b"GET /".chain(io::repeat(b'x'))).expect("read succeeds");
+        let endless = read_request(&mut b"GET /".chain(io::repeat(b'x'))).expect("read succeeds");
         assert_eq!(endless.expect_err("head is too long").status, 400);
     }
 }

@@ -1,3 +1,8 @@
-//! Shared with the `ifrit` command, which pins this crate's exact version. Exempt from semver.
+//! Shared with the `ifrit` command and the simulator, which pin this crate's exact version. Exempt from semver.
 
-pub use crate::connections::{BusyGuard, ConnectionLimiter, ConnectionPermit};
+pub use crate::{
+    connections::{BusyGuard, ConnectionLimiter, ConnectionPermit},
+    http::{Request, read_request, write_response},
+    storage::is_verifying,
+    tls::Acceptor,
+};

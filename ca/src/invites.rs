@@ -4,6 +4,7 @@ use super::{
     INVITE_RETENTION, INVITES_MAX,
     database::{Ca, INVITES, ISSUED, OPERATOR, log},
     error::{CaError, Refusal},
+    restore::check_settled,
     revoke::is_revoked,
     rows::{CertificateRecord, InviteRecord, Row},
 };
@@ -15,7 +16,7 @@ use ifrit_core::{
 };
 use ifrit_node::{
     Contact,
-    internals::{INVITE_MEMBERS_MAX, SECRET_LEN, base32, fill_random},
+    internals::{INVITE_MEMBERS_MAX, SECRET_LEN, base32},
     pki::Invite,
 };
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
@@ -97,13 +98,12 @@ impl Ca {
             return Err(CaError::SharedName);
         }
 
-        let mut secret = [0; SECRET_LEN];
-        fill_random(&mut secret);
+        let secret = self.host.random();
         let invite_hash = secret_hash(&secret);
 
         let write = self.begin()?;
         if grant.name.is_some() {
-            self.check_settled(&write, now)?;
+            check_settled(&write)?;
         }
 
         // A CA that never runs for long must still be able to make room.
@@ -131,7 +131,7 @@ impl Ca {
 
         let detail = format!("{} for {uses} members", id_from_hash(&invite_hash));
         log(&write, now, "invite", &detail, OPERATOR)?;
-        let mut contacts = self.contacts(&write, None, None, now)?.addrs;
+        let mut contacts = self.contacts(&write, None, None)?.addrs;
         write.commit()?;
 
         contacts.truncate(Params::derive(&self.root().params).contacts);

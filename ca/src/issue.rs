@@ -3,7 +3,7 @@
 use super::{
     bindings::bind,
     caller::{Applicant, Caller, latest_record},
-    check_ins::{last_check_in, record_check_in},
+    check_ins::last_check_in,
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
     error::{CaError, Refusal},
@@ -18,7 +18,7 @@ use ifrit_core::{
 };
 use ifrit_node::{
     Contact, Contacts,
-    internals::{FIRST_CHECK_IN_DELAY_MAX, SECRET_LEN, backdated, fill_random},
+    internals::{FIRST_CHECK_IN_DELAY_MAX, SECRET_LEN, backdated},
 };
 use redb::{ReadableTable, WriteTransaction};
 use std::time::Duration;
@@ -78,7 +78,9 @@ impl Ca {
         // A key belongs to exactly one member, so enrolling with a second invite renews that
         // member's certificate.
         let known_id = last.as_ref().map(CertificateRecord::id).transpose()?;
-        let id = known_id.or_else(|| previous.as_ref().map(|old| old.id)).unwrap_or_else(new_id);
+        let id = known_id
+            .or_else(|| previous.as_ref().map(|old| old.id))
+            .unwrap_or_else(|| self.random_id());
         if is_revoked(&write, &id)? {
             return Err(Refusal::Revoked);
         }
@@ -94,7 +96,7 @@ impl Ca {
             && !self.is_postdated(last, now)
             && now < last.not_after()?
         {
-            let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+            let contacts = self.contacts(&write, Some(&id), addr.as_ref())?;
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
 
@@ -120,9 +122,9 @@ impl Ca {
 
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
-        let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+        let contacts = self.contacts(&write, Some(&id), addr.as_ref())?;
         if let Some(addr) = addr {
-            record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
+            self.record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
 
         write.commit().map_err(CaError::from)?;
@@ -171,9 +173,11 @@ impl Ca {
         now: Wall,
     ) -> Result<Enrolled, CaError> {
         let write = self.begin()?;
+        self.check_root(now)?;
+
         let id = match last_issued(&write, key)? {
             Some(last) => last.id()?,
-            None => new_id(),
+            None => self.random_id(),
         };
         if is_revoked(&write, &id)? {
             return Err(CaError::RevokedKey);
@@ -182,7 +186,7 @@ impl Ca {
 
         let member = Subject { id, key, invite: None, grant: grant.clone() };
         let certificate = self.issue_in(&write, member, ("issue", OPERATOR), now)?;
-        let contacts = self.contacts(&write, Some(&id), None, now)?;
+        let contacts = self.contacts(&write, Some(&id), None)?;
 
         write.commit()?;
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
@@ -232,7 +236,7 @@ impl Ca {
                 Subject { id: caller.id, key: &caller.key, invite: last.invite, grant: last.grant };
             self.issue_in(&write, member, ("renew", from), now)?
         };
-        let contacts = self.contacts(&write, Some(&caller.id), None, now)?;
+        let contacts = self.contacts(&write, Some(&caller.id), None)?;
 
         finish(write, is_recovered || !is_duplicate)?;
         Ok(Enrolled { certificate, contacts, is_duplicate })
@@ -265,11 +269,11 @@ impl Ca {
         let write = self.begin()?;
         let (_, is_recovered) = self.recognise(&write, caller, now)?;
         let last = last_check_in(&write, &caller.id)?;
-        let contacts = self.contacts(&write, Some(&caller.id), addr.as_ref(), now)?;
+        let contacts = self.contacts(&write, Some(&caller.id), addr.as_ref())?;
 
-        // The CA's clock may have been set back since the last check-in.
-        let is_recent = |at: Wall| at <= now && now.since(at) < CHECK_IN_INTERVAL_MIN;
-        let is_early = last.as_ref().is_some_and(|last| is_recent(Wall(last.at_ms)));
+        let since_last = self.uptime().since_check_in(&caller.id);
+        let is_early =
+            last.is_some() && since_last.is_some_and(|span| span < CHECK_IN_INTERVAL_MIN);
         // An early check-in is recorded only if the member leaves or returns.
         let is_leaving = interval.is_zero();
         let is_same_state = last.as_ref().is_none_or(|last| last.has_left() == is_leaving);
@@ -280,7 +284,7 @@ impl Ca {
         let addr_to_record = if is_redundant { None } else { addr.or(last_addr) };
         let has_changed = is_recovered || addr_to_record.is_some();
         if let Some(addr) = addr_to_record {
-            record_check_in(&write, &caller.id, addr, interval, now)?;
+            self.record_check_in(&write, &caller.id, addr, interval, now)?;
         }
 
         finish(write, has_changed)?;
@@ -327,9 +331,9 @@ impl Ca {
         }
 
         // Certificates are backdated by the max clock skew.
-        let issued = (certificate.not_before + self.root().params.max_clock_skew()).min(now);
+        let issued = certificate.not_before + self.root().params.max_clock_skew();
         let grant = certificate.grant();
-        if grant.scope.is_some() && !bind(write, id, key, issued)? {
+        if grant.scope.is_some() && !bind(write, id, key, issued.min(now))? {
             return Err(Refusal::OtherKey);
         }
         if grant.scope.is_none() && grant.name.is_some() {
@@ -338,6 +342,7 @@ impl Ca {
             self.supersede(write, id, &grant, None, now)?;
         }
 
+        let revision = grant.revision;
         let (invite, grant) = match last {
             // The operator may have changed the roles since the restore.
             Some(last) if last.grant.revision > grant.revision => (last.invite, last.grant),
@@ -348,7 +353,17 @@ impl Ca {
 
         let serial = next_serial(write)?;
         self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;
-        Ok(row)
+        ifrit_core::mark!(CaRecovered);
+
+        // A stolen former key could name any revision, and an id that ends like another member's.
+        if certificate.is_issued_by_former()
+            || !self.reassert_roles(write, &id.suffix(), revision, now)?
+        {
+            return Ok(row);
+        }
+
+        self.sign_lists(&self.authority(), write, now)?;
+        Ok(last_issued(write, key)?.ok_or(CaError::Damaged("issued"))?)
     }
 
     /// Like [`Ca::check_grant`], but reports a name that is in use as a [`Refusal`].
@@ -378,13 +393,18 @@ impl Ca {
         let interval_min = self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME;
         Ok(now.since(Wall(last.at_ms)) < interval_min
             && !self.is_postdated(last, now)
-            && last.postdated_ms.is_none_or(|start| self.is_in_future(Wall(start), now))
+            && last.postdated_ms.is_none_or(|start| !self.can_supersede(Wall(start), now))
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
 
     /// Returns `true` if the certificate was issued while the CA's clock was ahead, and is not valid yet.
     fn is_postdated(&self, issued: &CertificateRecord, now: Wall) -> bool {
         self.is_in_future(Wall(issued.at_ms), now)
+    }
+
+    /// Returns `true` if a certificate that starts a second after `start` would be valid already.
+    fn can_supersede(&self, start: Wall, now: Wall) -> bool {
+        !self.is_in_future(start + Duration::from_secs(1), now)
     }
 
     /// Returns `true` if `at` is later than clock skew can explain.
@@ -417,8 +437,10 @@ impl Ca {
         // control which peers see it expire first (R14).
         let last = last_issued(write, key)?;
         let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
-        let last_expiry = match &last_der {
-            Some(der) => self.effective_expiry(der)?,
+        let last_expiry = match &last {
+            // If the clock is behind, a rotation may have cut the old one short of the present.
+            Some(last) if self.is_postdated(last, now) => last.not_after()?,
+            Some(last) => self.effective_expiry(&last.der()?)?,
             None => now,
         };
         let mut not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
@@ -438,7 +460,9 @@ impl Ca {
         let mut postdated = postdated_start(last.as_ref(), previous.as_ref(), now);
         match postdated {
             // It cannot be superseded yet, so its replay must not shorten the member's validity.
-            Some(start) if self.is_in_future(start, now) => not_after = not_after.min(last_expiry),
+            Some(start) if !self.can_supersede(start, now) => {
+                not_after = not_after.min(last_expiry)
+            }
             Some(start) => {
                 not_before = not_before.max(start + Duration::from_secs(1));
                 postdated = None;
@@ -455,6 +479,12 @@ impl Ca {
         Ok(der)
     }
 
+    /// Generates a member ID. The CA chooses IDs so that an attacker cannot search for an ID that is adjacent to
+    /// a victim on the rings.
+    pub(super) fn random_id(&self) -> MemberId {
+        MemberId(self.host.random())
+    }
+
     /// Stores `row` as the latest certificate for `key`, and logs it.
     fn record(
         &self,
@@ -465,8 +495,18 @@ impl Ca {
         (action, from): (&str, &str),
         now: Wall,
     ) -> Result<(), CaError> {
+        let skew = self.root().params.max_clock_skew();
+        let superseded = last_issued(write, key)?;
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
-        write.open_table(BY_KEY)?.insert(&key.0[..], serial)?;
+        let old_serial =
+            write.open_table(BY_KEY)?.insert(&key.0[..], serial)?.map(|old| old.value());
+
+        // Revocation by invite and the search for a name's holder find the new record instead, unless it differs.
+        if let Some((old, old_serial)) = superseded.zip(old_serial)
+            && (&old.invite, &old.grant.name) == (&row.invite, &row.grant.name)
+        {
+            ephemeral::forget_at(write, old.not_after()? + skew, old_serial, key)?;
+        }
 
         let by_invite =
             row.invite.as_ref().map(|invite| format!(" by invite {invite}")).unwrap_or_default();
@@ -474,8 +514,7 @@ impl Ca {
         let entry = log(write, now, action, &detail, from)?;
 
         if row.grant.ephemeral {
-            let end = row.not_after()? + self.root().params.max_clock_skew();
-            ephemeral::forget_at(write, end, serial, key)?;
+            ephemeral::forget_at(write, row.not_after()? + skew, serial, key)?;
             ephemeral::limit_audit(write, entry)?;
         }
         Ok(())
@@ -520,14 +559,6 @@ fn next_serial(write: &WriteTransaction) -> Result<u64, CaError> {
     let serial = counted.max(recorded).unwrap_or(1) + 1;
     meta.insert("serial", &serial.to_be_bytes()[..])?;
     Ok(serial)
-}
-
-/// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for an ID
-/// that is adjacent to a victim on the rings.
-fn new_id() -> MemberId {
-    let mut id = MemberId([0; 32]);
-    fill_random(&mut id.0);
-    id
 }
 
 /// Returns the record of the latest certificate for `key`.

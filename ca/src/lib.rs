@@ -6,7 +6,11 @@
 //! serve` uses the same server.
 //!
 //! Members do not need this crate. From `ifrit-driver`, it uses only the messages, the HTTP framing and
-//! the file functions.
+//! the host.
+//!
+//! # Time
+//! The wall clock only dates what crosses a restart or a machine: certificates, invites, tokens and revocations.
+//! Every wait is measured in the monotonic time that the service passes to [`Ca::tick`].
 //!
 //! # Auditing admission
 //! | question | source |
@@ -27,6 +31,7 @@ mod caller;
 mod check_ins;
 mod connections;
 mod database;
+mod decisions;
 mod ephemeral;
 mod error;
 mod http;
@@ -38,7 +43,6 @@ mod lists;
 mod names;
 mod policy;
 mod presence;
-mod reach;
 mod restore;
 mod revoke;
 mod roles;
@@ -46,7 +50,7 @@ mod rotate;
 mod rows;
 #[expect(
     clippy::disallowed_methods,
-    reason = "the server reads the clock for socket deadlines and passes the time to the CA"
+    reason = "the server owns the listener and the clock, and passes requests and the time to the CA"
 )]
 mod server;
 mod step_guard;
@@ -54,9 +58,11 @@ mod storage;
 #[cfg(feature = "driver")]
 pub mod testing;
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 mod tests;
 mod tls;
 mod tokens;
+mod uptime;
 mod workloads;
 
 pub use ifrit_core::certificate::Grant;

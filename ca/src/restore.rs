@@ -2,16 +2,15 @@
 //! its members have checked in.
 
 use super::{
-    DATABASE_FILE,
-    database::{Ca, META, file_identity},
+    database::{Ca, META},
+    decisions,
     error::CaError,
 };
 use ifrit_core::Wall;
+use ifrit_driver::host::Host;
 use redb::{ReadableTable, WriteTransaction};
 use std::{
-    fs,
     path::{Path, PathBuf},
-    sync::PoisonError,
     time::Duration,
 };
 
@@ -21,10 +20,16 @@ const WAIT: Duration = Duration::from_secs(30);
 /// Time after a restore by which every running member has checked in, with a wide margin.
 const RECOVERY: Duration = Duration::from_secs(86_400);
 
-/// Key in [`META`] that is present until members have had time to check in after a restore.
-const RESTORED: &str = "restored";
-/// Key in [`META`] for the time at which [`RESTORED`] was last removed.
-const SETTLED_AT: &str = "settled_at";
+/// Interval at which the time since a restore is saved, once [`WAIT`] has passed.
+const COUNT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Key in [`META`] for the milliseconds that the service has run since the last restore. It is present until
+/// [`RECOVERY`] has passed.
+const SINCE_RESTORE: &str = "since_restore";
+/// Key in [`META`] that is present if the key was last rotated during a recovery.
+const LACKS_FORMER: &str = "lacks_former";
+/// Key in [`META`] for the time by which every certificate that a restore may have lost has expired.
+const LOST_UNTIL: &str = "lost_until";
 /// Key in [`META`] for the number of times that the database has been opened.
 const GENERATION: &str = "generation";
 /// Name prefix of an empty file whose name ends in the generation. Copying a backup over the
@@ -35,8 +40,8 @@ impl Ca {
     /// Marks the database as restored if it is a copy of the file that was last opened, or is older
     /// than its directory. A rollback of the whole file system cannot be detected.
     pub(super) fn detect_restore(&self) -> Result<(), CaError> {
-        let markers = read_markers(&self.dir)?;
-        let file = file_identity(&self.dir.join(DATABASE_FILE));
+        let markers = read_markers(&*self.host, &self.dir)?;
+        let file = self.file_identity()?;
         let generation = self.read_number(GENERATION)?;
 
         let is_copy = self.meta("file")?.as_deref() != Some(file.as_bytes());
@@ -50,62 +55,79 @@ impl Ca {
             meta.insert("file", file.as_bytes())?;
             meta.insert(GENERATION, &next.to_be_bytes()[..])?;
             if is_restored {
-                meta.insert(RESTORED, &[][..])?;
+                meta.insert(SINCE_RESTORE, &0u64.to_be_bytes()[..])?;
+                meta.insert(LOST_UNTIL, &self.root().not_after.0.to_be_bytes()[..])?;
             }
+        }
+        if is_restored {
+            decisions::forget(&write)?;
         }
         write.commit()?;
 
         // A stale marker is harmless, because its number is not above the database's.
         for marker in &markers {
-            _ = fs::remove_file(&marker.path);
+            _ = self.host.remove(&marker.path);
         }
 
         // Root may run this in a service user's directory, so it must not follow a symbolic link.
         let path = self.dir.join(format!("{MARKER}{next}"));
-        fs::File::create_new(&path).map_err(CaError::io(&path))?;
+        self.host.create(&path).map_err(CaError::io(&path))?;
         Ok(())
     }
 
-    /// Returns `true` once the service has run for [`WAIT`] since the last restore. That does not
-    /// prove that any member has checked in.
-    pub(super) fn settle(
-        &self,
-        write: &WriteTransaction,
-        serving_since: Wall,
-        now: Wall,
-    ) -> Result<bool, CaError> {
-        let reopened_at =
-            *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(now);
-        let has_waited = now.since(serving_since.max(reopened_at)) >= WAIT;
-
-        let mut meta = write.open_table(META)?;
-        if has_waited {
-            let was_restored = meta.remove(RESTORED)?.is_some();
-            if was_restored {
-                meta.insert(SETTLED_AT, &now.0.to_be_bytes()[..])?;
-            }
-        }
-        Ok(meta.get(RESTORED)?.is_none())
+    /// Returns `true` if the database is a copy or a restored backup, and its service has not run for a minute since.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the database cannot be read.
+    pub fn is_restored(&self) -> Result<bool, CaError> {
+        Ok(self.read_number(SINCE_RESTORE)?.is_some_and(|ms| Duration::from_millis(ms) < WAIT))
     }
 
-    /// Fails until members have had time to return their names and revocations after a restore.
-    /// Lists that were signed with a former key are not merged, because that key may have been
-    /// stolen.
-    pub(super) fn check_settled(&self, write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
-        let serving_since = self.started_at.get().copied().unwrap_or(now);
-        let is_settled = self.settle(write, serving_since, now)?;
-        if is_settled { Ok(()) } else { Err(CaError::Restored) }
+    /// Adds the service's uptime to the time since the last restore. The first [`WAIT`] must pass without an
+    /// interruption, because members that fail to check in wait longer before they try again.
+    pub(super) fn count_recovery(&self) -> Result<(), CaError> {
+        let uncounted = self.uptime().uncounted();
+        if uncounted < WAIT {
+            return Ok(());
+        }
+
+        let Some(before) = self.read_number(SINCE_RESTORE)?.map(Duration::from_millis) else {
+            self.uptime().on_counted(uncounted);
+            return Ok(());
+        };
+        if before >= WAIT && uncounted < COUNT_INTERVAL {
+            return Ok(());
+        }
+
+        // Another thread may have counted, or reopened the database, before the lock was taken.
+        let write = self.begin()?;
+        let uncounted = self.uptime().uncounted();
+        let Some(before) = since_restore(&write)?.filter(|_| uncounted >= WAIT) else {
+            return Ok(());
+        };
+
+        let total = before + uncounted;
+        if total < RECOVERY {
+            write
+                .open_table(META)?
+                .insert(SINCE_RESTORE, &(total.as_millis() as u64).to_be_bytes()[..])?;
+        } else {
+            write.open_table(META)?.remove(SINCE_RESTORE)?;
+        }
+        self.uptime().on_counted(uncounted);
+        Ok(write.commit()?)
     }
 
     /// Returns `true` if the root was rotated so soon after a restore that the database may lack
     /// certificates of the former root.
     pub(super) fn may_lack_former_certificates(&self) -> Result<bool, CaError> {
-        let root = self.root();
-        // The root is backdated by the max clock skew.
-        let rotated_at = root.not_before + root.params.max_clock_skew();
+        Ok(self.meta(LACKS_FORMER)?.is_some())
+    }
 
-        let Some(settled_at) = self.read_number(SETTLED_AT)?.map(Wall) else { return Ok(false) };
-        Ok(rotated_at <= settled_at + RECOVERY && settled_at <= rotated_at + WAIT)
+    /// Returns the time by which every certificate that a restore may have lost has expired. Only the root limits
+    /// that, because the clock may have been ahead when one was issued.
+    pub(super) fn lost_until(&self) -> Result<Wall, CaError> {
+        Ok(Wall(self.read_number(LOST_UNTIL)?.unwrap_or(0)))
     }
 
     fn read_number(&self, key: &'static str) -> Result<Option<u64>, CaError> {
@@ -115,20 +137,62 @@ impl Ca {
     }
 }
 
+fn number(write: &WriteTransaction, key: &'static str) -> Result<Option<u64>, CaError> {
+    let meta = write.open_table(META)?;
+    let Some(bytes) = meta.get(key)? else { return Ok(None) };
+    let bytes = bytes.value().try_into().map_err(|_| CaError::Damaged(key))?;
+    Ok(Some(u64::from_be_bytes(bytes)))
+}
+
+fn since_restore(write: &WriteTransaction) -> Result<Option<Duration>, CaError> {
+    Ok(number(write, SINCE_RESTORE)?.map(Duration::from_millis))
+}
+
+/// Returns `true` until the service has run for [`RECOVERY`] since the last restore.
+pub(super) fn is_recovering(write: &WriteTransaction) -> Result<bool, CaError> {
+    Ok(since_restore(write)?.is_some())
+}
+
+/// Returns `true` once the service has run for [`WAIT`] since the last restore. That does not prove that any
+/// member has checked in.
+pub(super) fn is_settled(write: &WriteTransaction) -> Result<bool, CaError> {
+    Ok(since_restore(write)?.is_none_or(|span| span >= WAIT))
+}
+
+/// Fails until members have had time to return their names and revocations after a restore. Lists that were signed
+/// with a former key are not merged, because that key may have been stolen.
+pub(super) fn check_settled(write: &WriteTransaction) -> Result<(), CaError> {
+    if is_settled(write)? { Ok(()) } else { Err(CaError::Restored) }
+}
+
+/// Records whether the key is being rotated during a recovery. Lost certificates expire with the overlap, at `until`.
+pub(super) fn on_rotation(write: &WriteTransaction, until: Wall) -> Result<(), CaError> {
+    if let Some(lost_until) = number(write, LOST_UNTIL)? {
+        write.open_table(META)?.insert(LOST_UNTIL, &lost_until.min(until.0).to_be_bytes()[..])?;
+    }
+
+    if is_recovering(write)? {
+        write.open_table(META)?.insert(LACKS_FORMER, &[][..])?;
+    } else {
+        write.open_table(META)?.remove(LACKS_FORMER)?;
+    }
+    Ok(())
+}
+
 /// A file whose name starts with [`MARKER`].
 struct Marker {
     generation: u64,
     path: PathBuf,
 }
 
-fn read_markers(dir: &Path) -> Result<Vec<Marker>, CaError> {
+fn read_markers(host: &dyn Host, dir: &Path) -> Result<Vec<Marker>, CaError> {
     let mut markers = Vec::new();
-    for entry in fs::read_dir(dir).map_err(CaError::io(dir))?.flatten() {
-        let name = entry.file_name();
+    for path in host.list(dir).map_err(CaError::io(dir))? {
+        let name = path.file_name().unwrap_or_default();
         let generation =
             name.to_str().and_then(|name| name.strip_prefix(MARKER)?.parse::<u64>().ok());
         if let Some(generation) = generation {
-            markers.push(Marker { generation, path: entry.path() });
+            markers.push(Marker { generation, path });
         }
     }
     Ok(markers)

@@ -43,7 +43,7 @@ impl Ca {
     ///
     /// The member is listed until its last certificate and the grace period have ended. The
     /// database may be older than that certificate, so the CA assumes that it has just been
-    /// renewed.
+    /// renewed. After a restore, it assumes that the certificate lasts as long as its root.
     ///
     /// # Errors
     /// Returns [`CaError::NoMember`] or a database error. The database is left unchanged.
@@ -180,7 +180,8 @@ impl Ca {
                 Some(until) => until,
                 None if allow_unknown => {
                     let grant = Grant::default();
-                    now + self.lifetime(&grant)?.max(MEMBER_VALIDITY) + self.grace(&grant)?
+                    let not_after = now + self.lifetime(&grant)?.max(MEMBER_VALIDITY);
+                    not_after.max(self.lost_until()?) + self.grace(&grant)?
                 }
                 None => return Err(CaError::NoMember(id.to_string())),
             };
@@ -245,8 +246,10 @@ impl Ca {
             *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
         }
 
+        let mut new_revisions = BTreeMap::new();
         for RevocationEntry { id, until } in list.entries() {
-            let (suffix, detail) = match RoleChange::from_key(&id) {
+            let change = RoleChange::from_key(&id);
+            let (suffix, detail) = match change {
                 Some(change) => (change.member, "a role change".to_owned()),
                 None => (id.suffix(), format!("{id} is revoked")),
             };
@@ -259,6 +262,8 @@ impl Ca {
                 Some(row) => row,
                 None => {
                     log(write, now, "recover", &detail, from)?;
+                    // Entries are sorted, so each member's highest revision comes last.
+                    new_revisions.extend(change.map(|change| (change.member, change.revision)));
                     RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
                 }
             };
@@ -266,6 +271,11 @@ impl Ca {
             let renewable_until_ms = ends.get(&suffix).copied().unwrap_or(0);
             row.until_ms = row.until_ms.max(until.0).max(renewable_until_ms);
             insert(write, &id, &row)?;
+        }
+
+        for (member, revision) in new_revisions {
+            ifrit_core::mark!(CaRolesReturned);
+            self.reassert_roles(write, &member, revision, now)?;
         }
         Ok(())
     }
@@ -363,7 +373,8 @@ impl Ca {
         let lifetime_min = if is_lasting { MEMBER_VALIDITY } else { Duration::ZERO };
         let lifetime = self.lifetime(&row.grant)?.max(lifetime_min);
 
-        Ok(row.not_after()?.max(now + lifetime) + self.grace(&row.grant)?)
+        let lost_until = if is_lasting { self.lost_until()? } else { Wall(0) };
+        Ok(row.not_after()?.max(now + lifetime).max(lost_until) + self.grace(&row.grant)?)
     }
 
     /// Signs and stores a new revocation list, or several if the entries do not fit. Full lists are
@@ -540,6 +551,7 @@ pub fn lists_from_pem(text: &str) -> Option<Vec<Vec<u8>>> {
     (!lists.is_empty()).then_some(lists)
 }
 
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,11 +2,15 @@
 
 use super::{
     database::{Ca, ISSUED, OPERATOR, REVOKED, log},
+    decisions::{self, RoleDecisions},
     error::CaError,
+    restore::is_recovering,
     revoke::{insert, is_revoked, records, remove_withdrawn},
     rows::{RevocationRecord, Row},
 };
 use ifrit_core::{MemberId, Wall, certificate::Grant, records::RoleChange};
+use redb::WriteTransaction;
+use std::collections::BTreeMap;
 
 impl Ca {
     /// Grants and withdraws roles, and returns the resulting grant. A withdrawal applies wherever the
@@ -27,8 +31,87 @@ impl Ca {
             return Err(CaError::RevokedKey);
         }
 
-        let last = records(&write, |row| row.is_of(id))?.pop();
-        let until = self.usable_until(&write, id, now)?;
+        let grant = self.revise(&write, id, (add, remove), 0, now)?;
+        if add.is_empty() && remove.is_empty() {
+            return Ok(grant);
+        }
+
+        let earlier = decisions::roles(&write, &id.suffix())?;
+        if earlier.is_some() || is_recovering(&write)? {
+            let first =
+                || RoleDecisions { id: id.0, revision: grant.revision, roles: BTreeMap::new() };
+            let mut decided = earlier.unwrap_or_else(first);
+            decided.roles.extend(add.iter().map(|role| (role.clone(), true)));
+            decided.roles.extend(remove.iter().map(|role| (role.clone(), false)));
+            decisions::save_roles(&write, &decided)?;
+        }
+
+        log(&write, now, "roles", &format!("{id} gains {add:?} and loses {remove:?}"), OPERATOR)?;
+        self.sign_lists(&self.authority(), &write, now)?;
+        write.commit()?;
+        Ok(grant)
+    }
+
+    /// Repeats the operator's [decisions] about a member, if a `revision` that the CA has just learned of could
+    /// override them. Returns `true` if so, and the caller must then sign the lists.
+    pub(super) fn reassert_roles(
+        &self,
+        write: &WriteTransaction,
+        member: &[u8; 8],
+        revision: u64,
+        now: Wall,
+    ) -> Result<bool, CaError> {
+        let decided =
+            decisions::roles(write, member)?.filter(|decided| decided.revision <= revision);
+        let Some(mut decided) = decided else { return Ok(false) };
+
+        let id = MemberId(decided.id);
+        let with = |is_held| {
+            let roles = decided.roles.iter().filter(|(_, it)| **it == is_held);
+            Vec::from_iter(roles.map(|(role, _)| role.clone()))
+        };
+        let (mut add, remove) = (with(true), with(false));
+
+        let mut result = self.revise(write, &id, (&add, &remove), revision, now);
+        if let Err(CaError::Grant(error)) = &result {
+            // Together with the roles that the backup lacked, they are too many.
+            let detail = format!("{id} cannot gain {add:?} again: {error}");
+            tracing::warn!("{detail}; check its roles with `ifrit ca list`");
+            log(write, now, "roles", &detail, OPERATOR)?;
+
+            add.clear();
+            decided.roles.retain(|_, is_held| !*is_held);
+            result = self.revise(write, &id, (&add, &remove), revision, now);
+        }
+
+        decided.revision = match result {
+            Ok(grant) => grant.revision,
+            // An ephemeral member has expired since.
+            Err(CaError::NoMember(_)) => return Ok(false),
+            Err(error) => return Err(error),
+        };
+
+        ifrit_core::mark!(CaRolesRepeated);
+        decisions::save_roles(write, &decided)?;
+        let detail = format!(
+            "{id} gains {add:?} and loses {remove:?}, above a revision that the backup lacked"
+        );
+        log(write, now, "roles", &detail, OPERATOR)?;
+        Ok(true)
+    }
+
+    /// Records a change of roles under a revision that exceeds all known ones, and also `above`. Records nothing if
+    /// the roles are invalid.
+    fn revise(
+        &self,
+        write: &WriteTransaction,
+        id: &MemberId,
+        (add, remove): (&[String], &[String]),
+        above: u64,
+        now: Wall,
+    ) -> Result<Grant, CaError> {
+        let last = records(write, |row| row.is_of(id))?.pop();
+        let until = self.usable_until(write, id, now)?;
         let (Some((serial, mut row)), Some(until)) = (last, until) else {
             return Err(CaError::NoMember(id.to_string()));
         };
@@ -36,16 +119,17 @@ impl Ca {
 
         let revoked = write.open_table(REVOKED)?;
         let last_revision = remove_withdrawn(&revoked, id, grant)?;
-        // Using the time keeps revisions increasing across a restore.
-        grant.revision = now.0.max(last_revision + 1);
+        // Using the time keeps revisions increasing across a restore, unless the clock is wrong.
+        grant.revision = now.0.max(last_revision.max(above).saturating_add(1));
         let mut never_withdrawn = add.iter().fold(Grant::default(), Grant::with_role);
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
         drop(revoked);
 
         // A withdrawn role is valid again only if it is marked as regranted (R14). All roles added
         // to a workload are marked, because its other roles come from its rule, which may change.
-        let regranted =
-            add.iter().filter(|role| grant.scope.is_some() || !never_withdrawn.has_role(role));
+        // So are those added after a restore, which may have lost their withdrawal.
+        let marks_all = grant.scope.is_some() || above > 0 || is_recovering(write)?;
+        let regranted = add.iter().filter(|role| marks_all || !never_withdrawn.has_role(role));
         grant.regranted.extend(regranted.map(|role| (role.clone(), grant.revision)));
         grant.roles.extend(add.iter().cloned());
         if add.is_empty() && remove.is_empty() {
@@ -58,18 +142,16 @@ impl Ca {
         // A role that the database lacks is withdrawn too: it may have been granted after a backup.
         // A change that only adds roles withdraws the empty role, so that the lists announce it.
         let placeholder = remove.is_empty().then_some("");
-        for role in remove.iter().map(String::as_str).chain(placeholder) {
-            let change = RoleChange::new(id, grant.revision, role);
-            change.apply(grant);
-            let entry = RevocationRecord { at_ms: now.0, until_ms: until.0, reason: String::new() };
-            insert(&write, &change.key(), &entry)?;
-        }
+        let roles = remove.iter().map(String::as_str).chain(placeholder);
+        let changes = Vec::from_iter(roles.map(|role| RoleChange::new(id, grant.revision, role)));
+        changes.iter().for_each(|change| change.apply(grant));
         grant.encode().map_err(CaError::Grant)?;
 
-        log(&write, now, "roles", &format!("{id} gains {add:?} and loses {remove:?}"), OPERATOR)?;
+        for change in changes {
+            let entry = RevocationRecord { at_ms: now.0, until_ms: until.0, reason: String::new() };
+            insert(write, &change.key(), &entry)?;
+        }
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
-        self.sign_lists(&self.authority(), &write, now)?;
-        write.commit()?;
         Ok(row.grant)
     }
 }

@@ -3,7 +3,9 @@
 use super::{
     OVERLAP_MIN,
     database::{Ca, META, OPERATOR, log},
+    decisions,
     error::CaError,
+    restore,
     revoke::REISSUED,
     rows::{Lineage, Row},
 };
@@ -16,7 +18,7 @@ use ifrit_core::{
 use ifrit_driver::enrol::protocol::LINEAGE_MAX;
 use ifrit_node::{
     internals::{ROOT_VALIDITY, backdated},
-    pki::{Authority, AuthorityError, RingVerifier, generate_key},
+    pki::{Authority, AuthorityError, RingVerifier},
 };
 use redb::WriteTransaction;
 use std::{
@@ -41,7 +43,7 @@ impl Ca {
     /// expires if that is sooner. Members receive the new root with the revocation list and renew
     /// during the overlap. A member that is offline for the entire overlap renews when it returns.
     ///
-    /// Use this when the root is about to expire or the key has to be moved. It protects against a
+    /// Use this when the root is about to expire or has expired, or the key has to be moved. It protects against a
     /// stolen key only if the attacker does not use the key before members have received the new
     /// root.
     ///
@@ -65,27 +67,30 @@ impl Ca {
         now: Wall,
     ) -> Result<Rotated, CaError> {
         let write = self.begin()?;
-        self.check_settled(&write, now)?;
+        restore::check_settled(&write)?;
 
-        // A root carries only one former root, so the previous overlap must have ended everywhere.
+        // A root carries only one former root, so the previous overlap must have ended everywhere. If
+        // that rotation is dated in the future, members have renewed at once.
         let old = self.authority();
+        let former = old.root().former().filter(|_| !self.is_in_future(old.root().not_before, now));
         let margin = old.root().params.max_clock_skew() * 2;
-        if let Some(former) = old.root().former().filter(|former| former.until + margin >= now) {
+        if let Some(former) = former.filter(|former| former.until + margin >= now) {
             let remaining = Duration::from_secs((former.until + margin).since(now).as_secs());
             return Err(CaError::Rotating(remaining));
         }
 
-        let until = (now + overlap).min(old.root().not_after);
-        if until.since(now) < OVERLAP_MIN {
+        if overlap < OVERLAP_MIN {
             return Err(CaError::ShortOverlap);
         }
+        let until = (now + overlap).min(old.root().not_after);
+        restore::on_rotation(&write, until)?;
 
         let params = old.root().params.with(change).map_err(AuthorityError::from)?;
         let not_before = backdated(now, params.max_clock_skew_s);
         // If the clock is years behind, the new root would otherwise have expired already.
         let not_after = (now + ROOT_VALIDITY).max(old.root().not_after);
         let authority =
-            old.successor_with(&params, generate_key(), not_before, not_after, until)?;
+            old.successor_with(&params, self.host.generate_key(), not_before, not_after, until)?;
 
         let mut lineage = self.lineage()?;
         if old.root().former().is_some() {
@@ -127,17 +132,27 @@ impl Ca {
     /// Returns [`CaError::Authority`] if the patience is invalid, or a database error.
     pub fn change_params(&self, change: ParamsChange, now: Wall) -> Result<Revocations, CaError> {
         let write = self.begin()?;
+        self.check_root(now)?;
+
         let params = self.root().params.with(change).map_err(AuthorityError::from)?;
         let authority =
             self.authority().reissue(&params, backdated(now, params.max_clock_skew_s))?;
 
+        if restore::is_recovering(&write)? {
+            decisions::save_timing(&write)?;
+        }
         write.open_table(META)?.insert(REISSUED, &[][..])?;
         log(&write, now, "timing", &describe(&params), OPERATOR)?;
         self.install(write, authority, now)
     }
 
+    pub(super) fn check_root(&self, now: Wall) -> Result<(), CaError> {
+        if self.root().not_after < now { Err(CaError::RootExpired) } else { Ok(()) }
+    }
+
     /// Adopts a member's root if it is a later issue of the current root, which this CA must have
-    /// signed after the backup from which it was restored.
+    /// signed after the backup from which it was restored. If the operator has set the timing since the restore, that
+    /// [decision](decisions) is signed again instead, as a still later issue.
     pub(super) fn recover_root(&self, der: &[u8], from: &str, now: Wall) -> Result<(), CaError> {
         if self.root().reissue(der, &RingVerifier).is_none() {
             return Ok(());
@@ -146,10 +161,14 @@ impl Ca {
         let write = self.begin()?;
         // The root may have changed before the lock was taken.
         let Some(root) = self.root().reissue(der, &RingVerifier) else { return Ok(()) };
-        let authority = Authority::open(self.authority().key().clone(), &root.bundle())?;
+        let mut authority = Authority::open(self.authority().key().clone(), &root.bundle())?;
+        if decisions::has_timing(&write)? {
+            ifrit_core::mark!(CaTimingRepeated);
+            authority = authority.reissue(&self.root().params, root.not_before)?;
+        }
 
         write.open_table(META)?.insert(REISSUED, &[][..])?;
-        log(&write, now, "recover", &describe(&root.params), from)?;
+        log(&write, now, "recover", &describe(&authority.root().params), from)?;
         self.install(write, authority, now)?;
         Ok(())
     }

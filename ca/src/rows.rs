@@ -121,16 +121,14 @@ impl CheckInRecord {
         self.again_ms == 0
     }
 
-    /// Returns the deadline for the next check-in, given that the CA has been running since
-    /// `started_at`. A member that has left gets the same interval as a new member, in case it
-    /// returns.
-    pub(super) fn deadline(&self, started_at: Wall) -> Wall {
-        let interval = if self.has_left() {
+    /// Returns the time within which the next check-in is due. A member that has left gets the same interval as a
+    /// new member, in case it returns.
+    pub(super) fn interval(&self) -> Duration {
+        if self.has_left() {
             FIRST_CHECK_IN_DELAY_MAX
         } else {
             Duration::from_millis(self.again_ms)
-        };
-        Wall(self.at_ms).max(started_at) + interval
+        }
     }
 }
 

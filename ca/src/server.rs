@@ -3,31 +3,25 @@
 //! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
-use super::{
-    Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::server_config, tokens::Trust,
-};
+use super::{Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::Acceptor, tokens::Trust};
 use crate::connections::{ConnectionLimiter, ConnectionPermit};
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
 use ifrit_driver::{
-    enrol::{http::TimedStream, protocol::CHECK_IN_PATH},
+    enrol::protocol::CHECK_IN_PATH,
+    host::{TimedStream, check_trusted},
     internals::dialable,
-    store::check_trusted,
 };
-use ifrit_node::{
-    CONTACTS_MAX,
-    internals::{LogThrottle, backdated},
-    pki::Authority,
-};
-use rustls::{ServerConfig, ServerConnection};
+use ifrit_node::{CONTACTS_MAX, internals::LogThrottle};
 use std::{
     io::{self, Read, Write},
     net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
-        mpsc::{SyncSender, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
     time::{Duration, Instant, SystemTime},
@@ -49,9 +43,8 @@ const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// Maximum number of bytes drained after rejecting a request. Closing a socket with unread data
 /// would make TCP discard the response.
 const UNREAD_MAX: u64 = 1024 * 1024;
-/// Time for which an I/O error makes the CA unhealthy. A full disk fails only the writes that need
-/// more space, so a success in between proves nothing.
-const FAILURE_MEMORY: Duration = Duration::from_secs(30);
+/// Interval between [ticks](Ca::tick).
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Lifetime of invites created by [`Server::invite`].
 const INVITE_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -203,16 +196,24 @@ impl Builder {
             service: HttpApi::new(Arc::new(ca)).with_contacts(contacts).with_probing(),
             address,
             origin: Instant::now(),
-            tls: Mutex::default(),
+            tls: Acceptor::default(),
             log_throttles: Mutex::default(),
             limiter: ConnectionLimiter::new(CONNECTIONS_MAX),
             is_stopped: AtomicBool::new(false),
         });
-        shared.service.ca().started_at.get_or_init(wall);
+        shared.service.ca().tick(shared.now());
         shared.service.set_trust(trust);
 
         let accepting = shared.clone();
-        let thread = thread::spawn(move || accept(listener, &accepting));
+        let thread = thread::spawn(move || {
+            let (running, stopped) = sync_channel(0);
+            thread::scope(|scope| {
+                let shared = &accepting;
+                scope.spawn(move || tick(shared, &stopped));
+                accept(listener, shared);
+                drop(running);
+            });
+        });
         Ok(Server { shared, local_addr, thread: Some(thread) })
     }
 }
@@ -248,8 +249,7 @@ struct Shared {
     /// The address at which new members reach the server.
     address: String,
     origin: Instant,
-    /// Cached TLS configuration and the signer that it was built for.
-    tls: Mutex<Option<CachedTls>>,
+    tls: Acceptor,
     /// Log throttles for accepted and rejected requests, respectively.
     log_throttles: Mutex<[LogThrottle; 2]>,
     limiter: Arc<ConnectionLimiter>,
@@ -279,11 +279,10 @@ impl Server {
         self.shared.service.requests()
     }
 
-    /// Returns `true` if the database can be read, and has had no I/O error in the last 30 s. Blocks on
+    /// Returns `true` if the database can be read, and has had no fault in the last 30 s. Blocks on
     /// disk I/O for a few milliseconds.
     pub fn is_healthy(&self) -> bool {
-        let ca = self.ca();
-        ca.issued().is_ok() && ca.failed_at().is_none_or(|at| at.elapsed() > FAILURE_MEMORY)
+        self.shared.guarded(|| self.ca().is_healthy()).unwrap_or(false)
     }
 
     /// Replaces the [rules and keys](Builder::trust), for example when an issuer rotates its keys.
@@ -394,43 +393,17 @@ impl Drop for Server {
     }
 }
 
-/// A TLS configuration, with the signer and the start time of its certificate.
-#[derive(Debug)]
-struct CachedTls {
-    authority: Arc<Authority>,
-    not_before: Wall,
-    config: Arc<ServerConfig>,
-}
-
 impl Shared {
-    /// Returns the TLS configuration for the current root, which the operator may have rotated.
-    fn tls(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
-        let authority = self.service.ca().authority();
-        let root = authority.root();
-
-        // The root starts in the future if the clock was ahead when it was issued.
-        let not_before = root.not_before.min(backdated(wall(), root.params.max_clock_skew_s));
-
-        let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(cached) = &*tls
-            && Arc::ptr_eq(&cached.authority, &authority)
-            && cached.not_before <= not_before
-        {
-            return Ok(cached.config.clone());
-        }
-
-        let lineage = self
-            .service
-            .ca()
-            .lineage()
-            .map_err(|error| rustls::Error::General(error.to_string()))?;
-        let config = Arc::new(server_config(&authority, &lineage, not_before)?);
-        *tls = Some(CachedTls { authority, not_before, config: config.clone() });
-        Ok(config)
-    }
-
     fn now(&self) -> Now {
         Now { mono: Mono::default() + self.origin.elapsed(), wall: wall() }
+    }
+
+    /// Runs an operation on the database, which panics on some kinds of damage. The file is then verified before it
+    /// is used again, and the CA is unhealthy meanwhile.
+    fn guarded<T>(&self, operation: impl FnOnce() -> T) -> Option<T> {
+        catch_unwind(AssertUnwindSafe(operation))
+            .inspect_err(|_| self.service.ca().abandon_storage())
+            .ok()
     }
 
     /// Logs a request. Successful check-ins are routine and only logged at debug level. Anyone can
@@ -466,6 +439,17 @@ async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     let (done, result) = oneshot::channel();
     thread::spawn(move || done.send(work()));
     result.await.expect("blocking task does not panic")
+}
+
+/// Passes the time to the CA until the sender of `stopped` is dropped.
+fn tick(shared: &Shared, stopped: &Receiver<()>) {
+    while stopped.recv_timeout(TICK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        shared.guarded(|| {
+            shared.service.ca().tick(shared.now());
+            // This finds and logs faults even if nobody asks.
+            shared.service.ca().is_healthy()
+        });
+    }
 }
 
 /// Accepts connections until the server is stopped, then waits for their threads to exit.
@@ -516,7 +500,9 @@ fn spawn(
         // `shared` is dropped before `alive`, so that the database can be closed once all threads
         // have exited.
         let shared = shared;
-        if let Err(error) = handle_connection(&stream, from, &permit, &shared) {
+        if let Some(Err(error)) =
+            shared.guarded(|| handle_connection(&stream, from, &permit, &shared))
+        {
             tracing::debug!(%from, %error, "connection failed");
         }
     };
@@ -530,10 +516,10 @@ fn handle_connection(
     shared: &Shared,
 ) -> io::Result<()> {
     let mut socket = TimedStream::new(stream.clone(), CONNECTION_TIMEOUT);
-    let mut tls = shared.tls().and_then(ServerConnection::new).map_err(io::Error::other)?;
+    let mut tls = shared.tls.accept(shared.service.ca(), wall())?;
     let mut tls = rustls::Stream::new(&mut tls, &mut socket);
 
-    let (is_check_in, response) = match http::read(&mut tls)? {
+    let (is_check_in, response) = match http::read_request(&mut tls)? {
         Ok(request) => {
             let Some(_work) = permit.mark_busy() else { return Ok(()) };
             let response = shared.service.handle(
@@ -549,7 +535,7 @@ fn handle_connection(
     };
     shared.log(from, &response, is_check_in);
 
-    http::write(&mut tls, &response)?;
+    http::write_response(&mut tls, &response)?;
     tls.conn.send_close_notify();
     tls.flush()?;
     stream.shutdown(Shutdown::Write)?;

@@ -1,152 +1,208 @@
-//! The database file, which is opened again after an I/O error.
+//! The database file: its lock, its verification, and the faults after which it must be opened again.
 //!
 //! redb refuses all work once a read or write has failed, because its memory may no longer match the file.
 //! An embedded CA has no supervisor that could restart it, so the next transaction reopens the file instead.
 
 use super::error::CaError;
-use redb::{
-    BackendError, Database, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageBackend,
-    backends::{FileBackend, InMemoryBackend},
-};
+use ifrit_driver::host::{File, Host};
+use redb::{Database, DatabaseError, StorageBackend, backends::InMemoryBackend};
 use std::{
-    fs::{File, OpenOptions, TryLockError},
-    io::{self, Read},
-    ops::Bound,
-    path::Path,
+    cell::Cell,
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
+
+/// Length of redb's header, which every commit changes.
+const HEADER_LEN: usize = 320;
+
+thread_local! {
+    /// Whether this thread runs redb on a file that may be damaged.
+    static IS_VERIFYING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns `true` if a panic on this thread is about to be reported as [`CaError::Corrupt`]. A panic hook can
+/// then stay silent.
+pub fn is_verifying() -> bool {
+    IS_VERIFYING.get()
+}
 
 /// An open database.
 #[derive(Debug)]
 pub(super) struct Storage {
     pub(super) db: Database,
-    has_failed: Arc<AtomicBool>,
+    state: Arc<FileState>,
 }
 
 impl Storage {
-    /// Opens and locks an existing file. An empty one becomes a new database.
-    pub(super) fn open(path: &Path) -> Result<Self, CaError> {
-        let file =
-            OpenOptions::new().read(true).write(true).open(path).map_err(CaError::io(path))?;
-        Self::with_backend(FileBackend::new(file)?).map_err(|error| open_error(path, error))
-    }
-
-    pub(super) fn with_backend(inner: impl StorageBackend) -> Result<Self, DatabaseError> {
-        let has_failed = Arc::<AtomicBool>::default();
-        let backend = Watched { inner, has_failed: has_failed.clone() };
-        Ok(Self { db: Database::builder().create_with_backend(backend)?, has_failed })
-    }
-
-    pub(super) fn has_failed(&self) -> bool {
-        self.has_failed.load(Ordering::Relaxed)
-    }
-}
-
-/// Opens an existing file without changing it. [`Storage::open`] writes to the file even if nothing is stored.
-pub(super) fn inspect(path: &Path) -> Result<Box<dyn ReadableDatabase>, CaError> {
-    match ReadOnlyDatabase::open(path) {
-        Ok(db) => Ok(Box::new(db)),
-        // After a crash, the database must be repaired before it can be read.
-        Err(DatabaseError::RepairAborted) => {
-            Ok(Box::new(Database::builder().create_with_backend(copy_to_memory(path)?)?))
+    /// Opens a locked file, which changes it. An empty one becomes a new database.
+    pub(super) fn new(file: Box<dyn File>) -> Result<Self, CaError> {
+        let mut header = vec![0; HEADER_LEN];
+        if file.metadata().is_ok_and(|file| file.len > 0) {
+            file.read_at(0, &mut header).map_err(DatabaseError::from)?;
         }
-        Err(error) => Err(open_error(path, error)),
+
+        let state = Arc::new(FileState {
+            file: Mutex::new(Some(file.into())),
+            header: Mutex::new(header),
+            has_failed: AtomicBool::new(false),
+        });
+        let db = Database::builder().create_with_backend(Backend(Arc::clone(&state)))?;
+        Ok(Self { db, state })
+    }
+
+    /// Returns the [identity](ifrit_driver::host::Metadata::identity) of the open file.
+    pub(super) fn identity(&self) -> io::Result<String> {
+        Ok(self.state.file()?.metadata()?.identity)
+    }
+
+    /// Returns the contents of the file.
+    pub(super) fn contents(&self) -> io::Result<Vec<u8>> {
+        read_all(&*self.state.file()?)
+    }
+
+    /// Returns `false` once I/O has failed, or somebody else has removed, replaced or overwritten the file at
+    /// `path`. What is committed after that would be lost, or would damage the other file.
+    pub(super) fn is_usable(&self, host: &dyn Host, path: &Path) -> bool {
+        let is_in_place = || {
+            let is_same_file = host.metadata(path)?.identity == self.identity()?;
+            Ok::<_, io::Error>(is_same_file && self.state.has_own_header()?)
+        };
+
+        if !is_in_place().unwrap_or(false) {
+            self.abandon();
+        }
+        !self.state.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Stops all I/O on the file, and releases it.
+    pub(super) fn abandon(&self) {
+        self.state.has_failed.store(true, Ordering::Relaxed);
+        *lock(&self.state.file) = None;
     }
 }
 
-fn copy_to_memory(path: &Path) -> Result<InMemoryBackend, CaError> {
-    // The lock keeps another process from repairing the file while it is read. As in redb, a file
-    // system that does not support locks is not an error.
-    let mut file = File::open(path).map_err(CaError::io(path))?;
-    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
-        return Err(open_error(path, DatabaseError::DatabaseAlreadyOpen));
+/// Opens and locks a database file, without changing it.
+pub(super) fn lock_file(host: &dyn Host, path: &Path) -> Result<Box<dyn File>, CaError> {
+    let file = host.open(path).map_err(CaError::io(path))?;
+    if !file.try_lock().map_err(CaError::io(path))? {
+        return Err(CaError::Busy(path.parent().unwrap_or(path).into()));
     }
+    Ok(file)
+}
 
-    let mut bytes = Vec::new();
-    let read = file.read_to_end(&mut bytes);
-    // Closing is not enough, because a child process that is being spawned shares the descriptor.
-    _ = file.unlock();
-    read.map_err(CaError::io(path))?;
+/// Returns the contents of an open file.
+pub(super) fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
+    let len = usize::try_from(file.metadata()?.len).map_err(io::Error::other)?;
+    let mut bytes = vec![0; len];
+    file.read_at(0, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Checks every page of a database against its checksum, and returns a copy in memory. `path` is for the error.
+///
+/// The check runs on a copy, because redb writes to whatever it opens, and would repair a damaged file by
+/// discarding commits. It also panics on some kinds of damage.
+pub(super) fn verify(bytes: &[u8], path: &Path) -> Result<Database, CaError> {
+    let corrupt =
+        |reason: &str| CaError::Corrupt { path: PathBuf::from(path), reason: reason.into() };
+    if bytes.is_empty() {
+        return Err(corrupt("the file is empty"));
+    }
 
     let copy = InMemoryBackend::new();
-    copy.set_len(bytes.len() as u64).map_err(CaError::io(path))?;
-    copy.write(0, &bytes).map_err(CaError::io(path))?;
-    Ok(copy)
-}
+    copy.set_len(bytes.len() as u64)
+        .and_then(|()| copy.write(0, bytes))
+        .map_err(CaError::io(path))?;
 
-fn open_error(path: &Path, error: DatabaseError) -> CaError {
-    match error {
-        DatabaseError::DatabaseAlreadyOpen => CaError::Busy(path.parent().unwrap_or(path).into()),
-        error => error.into(),
+    let check = || {
+        let mut db = Database::builder().create_with_backend(copy)?;
+        let is_intact = db.check_integrity()?;
+        Ok::<_, DatabaseError>(is_intact.then_some(db))
+    };
+    IS_VERIFYING.set(true);
+    let result = catch_unwind(AssertUnwindSafe(check));
+    IS_VERIFYING.set(false);
+
+    match result {
+        Ok(Ok(Some(db))) => Ok(db),
+        Ok(Ok(None)) => Err(corrupt("it fails its integrity check")),
+        Ok(Err(error)) => Err(corrupt(&error.to_string())),
+        Err(_) => Err(corrupt("a page is invalid")),
     }
 }
 
-/// A backend that remembers whether any I/O has failed.
+/// What a [`Storage`] and its [`Backend`] share.
 #[derive(Debug)]
-struct Watched<B> {
-    inner: B,
-    has_failed: Arc<AtomicBool>,
+struct FileState {
+    /// `None` once the database is closed or abandoned.
+    file: Mutex<Option<Arc<dyn File>>>,
+    /// The first bytes of the file, as this process has written them. Locked while they are written.
+    header: Mutex<Vec<u8>>,
+    has_failed: AtomicBool,
 }
 
-impl<B> Watched<B> {
-    fn watch<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
-        result.inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
+impl FileState {
+    fn file(&self) -> io::Result<Arc<dyn File>> {
+        lock(&self.file).clone().ok_or_else(|| io::Error::other("the database file is closed"))
+    }
+
+    fn has_own_header(&self) -> io::Result<bool> {
+        let expected = lock(&self.header);
+        let mut found = [0; HEADER_LEN];
+        self.file()?.read_at(0, &mut found)?;
+        Ok(found[..] == expected[..])
     }
 }
 
-impl<B: StorageBackend> StorageBackend for Watched<B> {
+/// Connects redb to a [`File`], and remembers whether any I/O has failed.
+#[derive(Debug)]
+struct Backend(Arc<FileState>);
+
+impl Backend {
+    fn call<T>(&self, operation: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {
+        let result = self.0.file().and_then(|file| operation(&*file));
+        result.inspect_err(|_| self.0.has_failed.store(true, Ordering::Relaxed))
+    }
+}
+
+impl StorageBackend for Backend {
     fn len(&self) -> io::Result<u64> {
-        self.watch(self.inner.len())
+        self.call(|file| Ok(file.metadata()?.len))
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.watch(self.inner.read(offset, out))
+        self.call(|file| file.read_at(offset, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.watch(self.inner.set_len(len))
+        self.call(|file| file.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.watch(self.inner.sync_data())
+        self.call(|file| file.sync())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.watch(self.inner.write(offset, data))
+        let mut header = lock(&self.0.header);
+        self.call(|file| file.write_at(offset, data))?;
+
+        let overlap = header.iter_mut().skip(usize::try_from(offset).unwrap_or(usize::MAX));
+        overlap.zip(data).for_each(|(known, written)| *known = *written);
+        Ok(())
     }
 
     fn close(&self) -> io::Result<()> {
-        self.inner.close()
+        *lock(&self.0.file) = None;
+        Ok(())
     }
+}
 
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.inner.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> Result<bool, BackendError> {
-        self.inner.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.inner.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.inner.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.inner.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.inner.query_lock_range(start, end)
-    }
+/// Each value is replaced as a whole, so poisoning is harmless.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

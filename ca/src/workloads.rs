@@ -3,17 +3,17 @@
 use super::{
     bindings::{bind, binding, record_rule, tag},
     caller::Holder,
-    check_ins::record_check_in,
     database::Ca,
     error::{CaError, Refusal},
     issue::{Enrolled, Subject, last_issued},
     policy::{self, History, Issued, NameClaim},
+    restore::check_settled,
     revoke::{REVOKED_TAGS, records},
     rows::CertificateRecord,
     tokens::{Withheld, Workload},
 };
 use ifrit_core::{MemberId, Wall, certificate::Grant};
-use ifrit_node::{Contact, internals::FIRST_CHECK_IN_DELAY_MAX, pki::random};
+use ifrit_node::{Contact, internals::FIRST_CHECK_IN_DELAY_MAX};
 use redb::{ReadableTable, WriteTransaction};
 use std::collections::BTreeSet;
 
@@ -34,12 +34,12 @@ impl Ca {
 
         let id = match policy::identity(&history, workload, key)? {
             Some(id) => id,
-            None => self.new_id(&write, workload, now)?,
+            None => self.new_id(&write, workload)?,
         };
         bind(&write, &id, key, workload.issued)?;
         record_rule(&write, workload)?;
 
-        let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+        let contacts = self.contacts(&write, Some(&id), addr.as_ref())?;
         if let Some(last) = &last
             && self.is_recent(last, now)?
         {
@@ -65,8 +65,19 @@ impl Ca {
         let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
         let action = if last.is_some() { "renew" } else { "enrol" };
         let certificate = self.issue_in(&write, member, (action, from), now)?;
+
+        // The workload may have shown a certificate that a restore has lost. A stolen former key could name any revision.
+        let presented = holder.previous.as_ref().filter(|previous| !previous.is_issued_by_former());
+        let recorded = history.recorded.as_ref().map(|issued| issued.grant.revision);
+        if let Some(revision) =
+            presented.map(|previous| previous.grant().revision).filter(|it| Some(*it) > recorded)
+            && self.reassert_roles(&write, &id.suffix(), revision, now)?
+        {
+            self.sign_lists(&self.authority(), &write, now)?;
+        }
+
         if let Some(addr) = addr {
-            record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
+            self.record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
         write.commit().map_err(CaError::from)?;
 
@@ -83,15 +94,10 @@ impl Ca {
 
     /// Generates an ID that ends in the workload's tag. Fails shortly after a restore, because the
     /// workload may have an identity or a revocation that the database lacks.
-    fn new_id(
-        &self,
-        write: &WriteTransaction,
-        workload: &Workload,
-        now: Wall,
-    ) -> Result<MemberId, CaError> {
-        self.check_settled(write, now)?;
+    fn new_id(&self, write: &WriteTransaction, workload: &Workload) -> Result<MemberId, CaError> {
+        check_settled(write)?;
 
-        let mut id = MemberId(random());
+        let mut id = self.random_id();
         id.0[16..].copy_from_slice(&workload.tag);
         Ok(id)
     }

@@ -26,6 +26,8 @@ use settings::values::{LogFilter, LogFormat};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    output::stream::set_panic_hook(std::panic::take_hook());
+
     let cli = Cli::read();
     let out = Out::new(cli.json);
 

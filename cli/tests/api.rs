@@ -351,7 +351,7 @@ fn application_is_told_how_many_broadcasts_it_missed() {
 fn shared_read_token_permits_verification() {
     let (world, port, token) = (World::new(), free_port(), "s".repeat(43));
     let file = world.path("shared.token");
-    ifrit_driver::store::write_atomic(&file, token.as_bytes()).unwrap();
+    ifrit_driver::host::system().write_atomic(&file, token.as_bytes()).unwrap();
     let agent =
         agent(&world, &["--api", &port.to_string(), "--read-token-file", file.to_str().unwrap()]);
     let signature = agent.api("POST sign", "data").json()["signature"].as_str().unwrap().to_owned();

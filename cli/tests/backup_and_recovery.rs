@@ -119,7 +119,7 @@ fn r14_expired_or_damaged_member_enrols_again() {
     site.ca.start(&site.world, &["--grace", "0s"]);
     let id = stop(member);
     site.peer.wait_for_log("event=expired");
-    site.world.agent("member", &[]).process.expect_failure(2, &["new invite"]);
+    site.world.agent("member", &[]).expect_retries("new invite");
     let member = site.start_agent(title, &[]);
     site.expect_live(&member);
     assert_eq!(stop(member), id);

@@ -197,7 +197,7 @@ fn invite_enforces_use_limit_and_expiry() {
     assert!(log.contains("used-up-invite"), "the CA should log the reason: {log}");
     let short = ca.invite(&world, &["--expires", "1s"]);
     common::pause(std::time::Duration::from_millis(1_100)); // let the invite expire
-    world.agent("three", &["--join", &short]).process.expect_failure(2, &["expired"]);
+    world.agent("three", &["--join", &short]).expect_retries("expired");
     world.agent("three", &["--join", "not-an-invite"]).process.expect_failure(2, &["invite"]);
     let file = world.path("invite").to_str().unwrap().to_owned();
     fs::write(&file, &once).unwrap();
@@ -228,10 +228,8 @@ fn ca_with_wrong_fingerprint_is_rejected() {
     let mut other = Ca::init(&world, "other");
     other.port = genuine.port;
     let _other = other.serve(&world);
-    world
-        .agent("node", &["--join", &invite])
-        .process
-        .expect_failure(2, &["does not match the invite"]);
+    world.agent("node", &["--join", &invite]).expect_retries("does not match the invite");
+    assert!(!world.path("node/cert.pem").exists());
 }
 
 #[test]
@@ -333,7 +331,9 @@ fn running_ca_of_an_older_version_gets_no_command() {
     let ca = Ca::init(&world, "ca").serve(&world);
     fs::write(world.path("ca").join("root.pem"), OLDER_ROOT).unwrap();
 
-    for command in [&["rotate"][..], &["invite"], &["init"], &["serve", "--check"]] {
+    for command in
+        [&["rotate", "--overlap", "30d"][..], &["invite"], &["init"], &["serve", "--check"]]
+    {
         let output = world.run(&[&["ca"], command, &["--dir", &ca.dir]].concat());
         output.expect_code(2).expect_stderr(&["created by an older version of Ifrit"]);
     }
@@ -366,3 +366,41 @@ SM49BAMCA0gAMEUCIQCKu40VEM6SwuduNSJiNFanpzHtEvfR556JiNUol8ZfDAIg
 RPUepQB0aHmIxJFb+C//zJ9VVIwOE2fneScYmNYotTs=
 -----END CERTIFICATE-----
 ";
+
+#[test]
+fn removed_sockets_are_created_again() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let agent = ca.admit(&world, "node", &[]);
+
+    for _ in 0..2 {
+        for socket in ["ca/ca.sock", "node/control.sock"].map(|name| world.path(name)) {
+            common::wait_for("the socket exists", || fs::remove_file(&socket).ok());
+            common::wait_for("the socket exists again", || socket.exists().then_some(()));
+        }
+        world.ok(&["members", "--dir", agent.dir()]);
+        world.ok(&["ca", "list", "--dir", &ca.dir]);
+    }
+}
+
+#[test]
+fn backup_is_verified_and_a_command_on_it_says_that_it_is_a_copy() {
+    let world = World::new();
+    Ca::init(&world, "ca");
+    let (copy, database) = (world.path("copy"), world.path("copy/ca.redb"));
+    let run =
+        |args: &[&str]| world.run(&[&["ca"], args, &["--dir", copy.to_str().unwrap()]].concat());
+    run(&["serve", "--check"]).expect_code(2);
+
+    fs::create_dir(&copy).unwrap();
+    fs::copy(world.path("ca/ca.redb"), &database).unwrap();
+    run(&["serve", "--check"]).expect_code(0);
+    run(&["invite"]).expect_code(0).expect_stderr(&["is a copy"]);
+
+    let mut bytes = fs::read(&database).unwrap();
+    bytes[4096..].fill(0);
+    fs::write(&database, bytes).unwrap();
+    let output = run(&["serve", "--check"]);
+    assert!(!output.stderr.contains("panicked"), "{}", output.stderr);
+    output.expect_code(2).expect_stderr(&["is damaged"]);
+}

@@ -83,7 +83,7 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
         let parts = [json!({ "alg": "ES256", "kid": n.to_string() }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
         let token = format!("{text}.{}\n", BASE64URL_NOPAD.encode(&key(n).sign(text.as_bytes()).0));
-        ifrit_driver::store::write_atomic(&file, token.as_bytes()).unwrap();
+        ifrit_driver::host::system().write_atomic(&file, token.as_bytes()).unwrap();
         world.agent(
             dir,
             &[
@@ -98,10 +98,10 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
             ],
         )
     };
-    start(1, "pod", &"0".repeat(64)).process.expect_failure(2, &["does not match"]);
+    start(1, "pod", &"0".repeat(64)).expect_retries("does not match");
     assert!(ca.list(&world).is_empty());
     let mut first = start(1, "pod", &fingerprint).started();
-    start(1, "extra", &fingerprint).process.expect_failure(2, &["another key"]);
+    start(1, "extra", &fingerprint).expect_retries("another key");
     first.wait_for_log("the certificate is renewed");
     first.process.kill();
 
@@ -141,7 +141,7 @@ fn valid_certificate_is_enough_to_restart() {
         let parts = [json!({ "alg": "ES256", "kid": "1" }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
         let token = format!("{text}.{}", BASE64URL_NOPAD.encode(&key(1).sign(text.as_bytes()).0));
-        ifrit_driver::store::write_atomic(&file, token.as_bytes()).unwrap();
+        ifrit_driver::host::system().write_atomic(&file, token.as_bytes()).unwrap();
     };
     let root = ifrit_driver::store::load_root(&world.path("ca/root.pem")).unwrap();
     let (addr, fingerprint) =

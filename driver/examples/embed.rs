@@ -205,6 +205,7 @@ impl Background {
 }
 
 /// Looks up `HOST:PORT`. Returns no addresses if that fails.
+#[expect(clippy::disallowed_methods, reason = "this event loop has no `Host`")]
 fn resolve(name: &str) -> Vec<SocketAddr> {
     name.to_socket_addrs().into_iter().flatten().collect()
 }

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
 //! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
+//! | [`host`] | the operating system, behind a trait that the simulator implements too | TCP, DNS, files, randomness |
 //! | `service` (feature `discovery`) | the signed values that describe a service's instances | none |
 //! | `client`, `driver` (feature `driver`) | the async API and its event loop, for any runtime | UDP, files, DNS |
 //!
@@ -25,6 +26,7 @@ mod clock;
 #[cfg(feature = "driver")]
 pub mod driver;
 pub mod enrol;
+pub mod host;
 #[doc(hidden)]
 pub mod internals;
 #[cfg(feature = "metrics")]

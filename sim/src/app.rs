@@ -36,9 +36,9 @@
 //! # Supported APIs
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
 //! The following work unchanged:
-//! - the entire [`Client`] and [`Builder`] API, except for enrolment and renewal.
-//!   [`Network::start_with`] takes a [`Grant`] of names and roles, and each member has a
-//!   [directory](Virtual::dir) that survives restarts;
+//! - the entire [`Client`] and [`Builder`] API. [`Network::start_with`] takes a [`Grant`] of names and roles.
+//!   Each member has a [disk](Network::disk) for its data directory, and a [directory](Virtual::dir) for your files;
+//! - enrolment and renewal, in a network [with the real CA](Network::with_ca);
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
 //!
@@ -71,7 +71,11 @@
 //! opt-level = 2
 //! ```
 
-pub use crate::world::client::{Virtual, VirtualSocket};
+pub use crate::world::{
+    Admission, CaSetup, SimulatedCa,
+    client::{Backup, Disk, Virtual, VirtualSocket},
+};
+pub use ifrit_ca;
 
 use crate::{
     adversary,
@@ -127,8 +131,41 @@ pub struct Network {
 
 impl Network {
     /// Creates an empty network with a latency of 0.5 to 5 ms and no packet loss.
+    ///
+    /// Its members are handed certificates that last a year, and have each other as seeds.
     pub fn new(seed: u64) -> Self {
+        Self::create(seed, None)
+    }
+
+    /// Like [`Network::new`], but members enrol with the real CA, get their contacts from it, and renew their
+    /// certificates. That costs a few milliseconds of CPU time per virtual second.
+    ///
+    /// ```
+    /// # use {ifrit_sim::app::{CaSetup, Network}, std::time::Duration};
+    /// let mut net = Network::with_ca(7, CaSetup::default());
+    /// let members = net.start(3, |builder| builder.start());
+    /// net.run_for(Duration::from_secs(5));
+    ///
+    /// // The members return a revocation that the CA has lost in a restore.
+    /// let backup = net.ca().backup()?;
+    /// net.revoke(2);
+    /// net.run_for(Duration::from_secs(10));
+    /// net.ca().restore(&backup);
+    /// net.ca().start()?;
+    /// net.run_for(Duration::from_secs(10));
+    /// assert!(net.ca().command(|ca, _| ca.revocations())?.contains(&members[2].id()));
+    /// # Ok::<(), ifrit_sim::app::ifrit_ca::CaError>(())
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if the CA rejects the lifetime or a role.
+    pub fn with_ca(seed: u64, ca: CaSetup) -> Self {
+        Self::create(seed, Some(ca))
+    }
+
+    fn create(seed: u64, ca: Option<CaSetup>) -> Self {
         let setup = Setup {
+            ca,
             members: 0,
             newcomers: MEMBERS_MAX,
             stack: Stack::Client,
@@ -166,8 +203,10 @@ impl Network {
     /// Like [`Network::start`], but the CA attests the name and roles in `grant`, and `program` also
     /// returns a value of your choice, such as the state of your service.
     ///
+    /// With the real CA, only a member that has an invite of its own gets this grant.
+    ///
     /// # Panics
-    /// Also panics if `grant` is invalid.
+    /// Also panics if `grant` is invalid, or the CA refuses to create an invite.
     pub fn start_with<F, Fut, T, E>(
         &mut self,
         count: usize,
@@ -186,7 +225,13 @@ impl Network {
 
         let service = Service::new(program);
         for member in new.clone() {
-            self.world.grant(member, grant).expect("grant must be valid");
+            match self.world.ca_mut() {
+                Some(ca) => {
+                    let grant = Some(grant).filter(|grant| **grant != Grant::default());
+                    ca.admit(member, grant).unwrap_or_else(|error| panic!("no invite: {error}"));
+                }
+                None => self.world.grant(member, grant).expect("grant must be valid"),
+            }
             self.world.set_service(member, service.clone());
             // Member 0 founds the network.
             self.world.set_seeds(member, (0..member).collect());
@@ -219,12 +264,37 @@ impl Network {
         downcast(self.reboot(member))
     }
 
-    /// Revokes a member's certificate. The first other member that is running gets the CA's list,
-    /// and passes it on.
+    /// Returns the real CA, for its commands and faults.
     ///
     /// # Panics
-    /// Panics if no other member accepts the list.
+    /// Panics unless the network was created [with a CA](Network::with_ca).
+    pub fn ca(&mut self) -> &mut SimulatedCa {
+        self.world.ca_mut().expect("the network has no CA: create it with `Network::with_ca`")
+    }
+
+    /// Returns the disk with a member's data directory, which can be filled, backed up and restored.
+    pub fn disk(&mut self, member: usize) -> &Disk {
+        self.world.clients.disk(member)
+    }
+
+    /// Like [`Network::crash`], but the member's [disk](Network::disk) also loses writes that were not synced.
+    pub fn lose_power(&mut self, member: usize) {
+        self.crash(member);
+        self.world.lose_power(member);
+    }
+
+    /// Revokes a member's certificate. Members fetch the list from the real CA. Without that, the first other
+    /// member that is running gets the list, and passes it on.
+    ///
+    /// # Panics
+    /// Panics if the CA fails, or if no other member accepts the list.
     pub fn revoke(&mut self, member: usize) {
+        let id = self.world.id(member);
+        if let Some(ca) = self.world.ca_mut() {
+            let revoked = ca.command(|ca, now| ca.revoke_unknown(&id, "", now));
+            return drop(revoked.unwrap_or_else(|error| panic!("failed to revoke: {error}")));
+        }
+
         self.revoked.push(member);
         let ids: Vec<_> = self.revoked.iter().map(|member| self.world.id(*member)).collect();
         let list = self.world.pki().revoke(ids.len() as u64, &ids);
@@ -303,8 +373,9 @@ impl Network {
     /// application misbehave, [start](Self::start) a member with a different program.
     ///
     /// # Panics
-    /// Panics if the strategy is not in [`LIES`] or the member is not running.
+    /// Panics if the strategy is not in [`LIES`], the member is not running, or the network has the real CA.
     pub fn lie(&mut self, member: usize, lie: &str) {
+        assert!(self.world.ca().is_none(), "only a member of `Network::new` can lie");
         let strategy = adversary::strategy(lie)
             .filter(|_| LIES.contains(&lie))
             .expect("strategy must be in LIES");

@@ -68,8 +68,9 @@ fn every_invariant_is_documented() {
 fn every_planted_bug_and_mark_is_listed() {
     let listed = read("sim/tests/bugs/names.rs") + &read(".ci/bugs");
     let code = ["core/src", "node/src", "driver/src", "ca/src"].map(sources).concat();
-    let uses =
-        ["  planted!(", "::planted!(", " mark!("].iter().flat_map(|call| code.split(call).skip(1));
+    let uses = ["  planted!(", "::planted!(", " mark!(", "::mark!("]
+        .iter()
+        .flat_map(|call| code.split(call).skip(1));
     let names: Vec<&str> = uses.filter_map(|rest| rest.split([' ', ')']).next()).collect();
     assert!(names.len() > 100, "{names:?}");
     for name in names {

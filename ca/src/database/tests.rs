@@ -15,9 +15,9 @@ use ifrit_driver::store::{ROOT_FILE, load_root};
 use ifrit_node::{
     CONTACTS_MAX, Contacts,
     internals::SECRET_LEN,
-    pki::{AuthorityError, CsrError, Invite, generate_csr},
+    pki::{AuthorityError, CsrError, Invite, generate_csr, generate_key},
 };
-use std::net::SocketAddr;
+use std::{fs, net::SocketAddr};
 
 const NOW: Wall = Wall(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -42,10 +42,10 @@ fn parse(ca: &Ca, der: &[u8]) -> Certificate {
     certificate
 }
 
-/// Tells the CA of a request at `now`, by a clock that has run without a step since [`NOW`].
+/// Tells the CA that its service has run from [`NOW`] until `now`, without a step of the clock.
 fn run_until(ca: &Ca, now: Wall) {
     for wall in [NOW, now] {
-        ca.on_request(Now { mono: Mono(0) + wall.since(NOW), wall });
+        ca.tick(Now { mono: Mono(0) + wall.since(NOW), wall });
     }
 }
 
@@ -97,10 +97,10 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
     let dir = tempfile::tempdir().expect("temp dir is created");
     assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
     fs::write(dir.path().join(DATABASE_FILE), b"").expect("file is writable");
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
+    assert!(matches!(Ca::open(dir.path()), Err(CaError::Corrupt { .. })));
     fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("file is writable");
     let error = Ca::open(dir.path()).expect_err("database is corrupt");
-    assert!(error.to_string().contains("restore ca.redb from a backup"), "{error}");
+    assert!(error.to_string().contains("restore it from a backup"), "{error}");
     let spec = NetworkSpec { rings: Some(4), ..NetworkSpec::default() };
     let other = tempfile::tempdir().expect("temp dir is created");
     assert!(matches!(
@@ -439,13 +439,16 @@ fn overdue_members_are_excluded_from_contacts() {
             now,
         )
     };
+    run_until(&ca, NOW);
     let active = join(&ca, &invite, 1, NOW);
     let crowd: Vec<_> = (2..40).map(|port| join(&ca, &invite, port, NOW)).collect();
+    run_until(&ca, NOW + HOUR / 60);
     assert_eq!(
         check_in(&ca, &active, 1, NOW + HOUR / 60).expect("check-in succeeds").0.others,
         Some(38)
     );
     let late = NOW + HOUR / 10;
+    run_until(&ca, late);
     assert_eq!(
         join(&ca, &invite, 50, late).1.contacts,
         Contacts { addrs: vec![addr(1).into()], others: Some(1) }
@@ -469,9 +472,12 @@ fn overdue_members_are_excluded_from_contacts() {
 
     // The CA was down for a long time, so members were unable to check in.
     let (ca, much_later) = (Ca::open(dir.path()).expect("CA opens"), late + HOUR * 20);
+    let run_for = |span| ca.tick(Now { mono: Mono(0) + span, wall: much_later + span });
+    run_for(Duration::ZERO);
     let mut found = join(&ca, &invite, 60, much_later).1.contacts;
     found.addrs.sort_unstable();
     assert_eq!(found, Contacts { addrs: vec![addr(7).into(), addr(50).into()], others: Some(2) });
+    run_for(HOUR);
     assert_eq!(
         join(&ca, &invite, 61, much_later + HOUR).1.contacts.others,
         Some(0),
@@ -483,8 +489,10 @@ fn overdue_members_are_excluded_from_contacts() {
 fn departed_members_serve_only_as_fallback_contacts() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 100);
+    run_until(&ca, NOW);
     let members: Vec<_> = (1..=3).map(|port| join(&ca, &invite, port, NOW)).collect();
     let check_in = |member: usize, addr, interval, now| {
+        run_until(&ca, now);
         let (key, enrolled) = &members[member];
         ca.check_in(&enrolled.certificate, &generate_csr(key), addr, interval, now)
             .expect("check-in succeeds")

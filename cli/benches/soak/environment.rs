@@ -14,7 +14,10 @@ use crate::{
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_ca::wall;
 use ifrit_core::crypto::{P256Signer, Signer};
-use ifrit_driver::store::{ROOT_FILE, load_identity, load_root, write_atomic};
+use ifrit_driver::{
+    host,
+    store::{ROOT_FILE, load_identity, load_root},
+};
 use serde_json::json;
 use std::{
     os::unix::net::UnixStream,
@@ -198,7 +201,9 @@ impl Site {
     }
 
     fn write(&self, name: &str, text: &str) {
-        write_atomic(&self.world.path(name), text.as_bytes()).expect("failed to write a file");
+        host::system()
+            .write_atomic(&self.world.path(name), text.as_bytes())
+            .expect("failed to write a file");
     }
 
     /// Publishes the issuer's keys, and refreshes the tokens.

@@ -6,5 +6,6 @@ pub(crate) mod logging;
 pub(crate) mod registry;
 pub(crate) mod saved;
 pub(crate) mod signals;
+pub(crate) mod socket;
 pub(crate) mod supervisor;
 pub(crate) mod systemd;

@@ -2,7 +2,7 @@
 
 use super::check::Outcome;
 use crate::settings::service::{Plan, Registration};
-use ifrit_driver::store;
+use ifrit_driver::host;
 use ifrit_tokio::{
     MemberId,
     discovery::{Health, ServiceDefinition},
@@ -75,10 +75,12 @@ impl Saved {
     /// Reads the file in `dir`, and discards the results that are no longer valid.
     pub(crate) fn load(dir: &Path) -> Self {
         let file = dir.join(FILE);
-        let read = store::read_regular(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let read = host::system()
+            .read_regular(&file)
+            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         let mut saved = read.unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound && file.exists() {
-                let kept = store::set_aside(&file).unwrap_or(file);
+                let kept = host::system().set_aside(&file).unwrap_or(file);
                 tracing::error!(
                     "failed to restore services from {}: {error}; register them again",
                     kept.display()
@@ -114,7 +116,7 @@ impl Saved {
 
     pub(super) fn write(mut self, dir: &Path) -> io::Result<()> {
         self.boot = boot_id();
-        store::write_atomic(&dir.join(FILE), &serde_json::to_vec_pretty(&self)?)
+        host::system().write_atomic(&dir.join(FILE), &serde_json::to_vec_pretty(&self)?)
     }
 }
 

@@ -7,19 +7,20 @@ use ifrit_tokio::{
 };
 use sd_notify::NotifyState;
 use std::{
+    convert::Infallible,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 
 /// Interval between status updates, unless the watchdog requires a shorter one.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after which a member is reported ready even though its contacts have not responded. Without
-/// it, `systemctl restart` would hang while the peers are down.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which the start is reported as complete, even though the agent still waits for the CA, the clock or
+/// its peers. Without it, the host's boot and `systemctl restart` would wait for them too. The status says why.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Stage last reported to systemd. Locked while sending, so that the last notification matches the
 /// current stage.
@@ -46,10 +47,25 @@ pub(crate) fn ready(status: &str) {
     send(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// Extends systemd's startup timeout while a transient error delays startup.
+/// Reports the transient error that delays the start.
 pub(crate) fn waiting(status: &str) {
-    let extension = u32::try_from(JOIN_TIMEOUT.as_micros()).unwrap_or(u32::MAX);
-    send(&[NotifyState::ExtendTimeoutUsec(extension), NotifyState::Status(status)]);
+    send(&[NotifyState::Status(status)]);
+}
+
+/// Stands in for [`report_status`] until the member has started, which may take any time.
+pub(crate) async fn report_until_started(began: Instant) -> Infallible {
+    sleep_until(began + START_TIMEOUT).await;
+    *stage() = Stage::Ready;
+    send(&[NotifyState::Ready]);
+
+    loop {
+        sleep(report_interval()).await;
+        send(&[NotifyState::Watchdog]);
+    }
+}
+
+fn report_interval() -> Duration {
+    sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| STATUS_INTERVAL.min(limit / 3))
 }
 
 pub(crate) fn stopping() {
@@ -86,14 +102,15 @@ fn send(states: &[NotifyState<'_>]) {
 
 /// Sends readiness, status and watchdog notifications to systemd until the member stops. The agent
 /// is ready once lookups work, so that a rolling restart waits for that.
-pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<Catalog>) {
+pub(crate) async fn report_status(
+    client: Client,
+    mut catalog: watch::Receiver<Catalog>,
+    began: Instant,
+) {
     if !is_listening() {
         return;
     }
 
-    let interval = sd_notify::watchdog_enabled()
-        .map_or(STATUS_INTERVAL, |limit| STATUS_INTERVAL.min(limit / 3));
-    let started = Instant::now();
     let mut last_status = String::new();
 
     // The query runs on the member's event loop, so the watchdog detects a hung loop.
@@ -101,8 +118,8 @@ pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<C
         let status = snapshot.status();
         let can_answer = |catalog: &Catalog| catalog.completeness() != Completeness::Incomplete;
         let has_catalog = can_answer(&catalog.borrow());
-        let is_ready = snapshot.is_ready(started.elapsed())
-            && (has_catalog || started.elapsed() >= JOIN_TIMEOUT);
+        let is_ready =
+            snapshot.is_ready(began.elapsed()) && (has_catalog || began.elapsed() >= START_TIMEOUT);
 
         {
             let mut stage = stage();
@@ -110,6 +127,8 @@ pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<C
         }
         last_status = status;
 
+        let left = START_TIMEOUT.checked_sub(began.elapsed());
+        let interval = report_interval().min(left.unwrap_or(Duration::MAX));
         if has_catalog {
             sleep(interval).await;
         } else {
@@ -153,7 +172,7 @@ impl Snapshot {
     }
 
     fn is_ready(&self, waited: Duration) -> bool {
-        self.readiness == Readiness::Ready || waited >= JOIN_TIMEOUT
+        self.readiness == Readiness::Ready || waited >= START_TIMEOUT
     }
 
     fn status(&self) -> String {
@@ -193,8 +212,8 @@ mod tests {
         let joined = Snapshot { readiness: Readiness::Ready, live: 4, known: 5 };
         assert!(joined.is_ready(Duration::ZERO));
         assert!(
-            !alone.is_ready(JOIN_TIMEOUT - Duration::from_millis(1))
-                && alone.is_ready(JOIN_TIMEOUT)
+            !alone.is_ready(START_TIMEOUT - Duration::from_millis(1))
+                && alone.is_ready(START_TIMEOUT)
         );
         assert_eq!(joined.status(), "4 of 5 members live");
         assert!(alone.status().starts_with("joining"), "{}", alone.status());

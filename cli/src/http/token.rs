@@ -6,7 +6,7 @@ use crate::output::{
 };
 use anyhow::Context;
 use axum::http::{HeaderMap, header::AUTHORIZATION};
-use ifrit_driver::store;
+use ifrit_driver::host;
 use ifrit_node::pki;
 use std::{io::ErrorKind, path::Path};
 use subtle::ConstantTimeEq;
@@ -31,7 +31,8 @@ impl Token {
         }
 
         let token = Self::random();
-        store::write_atomic(path, format!("{}\n", token.0).as_bytes())
+        host::system()
+            .write_atomic(path, format!("{}\n", token.0).as_bytes())
             .with_context(|| format!("failed to create the token file {}", path.display()))?;
         Ok(token)
     }
@@ -39,7 +40,7 @@ impl Token {
     /// Reads the token in `path`, if that exists.
     pub(crate) fn load(path: &Path) -> anyhow::Result<Option<Self>> {
         let at = path.display();
-        let text = match store::read_regular(path) {
+        let text = match host::system().read_regular(path) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).trim().to_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(unreadable(format_args!("the token file {at}"), &error)),

@@ -82,11 +82,22 @@ pub(crate) fn detach() -> io::Result<()> {
     WRITERS.get_or_init(|| writers);
 
     // The default hook writes directly, so a blocked stream would turn a crash into a hang.
-    std::panic::set_hook(Box::new(|panic| {
+    set_panic_hook(|panic| {
         let _ = Stream::Stderr.write_text(format_args!("{panic}\n{}", Backtrace::capture()));
         flush();
-    }));
+    });
     Ok(())
+}
+
+/// Reports panics with `hook`, except those that the CA turns into an error about its database.
+pub(crate) fn set_panic_hook(
+    hook: impl Fn(&std::panic::PanicHookInfo<'_>) + Send + Sync + 'static,
+) {
+    std::panic::set_hook(Box::new(move |panic| {
+        if !ifrit_ca::internals::is_verifying() {
+            hook(panic);
+        }
+    }));
 }
 
 /// Waits a bounded time for the backlog to be written.

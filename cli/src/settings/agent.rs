@@ -17,9 +17,7 @@ use crate::{
 use clap::{ArgAction, Args};
 use ifrit_core::ADDRS_MAX;
 use ifrit_driver::{
-    driver::is_unrelated_file,
-    service::SERVICES_MAX,
-    store::{CERTIFICATE_FILE, read_trusted},
+    driver::is_unrelated_file, host::read_trusted, service::SERVICES_MAX, store::CERTIFICATE_FILE,
 };
 use ifrit_node::{
     Tags,

@@ -348,6 +348,15 @@ impl Agent {
         );
     }
 
+    /// Checks that the agent logs `reason` and does not give up. Then stops it.
+    pub(crate) fn expect_retries(mut self, reason: &str) {
+        self.wait_for_log(reason);
+        self.wait_for_log("keep retrying");
+
+        self.process.signal("-TERM");
+        self.process.expect_failure(1, &["interrupted during startup"]);
+    }
+
     pub(crate) fn dir(&self) -> &str {
         self.dir.to_str().unwrap()
     }

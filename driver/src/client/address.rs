@@ -9,13 +9,14 @@ mod choice;
 use super::{Stopped, WeakClient};
 use crate::{
     driver::{Runtime, tasks::in_span},
+    host::Host,
     store,
 };
 use choice::Choice;
 use ifrit_core::ADDRS_MAX;
 use ifrit_node::internals::own_addrs;
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -41,6 +42,7 @@ pub(super) struct AutoAddress(Arc<Mutex<Targets>>);
 
 #[derive(Clone, Debug)]
 struct Targets {
+    machine: Arc<dyn Host>,
     is_automatic: bool,
     /// Whether the last lookup of `host` has failed.
     is_unresolved: bool,
@@ -68,6 +70,7 @@ struct Saved {
 
 impl AutoAddress {
     pub(super) fn new(
+        machine: Arc<dyn Host>,
         listen: SocketAddr,
         configured: Vec<SocketAddr>,
         host: Option<String>,
@@ -75,6 +78,7 @@ impl AutoAddress {
     ) -> Self {
         let is_unspecified = listen.ip().is_unspecified();
         Self(Arc::new(Mutex::new(Targets {
+            machine,
             is_automatic: is_unspecified && configured.is_empty() && host.is_none(),
             is_unresolved: false,
             is_unspecified,
@@ -91,9 +95,9 @@ impl AutoAddress {
 
     /// Starts from the addresses that earlier runs have proven. Blocks on disk I/O.
     pub(super) fn resume(&self, dir: PathBuf) {
-        let proven = store::proven_addresses(&dir);
-
         let mut targets = self.targets();
+        let proven = store::proven_addresses(&targets.machine, &dir);
+
         for ip in &proven {
             if ip.is_ipv4() || targets.is_ipv6 {
                 targets.choice.on_evidence(*ip, true);
@@ -104,12 +108,13 @@ impl AutoAddress {
 
     /// Saves the proven addresses if they have changed. The next check repeats a failed attempt.
     async fn save<R: Runtime>(&self, runtime: &R) {
-        let Targets { choice, saved, .. } = self.targets().clone();
+        let Targets { machine, choice, saved, .. } = self.targets().clone();
         let proven = choice.proven().to_vec();
         let Some(Saved { dir, .. }) = saved.filter(|saved| saved.proven != proven) else { return };
 
-        let save =
-            move || store::save_proven_addresses(&dir, &proven).map(|()| Saved { dir, proven });
+        let save = move || {
+            store::save_proven_addresses(&machine, &dir, &proven).map(|()| Saved { dir, proven })
+        };
         match runtime.spawn_blocking(save).await {
             Some(Ok(saved)) => self.targets().saved = Some(saved),
             Some(Err(error)) => tracing::debug!(%error, "failed to save the proven addresses"),
@@ -196,7 +201,12 @@ impl Targets {
     fn resolve_host(&self) -> Option<Vec<SocketAddr>> {
         let host = self.host.as_deref()?;
         // The name may lack a port. Port 0 is later replaced with the listening port.
-        let found = host.to_socket_addrs().or_else(|_| (host, 0).to_socket_addrs());
+        let found = match host.parse() {
+            Ok(ip) => Ok(vec![SocketAddr::new(ip, 0)]),
+            Err(_) => {
+                self.machine.resolve(host).or_else(|_| self.machine.resolve(&format!("{host}:0")))
+            }
+        };
         let mut addrs: Vec<_> =
             found.into_iter().flatten().filter(|addr| addr.is_ipv4() || self.is_ipv6).collect();
         if addrs.is_empty() {
@@ -218,7 +228,7 @@ impl Targets {
                 continue;
             }
 
-            let mut found: Vec<_> = name.to_socket_addrs().into_iter().flatten().collect();
+            let mut found = self.machine.resolve(name).unwrap_or_default();
             found.sort_by_key(SocketAddr::is_ipv4); // IPv6 first
             addrs.extend(found);
         }
@@ -235,8 +245,8 @@ impl Targets {
     fn choose(&self, targets: &[SocketAddr]) -> Option<IpAddr> {
         // The host has an address if the kernel selects it as the source towards itself. Binding
         // would be no test, because that may be allowed for any address.
-        let host_has = |ip| local_ip_towards(SocketAddr::new(ip, 9)) == Some(ip);
-        self.choice.choose(local_ips(targets).first().copied(), host_has)
+        let host_has = |ip| self.machine.source_towards(SocketAddr::new(ip, 9)) == Some(ip);
+        self.choice.choose(local_ips(&*self.machine, targets).first().copied(), host_has)
     }
 }
 
@@ -347,27 +357,17 @@ async fn check_host<R: Runtime>(
 
 /// Returns the local addresses that route to `targets`, in order of preference. Loopback addresses
 /// come last, since other hosts cannot reach them.
-fn local_ips(targets: &[SocketAddr]) -> Vec<IpAddr> {
-    let mut found: Vec<_> = targets.iter().filter_map(|target| local_ip_towards(*target)).collect();
+fn local_ips(machine: &dyn Host, targets: &[SocketAddr]) -> Vec<IpAddr> {
+    let mut found: Vec<_> =
+        targets.iter().filter_map(|target| machine.source_towards(*target)).collect();
     found.sort_by_key(IpAddr::is_loopback);
     found
-}
-
-/// Looks up the local address for `target` in the routing table. Connecting a UDP socket sends
-/// nothing and does not block.
-fn local_ip_towards(target: SocketAddr) -> Option<IpAddr> {
-    let unspecified: IpAddr =
-        if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((unspecified, 0)).ok()?;
-    socket.connect(target).ok()?;
-
-    let ip = socket.local_addr().ok()?.ip();
-    (!ip.is_unspecified()).then_some(ip)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::{System, system};
 
     fn addr(text: &str) -> SocketAddr {
         text.parse().expect("valid address")
@@ -376,17 +376,23 @@ mod tests {
     #[test]
     fn loopback_is_advertised_only_as_last_resort() {
         let loopback = "127.0.0.1:1";
-        assert_eq!(local_ips(&[addr(loopback)]), [IpAddr::from(Ipv4Addr::LOCALHOST)]);
-        let external = REMOTE_ADDRS.iter().find_map(|far| local_ip_towards(*far));
-        let address =
-            AutoAddress::new(addr("[::]:8301"), Vec::new(), None, vec![loopback.to_owned()]);
+        assert_eq!(local_ips(&System, &[addr(loopback)]), [IpAddr::from(Ipv4Addr::LOCALHOST)]);
+        let external = REMOTE_ADDRS.iter().find_map(|far| System.source_towards(*far));
+        let address = AutoAddress::new(
+            system(),
+            addr("[::]:8301"),
+            Vec::new(),
+            None,
+            vec![loopback.to_owned()],
+        );
         let expected = external.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         assert_eq!(address.detect(false), SocketAddr::new(expected, 0));
     }
 
     #[test]
     fn ipv4_member_does_not_advertise_ipv6_address() {
-        let address = AutoAddress::new(addr("0.0.0.0:8301"), Vec::new(), None, Vec::new());
+        let address =
+            AutoAddress::new(system(), addr("0.0.0.0:8301"), Vec::new(), None, Vec::new());
         assert!(address.targets().resolve(false).addrs.iter().all(SocketAddr::is_ipv4));
     }
 }

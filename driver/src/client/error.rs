@@ -206,6 +206,23 @@ impl From<EnrolError> for StartError {
 }
 
 impl StartError {
+    /// Returns `true` if the cause may end without a change to this member's configuration or files, so that a
+    /// later start can succeed. [`Builder::retry_start`](super::Builder::retry_start) waits for that.
+    pub fn is_transient(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+
+        match self {
+            Self::Identity(IdentityError::Expired { .. } | IdentityError::NotYetValid { .. }) => {
+                true
+            }
+            Self::Enrol(error) => !error.is_permanent(),
+            Self::Store(StoreError::Io { source, .. }) | Self::Record { source, .. } => {
+                matches!(source.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
+            }
+            _ => false,
+        }
+    }
+
     pub(super) fn bind(addr: SocketAddr, source: io::Error) -> Self {
         if source.kind() == io::ErrorKind::AddrInUse {
             return Self::PortInUse(addr);

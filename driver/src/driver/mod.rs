@@ -79,7 +79,7 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
-    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Node, NodeEvent, Output,
+    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Node, NodeEvent, Notice, Output,
     Problem, ProblemKind, RequestError, StreamError, Topic, Unfinished,
 };
 use std::{
@@ -525,8 +525,9 @@ impl<R: Runtime> Driver<R> {
 
     /// Performs a request to the CA on a blocking thread.
     fn call_ca(&self, request: CaRequest) {
+        let host = self.tasks.runtime.host();
         self.tasks.blocking(
-            || enrol::perform(request),
+            move || enrol::perform_on(&*host, request),
             |response| {
                 let response = response.unwrap_or_else(|| CaResponse::failed("the task panicked"));
                 TaskResult::CaResponded(response)
@@ -547,6 +548,11 @@ impl<R: Runtime> Driver<R> {
                 self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
                 self.log.write(&event, now.mono);
                 self.events.publish(&event);
+
+                // Only a new start can take the new id.
+                if let Event::Notice(Notice::IdentityReplaced { .. }) = *event {
+                    self.begin_shutdown(now, ShutdownMode::Stop, DRAIN_TIMEOUT);
+                }
             }
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, topic, body } => {

@@ -17,6 +17,10 @@ pub(super) struct RunQueue {
 
 impl RunQueue {
     /// Opens the statistics of the calling thread, or returns `None` if the OS does not provide them.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only a member with a real thread of its own reads this"
+    )]
     pub(super) fn of_this_thread() -> Option<Self> {
         let stats = File::open("/proc/thread-self/schedstat").ok()?;
         Some(Self { stats, total: Duration::ZERO, read_at: Mono(0) })

@@ -1,11 +1,13 @@
 //! Abstractions over the async runtime used by the event loop.
 
 use super::datagrams::{Datagrams, ReadBuffer};
-use crate::clock;
-use crate::internals::NodeSlot;
+use crate::{
+    clock,
+    host::{self, Host},
+    internals::NodeSlot,
+};
 use futures_util::future::BoxFuture;
-use ifrit_node::{Node, internals::provider};
-use rustls::crypto::CryptoProvider;
+use ifrit_node::Node;
 use std::{
     fmt,
     future::{Future, pending},
@@ -88,11 +90,9 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         self.spawn_blocking(work)
     }
 
-    /// Returns the provider of keys and random numbers. It is backed by the OS, except in the
-    /// simulator, where it is deterministic.
-    #[doc(hidden)]
-    fn crypto(&self) -> Arc<CryptoProvider> {
-        Arc::new(provider())
+    /// Returns the machine's connections, name lookups, randomness and files. Defaults to the operating system.
+    fn host(&self) -> Arc<dyn Host> {
+        host::system()
     }
 
     /// Shows a new node to the simulator, which may return a slot in order to inspect it later.

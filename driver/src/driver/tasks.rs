@@ -12,7 +12,6 @@ use std::{
     cell::Cell,
     collections::BTreeMap,
     future::{Future, poll_fn},
-    net::ToSocketAddrs,
     pin::pin,
 };
 use tracing::{Instrument, Span};
@@ -140,10 +139,10 @@ impl Lookups {
             let Some((seed, name)) = self.pending.pop_first() else { return };
             self.running += 1;
 
+            let host = tasks.runtime.host();
             let look_up = move || {
-                name.to_socket_addrs()
-                    .map(|addrs| addrs.map(canonical).map(dialable).collect())
-                    .unwrap_or_default()
+                let addrs = host.resolve(&name).unwrap_or_default();
+                addrs.into_iter().map(canonical).map(dialable).collect()
             };
 
             let runtime = tasks.runtime.clone();

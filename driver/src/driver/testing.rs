@@ -82,6 +82,7 @@ impl Socket for NoSocket {
 pub(crate) const START: Wall = Wall(1_767_225_600_000);
 
 /// Returns the identity of a network's only member.
+#[expect(clippy::disallowed_methods, reason = "no test depends on the keys")]
 pub(crate) fn identity() -> Identity {
     let key = generate_key();
     let until = START + ROOT_VALIDITY;

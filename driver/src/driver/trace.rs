@@ -1,8 +1,12 @@
 //! Writes a member's trace to a file on a dedicated thread, so that the event loop never blocks on
 //! disk I/O.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a trace is for a human, so it always goes to the real disk"
+)]
 
 use super::{runtime::Runtime, tasks::in_span};
-use crate::store::file;
+use crate::host::create_private;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::recorder::{MAGIC, Recorder};
 use std::{
@@ -43,7 +47,7 @@ impl TraceWriter {
     /// file is left behind, which is reused at the next startup.
     pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
         rotate(path, limit / 2)?;
-        let output = Capped { file: file::create_private(path)?, left: limit / 2 };
+        let output = Capped { file: create_private(path)?, left: limit / 2 };
         Self::start(path.display().to_string(), output, |output| output.file.sync_all())
     }
 
@@ -338,7 +342,7 @@ mod tests {
             "a directory should be rejected"
         );
         assert_eq!(create("no/such"), Some(io::ErrorKind::NotFound));
-        assert!(!file::is_accessible_to_others(&dir.path().join("new")));
+        assert!(!crate::host::system().metadata(&dir.path().join("new")).unwrap().is_exposed);
     }
 
     #[test]

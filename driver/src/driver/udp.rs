@@ -100,6 +100,7 @@ impl Udp {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 #[cfg(test)]
 mod tests {
     use super::*;

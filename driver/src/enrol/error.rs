@@ -1,8 +1,11 @@
 //! Errors of enrolment and renewal.
 
 use crate::store::StoreError;
-use ifrit_core::NetworkId;
-use ifrit_node::pki::{IdentityError, InviteError};
+use ifrit_core::{NetworkId, Wall};
+use ifrit_node::{
+    internals::format_offset,
+    pki::{IdentityError, InviteError},
+};
 use std::{io, path::PathBuf, time::Duration};
 
 /// An enrolment error. The generated key remains in the directory, so if the response was lost,
@@ -28,8 +31,8 @@ pub enum EnrolError {
     Proxy,
     /// The CA at this address has a different root.
     #[error(
-        "the root of the CA at {ca} does not match the invite or fingerprint: request a new invite or fingerprint; if the problem persists, \
-             the connection to the CA is being intercepted"
+        "the root of the CA at {ca} does not match the invite or fingerprint: that is another CA, one that was restored \
+         from a backup with an older key, or a server that intercepts the connection"
     )]
     WrongFingerprint {
         /// The CA's address.
@@ -38,6 +41,18 @@ pub enum EnrolError {
     /// A certificate is not valid according to the local clock.
     #[error("{0}")]
     Clock(String),
+    /// One side has rejected a date, and the CA's clock differs from the local one by more than the max clock skew.
+    #[error(
+        "the CA's clock is {} this machine's, so they disagree on which certificates and invites are valid: \
+         synchronise the one that is wrong (NTP)",
+        format_offset(ca_time.ahead_of(*local_time))
+    )]
+    ClockSkew {
+        /// The time according to the CA.
+        ca_time: Wall,
+        /// The local time of the request.
+        local_time: Wall,
+    },
     /// The directory holds a member of another network than the invite's.
     #[error(
         "{} holds a member of network {stored}, but the invite or root given is for network {given}: remove that \
@@ -124,7 +139,7 @@ pub enum EnrolError {
 ifrit_core::debug_as_display!(EnrolError);
 
 impl EnrolError {
-    /// Returns `true` if the error is transient, so that retrying the same call may succeed.
+    /// Returns `true` if the error is transient, so that retrying the same call will probably succeed soon.
     pub fn is_temporary(&self) -> bool {
         matches!(
             self,
@@ -137,11 +152,27 @@ impl EnrolError {
         )
     }
 
-    /// Returns `true` if the CA has received the request, and refused it for a lasting reason.
-    pub(super) fn is_refusal(&self) -> bool {
+    /// Returns `true` if only another invite, directory or setting can help. Any other error depends on a clock, the
+    /// network or the CA's state, and may end by itself.
+    pub fn is_permanent(&self) -> bool {
         matches!(
             self,
-            Self::UnknownInvite
+            Self::Invite(_)
+                | Self::Proxy
+                | Self::OtherNetwork { .. }
+                | Self::UnknownInvite
+                | Self::ExhaustedInvite
+                | Self::WithdrawnInvite
+                | Self::Revoked
+        )
+    }
+
+    /// Returns `true` if the CA has received the request, and refused it for a lasting reason.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::ClockSkew { .. }
+                | Self::UnknownInvite
                 | Self::ExpiredInvite
                 | Self::ExhaustedInvite
                 | Self::WithdrawnInvite

@@ -1,12 +1,7 @@
 //! HTTP/1.1 framing between members and the CA: one exchange per connection, with bodies of known
 //! length.
 
-use std::{
-    io::{self, Read, Write},
-    net::TcpStream,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::io::{self, Read};
 
 /// Maximum size of a message head. Members send about 150 bytes, and browsers also stay below this
 /// limit.
@@ -15,42 +10,6 @@ const HEAD_MAX: usize = 16 * 1024;
 const HEAD_END: &[u8] = b"\r\n\r\n";
 /// Maximum number of headers. Browsers send about 20.
 pub const HEADERS_MAX: usize = 64;
-
-/// A TCP stream with an overall deadline, which a slow peer cannot extend.
-#[derive(Debug)]
-pub struct TimedStream {
-    stream: Arc<TcpStream>,
-    deadline: Instant,
-}
-
-impl TimedStream {
-    pub fn new(stream: Arc<TcpStream>, timeout: Duration) -> Self {
-        Self { stream, deadline: Instant::now() + timeout }
-    }
-
-    fn remaining(&self) -> io::Result<Duration> {
-        let remaining = self.deadline.saturating_duration_since(Instant::now());
-        if remaining.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(remaining) }
-    }
-}
-
-impl Read for TimedStream {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(Some(self.remaining()?))?;
-        (&*self.stream).read(bytes)
-    }
-}
-
-impl Write for TimedStream {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.set_write_timeout(Some(self.remaining()?))?;
-        (&*self.stream).write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        (&*self.stream).flush()
-    }
-}
 
 /// Reads a message head. Returns it with the bytes that follow it, or `None` if the input is not
 /// HTTP. Input is scanned only once, because a peer may send it one byte at a time.

@@ -3,10 +3,11 @@
 
 use super::{
     error::EnrolError,
-    http::{HEADERS_MAX, TimedStream, content_length, read_body, read_head},
+    http::{HEADERS_MAX, content_length, read_body, read_head},
     protocol::LINEAGE_MAX,
     proxy::{self, Proxy},
 };
+use crate::host::{Connection, Host};
 use ifrit_core::{Wall, certificate::Root, crypto::Hash};
 use ifrit_node::{internals::SERVICE_NAME, pki::RingVerifier};
 use rustls::{
@@ -21,17 +22,12 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
     io::{self, Read, Write},
-    net::{SocketAddr, TcpStream, ToSocketAddrs},
-    sync::{Arc, mpsc},
-    thread,
-    time::{Duration, Instant},
+    sync::Arc,
+    time::Duration,
 };
 
 /// Timeout for an entire exchange with the CA, including the DNS lookup.
 const CA_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Timeout for connecting, which the addresses of a host share.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a response body. Each of its four revocation lists takes up to 60 kB in base64,
 /// and everything else up to 90 kB.
@@ -45,17 +41,18 @@ pub(super) struct Response {
 
 /// Sends a `POST` request, and returns the response.
 pub(super) fn post(
+    host: &dyn Host,
     ca: &str,
     fingerprint: &Hash,
     path: &str,
     body: &[u8],
     now: Wall,
 ) -> Result<Response, EnrolError> {
-    let proxy = proxy::from_env(ca)?;
+    let proxy = proxy::from_env(host, ca)?;
 
     let exchange = || {
-        let socket = connect(ca, proxy.as_ref())?;
-        let connection = client(fingerprint, now).map_err(io::Error::other)?;
+        let socket = connect(host, ca, proxy.as_ref())?;
+        let connection = client(host.crypto(), fingerprint, now).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, socket);
 
         let head = format!(
@@ -72,57 +69,21 @@ pub(super) fn post(
 }
 
 /// Opens a connection to `ca`, or a tunnel through `proxy`.
-#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
-fn connect(ca: &str, proxy: Option<&Proxy>) -> io::Result<TimedStream> {
+fn connect(host: &dyn Host, ca: &str, proxy: Option<&Proxy>) -> io::Result<Box<dyn Connection>> {
     // The address is copied into request heads.
     if !ca.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(invalid_address());
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid address"));
     }
 
-    let began = Instant::now();
-    let remaining = || CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed());
-
-    let host = proxy.map_or(ca, |proxy| &proxy.addr);
-    let addrs = resolve(host.to_owned())?;
-    let socket = connect_any(&addrs, CONNECT_TIMEOUT.min(remaining()))?;
-    socket.set_nodelay(true)?;
-
-    let mut stream = TimedStream::new(socket.into(), remaining());
+    let mut stream = host.connect(proxy.map_or(ca, |proxy| &proxy.addr), CA_REQUEST_TIMEOUT)?;
     if let Some(proxy) = proxy {
         open_tunnel(&mut stream, ca, proxy)?;
     }
     Ok(stream)
 }
 
-/// Resolves `host` (`host:port`), waiting for at most [`CA_REQUEST_TIMEOUT`].
-fn resolve(host: String) -> io::Result<Vec<SocketAddr>> {
-    // The system's resolver cannot be interrupted, so a slow lookup finishes in the background.
-    let (done, resolved) = mpsc::sync_channel(1);
-    thread::Builder::new().spawn(move || {
-        let addrs = host.to_socket_addrs().map(Vec::from_iter);
-        _ = done.send(addrs);
-    })?;
-
-    match resolved.recv_timeout(CA_REQUEST_TIMEOUT) {
-        Ok(addrs) => addrs,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out")),
-    }
-}
-
-/// Tries each address in turn, with an equal share of `timeout`. Fails with the last error.
-fn connect_any(addrs: &[SocketAddr], timeout: Duration) -> io::Result<TcpStream> {
-    let mut last_error = invalid_address();
-    for addr in addrs {
-        match TcpStream::connect_timeout(addr, timeout / addrs.len() as u32) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error)
-}
-
 /// Asks the proxy at the other end of `stream` for a tunnel to `ca`.
-fn open_tunnel(stream: &mut TimedStream, ca: &str, proxy: &Proxy) -> io::Result<()> {
+fn open_tunnel(stream: &mut impl Connection, ca: &str, proxy: &Proxy) -> io::Result<()> {
     let headers = &proxy.headers;
     let head = format!("CONNECT {ca} HTTP/1.1\r\nHost: {ca}\r\n{headers}\r\n");
     stream.write_all(head.as_bytes())?;
@@ -132,10 +93,6 @@ fn open_tunnel(stream: &mut TimedStream, ca: &str, proxy: &Proxy) -> io::Result<
         return Err(io::Error::other(format!("the proxy responded with status {status}")));
     }
     Ok(())
-}
-
-fn invalid_address() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, "invalid address")
 }
 
 /// Reads the status of a response, and its body if it `has_body`.
@@ -154,8 +111,11 @@ fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<Response>
     Ok(Response { status, body })
 }
 
-fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
-    let provider = Arc::new(ifrit_node::internals::suites::default_provider());
+fn client(
+    provider: Arc<CryptoProvider>,
+    fingerprint: &Hash,
+    now: Wall,
+) -> Result<ClientConnection, rustls::Error> {
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
     let verifier =
         Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });
@@ -263,11 +223,11 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
             EnrolError::WrongFingerprint { ca }
         }
         Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
-            let reason = "the CA's certificate is not yet valid: this machine's clock is behind";
+            let reason = "the network's root is not yet valid: this machine's clock is behind, or the CA's was ahead";
             EnrolError::Clock(reason.into())
         }
         Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => {
-            let reason = "the CA's certificate has expired: the network is too old, or this machine's clock is ahead";
+            let reason = "the network's root has expired: unless this machine's clock is ahead, replace the root with `ifrit ca rotate`";
             EnrolError::Clock(reason.into())
         }
         Some(error) => EnrolError::Malformed { ca, what: error.to_string() },

@@ -8,7 +8,6 @@
 //! particular not the invite's secret, is sent until this check has passed.
 
 mod error;
-#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
 #[doc(hidden)]
 pub mod http;
 mod https;
@@ -27,11 +26,19 @@ pub use self::{
 };
 pub use ifrit_node::CheckInOutcome;
 
+#[cfg(feature = "driver")]
+pub(crate) use self::open::identity_for_key;
+
 use self::{
     protocol::{Bytes, CHECK_IN_PATH, CheckInRequest, CheckInResponse, RETURN_PATH, ReturnRequest},
-    requests::{post_json, read_token, request_enrolment, request_renewal, request_with_token},
+    requests::{
+        Endpoint, post_json, read_token, request_enrolment, request_renewal, request_with_token,
+    },
 };
-use crate::store::Store;
+use crate::{
+    host::{Host, System},
+    store::Store,
+};
 use ifrit_core::{Wall, crypto::P256Signer};
 use ifrit_node::{
     CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, Contact,
@@ -43,33 +50,48 @@ use std::{net::SocketAddr, time::Duration};
 /// Sends a [`CaRequest`] to the CA. Blocks on DNS and for up to 20 s on the CA, so **call it on
 /// another thread**: a member whose event loop is blocked is reported down.
 pub fn perform(request: CaRequest) -> CaResponse {
-    let CaRequest { ca, identity, admission, kind, now } = request;
+    perform_on(&System, request)
+}
 
+/// Like [`perform`], on another host than the operating system.
+pub fn perform_on(host: &dyn Host, request: CaRequest) -> CaResponse {
+    let CaRequest { ca, identity, admission, kind, now } = request;
+    let endpoint = Endpoint::new(host, &ca, &identity.root);
+
+    let mut ca_time = None;
     let outcome = match kind {
-        CaRequestKind::Renew => renew_or_enrol(&ca, &identity, admission.as_deref(), now)
+        CaRequestKind::Renew => renew_or_enrol(host, &ca, &identity, admission.as_deref(), now)
             .map(|renewed| CaOutcome::Renewed(Box::new(renewed))),
         CaRequestKind::CheckIn { addr, interval, has_joined, held } => {
             let again_s = interval.as_secs() + 1;
-            post_check_in(&ca, &identity, addr, again_s, has_joined, held, now)
-                .map(CaOutcome::CheckedIn)
+            post_check_in(endpoint, &identity, addr, again_s, has_joined, held, now).map(
+                |(outcome, time)| {
+                    ca_time = time;
+                    CaOutcome::CheckedIn(outcome)
+                },
+            )
         }
         CaRequestKind::Return(list) => {
             let (certificate, csr) = credentials(&identity);
             let body = ReturnRequest { certificate, csr, list: Bytes(list) };
-            post_json(&ca, &identity.root.fingerprint, RETURN_PATH, &body, now)
-                .map(|IgnoredAny| CaOutcome::Done)
+            post_json(endpoint, RETURN_PATH, &body, now).map(|IgnoredAny| CaOutcome::Done)
         }
-        CaRequestKind::Leave => leave(&ca, &identity, now).map(|()| CaOutcome::Done),
+        CaRequestKind::Leave => post_leave(endpoint, &identity, now).map(|()| CaOutcome::Done),
     };
+
+    if let Err(EnrolError::ClockSkew { ca_time: time, .. }) = outcome {
+        ca_time = Some(time);
+    }
 
     let result = outcome
         .map_err(|error| CaFailure { reason: error.to_string(), is_refusal: error.is_refusal() });
-    CaResponse { result, requested: Some(now) }
+    CaResponse { result, requested: Some(now), ca_time }
 }
 
 /// Renews a running member's certificate. If the CA no longer does that, enrols again with
 /// its invite.
 fn renew_or_enrol(
+    host: &dyn Host,
     ca: &str,
     identity: &Identity,
     admission: Option<&Admission>,
@@ -79,16 +101,18 @@ fn renew_or_enrol(
         // The configured root may have been rotated out because its key leaked.
         let token = PlatformToken { fingerprint: identity.root.fingerprint, ..token.clone() };
         let previous = Some(identity.certificate.der());
-        let jwt = read_token(&token)?;
-        let enrolment = request_with_token(&token, &jwt, &identity.signer, previous, None, now)?;
+        let jwt = read_token(host, &token)?;
+        let enrolment =
+            request_with_token(host, &token, &jwt, &identity.signer, previous, None, now)?;
         return Ok(enrolment.identity);
     }
 
-    let enrolment = match (renew(ca, identity, now), admission) {
+    let der = identity.certificate.der();
+    let renewal = request_renewal(host, ca, &identity.root, der, &identity.signer, now);
+    let enrolment = match (renewal, admission) {
         (Err(error), Some(Admission::Invite(invite))) if error.may_be_unrenewable() => {
             let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
-            let previous = Some(identity.certificate.der());
-            request_enrolment(&invite, &identity.signer, previous, None, now)?
+            request_enrolment(host, &invite, &identity.signer, Some(der), None, now)?
         }
         (result, _) => result?,
     };
@@ -119,7 +143,7 @@ pub fn request(
     addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    request_enrolment(invite, key, None, addr, now)
+    request_enrolment(&System, invite, key, None, addr, now)
 }
 
 /// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R14).
@@ -129,7 +153,7 @@ pub fn request(
 /// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid
 /// response.
 pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, EnrolError> {
-    request_renewal(ca, &identity.root, identity.certificate.der(), &identity.signer, now)
+    request_renewal(&System, ca, &identity.root, identity.certificate.der(), &identity.signer, now)
 }
 
 /// Checks in with the CA at `ca` (`host:port`), reporting that this member has joined, is reachable
@@ -145,7 +169,9 @@ pub fn check_in(
     interval: Duration,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
+    let ca = Endpoint::new(&System, ca, &identity.root);
     post_check_in(ca, identity, addr, interval.as_secs() + 1, true, Vec::new(), now)
+        .map(|(outcome, _)| outcome)
 }
 
 /// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer
@@ -154,33 +180,39 @@ pub fn check_in(
 /// # Errors
 /// Returns an [`EnrolError`] if the request fails.
 pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
+    post_leave(Endpoint::new(&System, ca, &identity.root), identity, now)
+}
+
+fn post_leave(ca: Endpoint<'_>, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
     post_check_in(ca, identity, None, 0, false, Vec::new(), now).map(drop)
 }
 
+/// Returns the outcome, and the time according to the CA's clock.
 fn post_check_in(
-    ca: &str,
+    ca: Endpoint<'_>,
     identity: &Identity,
     addr: Option<Contact>,
     again_s: u64,
     has_joined: bool,
     held: Vec<String>,
     now: Wall,
-) -> Result<CheckInOutcome, EnrolError> {
+) -> Result<(CheckInOutcome, Option<Wall>), EnrolError> {
     let (certificate, csr) = credentials(identity);
     let root = Some(Bytes(identity.root.der().to_vec()));
     let body = CheckInRequest { certificate, csr, addr, again_s, has_joined, held, root };
 
-    let CheckInResponse { lists, held, roots, contacts, source, is_reached } =
-        post_json(ca, &identity.root.fingerprint, CHECK_IN_PATH, &body, now)?;
+    let CheckInResponse { lists, held, roots, contacts, source, is_reached, now_ms } =
+        post_json(ca, CHECK_IN_PATH, &body, now)?;
 
-    Ok(CheckInOutcome {
+    let outcome = CheckInOutcome {
         revocations: lists.into_iter().map(|Bytes(list)| list).collect(),
         roots: roots.into_iter().map(|Bytes(root)| root).collect(),
         held,
         contacts,
         source,
         is_reachable: is_reached,
-    })
+    };
+    Ok((outcome, now_ms.map(Wall)))
 }
 
 /// Returns the certificate and the proof of possession of its key.

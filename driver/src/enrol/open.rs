@@ -4,7 +4,10 @@ use super::{
     error::EnrolError,
     stored::{check_network, load_or_generate_key},
 };
-use crate::store::{Store, StoreError, save_identity};
+use crate::{
+    host,
+    store::{Store, StoreError},
+};
 use ifrit_core::{
     NetworkId, Wall,
     certificate::{CertificateError, OPEN_SERIAL, Root, open_id, open_signer},
@@ -12,8 +15,8 @@ use ifrit_core::{
     params::NetworkSpec,
 };
 use ifrit_node::{
-    internals::{ROOT_VALIDITY, backdated, fill_random},
-    pki::{Authority, AuthorityError, Identity, RingVerifier, generate_key, pem},
+    internals::{ROOT_VALIDITY, backdated},
+    pki::{Authority, AuthorityError, Identity, RingVerifier, pem},
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
@@ -57,8 +60,7 @@ pub fn create_open_network(
     spec: &NetworkSpec,
     now: Wall,
 ) -> Result<(Root, String), AuthorityError> {
-    let mut network = NetworkId([0; 32]);
-    fill_random(&mut network.0);
+    let network = NetworkId(host::system().random());
 
     let not_before = backdated(now, 600);
     let not_after = now + ROOT_VALIDITY;
@@ -74,7 +76,7 @@ pub fn create_open_network(
 /// # Errors
 /// Returns an [`OpenError`] if `root` is invalid or the network is not open.
 pub fn join_open_network(root: &[u8]) -> Result<Identity, OpenError> {
-    identity_for_key(root, generate_key())
+    identity_for_key(root, host::system().generate_key())
 }
 
 /// Creates an identity in an open network and saves it in the store's directory. Reuses the key in
@@ -92,12 +94,12 @@ pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, Open
 
     let key = load_or_generate_key(store)?;
     let identity = identity_for_key(root, key)?;
-    save_identity(&identity, store.dir()).map_err(StoreError::from)?;
+    store.files().save(&identity).map_err(StoreError::from)?;
     Ok(identity)
 }
 
 /// Derives the identity for `key`. The result is deterministic.
-fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
+pub(crate) fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
     let der =
         CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
     let root = Root::parse(&der, &RingVerifier)?;
@@ -113,4 +115,5 @@ fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError>
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 mod tests;

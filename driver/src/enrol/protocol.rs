@@ -62,6 +62,8 @@ pub struct CheckInResponse {
     pub source: Option<IpAddr>,
     /// Whether the member is reachable at its address, or `None` if the CA has not probed it.
     pub is_reached: Option<bool>,
+    /// Current time according to the CA's clock.
+    pub now_ms: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,6 +99,9 @@ pub struct CertificateResponse {
 pub struct ErrorResponse {
     pub error: Code,
     pub message: String,
+    /// Current time according to the CA's clock, if it has a bearing on the error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now_ms: Option<u64>,
 }
 
 /// Machine-readable error code.
@@ -187,7 +192,7 @@ mod tests {
         }));
         assert_compatible::<CheckInResponse>(&json!({
             "lists": [bytes], "held": ["00"], "roots": [bytes], "source": "192.0.2.1",
-            "contacts": {"contacts": [addr], "others": 1}, "is_reached": true,
+            "contacts": {"contacts": [addr], "others": 1}, "is_reached": true, "now_ms": 2,
         }));
         assert_compatible::<ReturnRequest>(&json!({
             "certificate": bytes, "csr": bytes, "list": bytes,
@@ -195,7 +200,7 @@ mod tests {
         let codes = "unknown-invite expired-invite used-up-invite withdrawn-invite bad-csr \
                      not-renewable revoked malformed too-large too-many not-found unavailable";
         for code in codes.split(' ') {
-            assert_compatible::<ErrorResponse>(&json!({"error": code, "message": ""}));
+            assert_compatible::<ErrorResponse>(&json!({"error": code, "message": "", "now_ms": 2}));
         }
     }
 }

@@ -2,6 +2,7 @@
 //! Go.
 
 use super::error::EnrolError;
+use crate::host::Host;
 use ipnet::IpNet;
 use std::net::IpAddr;
 
@@ -42,9 +43,9 @@ impl Proxy {
 }
 
 /// Returns the proxy through which to reach `ca` (`host:port`), if any.
-pub(super) fn from_env(ca: &str) -> Result<Option<Proxy>, EnrolError> {
-    let Some(url) = variable("HTTPS_PROXY") else { return Ok(None) };
-    if is_excluded(ca, &variable("NO_PROXY").unwrap_or_default()) {
+pub(super) fn from_env(host: &dyn Host, ca: &str) -> Result<Option<Proxy>, EnrolError> {
+    let Some(url) = variable(host, "HTTPS_PROXY") else { return Ok(None) };
+    if is_excluded(ca, &variable(host, "NO_PROXY").unwrap_or_default()) {
         return Ok(None);
     }
 
@@ -52,9 +53,9 @@ pub(super) fn from_env(ca: &str) -> Result<Option<Proxy>, EnrolError> {
 }
 
 /// Reads an environment variable, or its lower-case form if it is unset or empty.
-fn variable(name: &str) -> Option<String> {
+fn variable(host: &dyn Host, name: &str) -> Option<String> {
     let names = [name.to_owned(), name.to_ascii_lowercase()];
-    names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    names.iter().find_map(|name| host.var(name).filter(|value| !value.is_empty()))
 }
 
 /// Returns `true` if `ca` is on this machine or matches an entry of `no_proxy`.

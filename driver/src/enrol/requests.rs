@@ -8,7 +8,7 @@ use super::{
         RenewRequest, TOKEN_PATH,
     },
 };
-use crate::store::read_trusted;
+use crate::host::Host;
 use ifrit_core::{
     Wall,
     certificate::Root,
@@ -20,6 +20,10 @@ use ifrit_node::{
     pki::{Identity, Invite, PlatformToken, generate_csr},
 };
 use serde::{Serialize, de::DeserializeOwned};
+use std::time::Duration;
+
+/// The max clock skew of a network with the default lease. No network tolerates more.
+const DEFAULT_CLOCK_SKEW: Duration = Duration::from_secs(600);
 
 /// The result of an enrolment.
 #[derive(Clone, Debug)]
@@ -30,9 +34,38 @@ pub struct Enrolment {
     pub contacts: Contacts,
 }
 
+/// A CA, and the way to reach it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Endpoint<'a> {
+    pub(super) host: &'a dyn Host,
+    /// `host:port`.
+    pub(super) addr: &'a str,
+    /// The fingerprint of its root, or of an earlier one.
+    pub(super) fingerprint: &'a Hash,
+    /// The difference between its clock and the local one that the network tolerates.
+    max_clock_skew: Duration,
+}
+
+impl<'a> Endpoint<'a> {
+    /// Returns the CA of a network whose parameters are not known yet.
+    fn pinned(host: &'a dyn Host, addr: &'a str, fingerprint: &'a Hash) -> Self {
+        Self { host, addr, fingerprint, max_clock_skew: DEFAULT_CLOCK_SKEW }
+    }
+
+    pub(super) fn new(host: &'a dyn Host, addr: &'a str, root: &'a Root) -> Self {
+        Self {
+            host,
+            addr,
+            fingerprint: &root.fingerprint,
+            max_clock_skew: root.params.max_clock_skew(),
+        }
+    }
+}
+
 /// Redeems an invite. `previous` is the certificate to replace, which lets the CA keep the member's
 /// id, or refuse a revoked member.
 pub(super) fn request_enrolment(
+    host: &dyn Host,
     invite: &Invite,
     key: &P256Signer,
     previous: Option<&[u8]>,
@@ -44,15 +77,17 @@ pub(super) fn request_enrolment(
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
 
     let network = Some(invite.network);
-    request_certificate(&invite.ca, network, &invite.fingerprint, ENROL_PATH, &body, key, now)
+    let ca = Endpoint::pinned(host, &invite.ca, &invite.fingerprint);
+    request_certificate(ca, network, ENROL_PATH, &body, key, now)
 }
 
 /// Returns the token that is in the file now.
 pub(super) fn read_token(
+    host: &dyn Host,
     PlatformToken { file, .. }: &PlatformToken,
 ) -> Result<Vec<u8>, EnrolError> {
     let file_error = |source| EnrolError::TokenFile { path: file.clone(), source };
-    let token = read_trusted(file).map_err(file_error)?;
+    let token = host.read(file).map_err(file_error)?;
 
     // The platform may be in the middle of writing the file, so this error is temporary too.
     if token.trim_ascii().is_empty() {
@@ -63,6 +98,7 @@ pub(super) fn read_token(
 
 /// Enrols or renews with a token.
 pub(super) fn request_with_token(
+    host: &dyn Host,
     PlatformToken { ca, fingerprint, .. }: &PlatformToken,
     token: &[u8],
     key: &P256Signer,
@@ -74,11 +110,12 @@ pub(super) fn request_with_token(
     let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
 
-    request_certificate(ca, None, fingerprint, TOKEN_PATH, &body, key, now)
+    request_certificate(Endpoint::pinned(host, ca, fingerprint), None, TOKEN_PATH, &body, key, now)
 }
 
 /// Renews a certificate, which need not be valid under `root`.
 pub(super) fn request_renewal(
+    host: &dyn Host,
     ca: &str,
     root: &Root,
     certificate: &[u8],
@@ -89,65 +126,78 @@ pub(super) fn request_renewal(
         RenewRequest { certificate: Bytes(certificate.to_vec()), csr: Bytes(generate_csr(key)) };
 
     let network = Some(root.params.id.prefix());
-    request_certificate(ca, network, &root.fingerprint, RENEW_PATH, &body, key, now)
+    let ca = Endpoint::new(host, ca, root);
+    request_certificate(ca, network, RENEW_PATH, &body, key, now)
 }
 
 /// Returns the body of a successful response, or the error that the CA reported.
-fn success_body(ca: &str, response: Response) -> Result<Vec<u8>, EnrolError> {
+fn success_body(ca: Endpoint<'_>, response: Response, now: Wall) -> Result<Vec<u8>, EnrolError> {
     let Response { status, body } = response;
     if status == 200 {
         return Ok(body);
     }
 
     match serde_json::from_slice(&body) {
-        Ok(error) => Err(error_from_response(error)),
-        Err(_) => {
-            Err(EnrolError::Malformed { ca: ca.to_owned(), what: format!("HTTP status {status}") })
-        }
+        Ok(error) => Err(error_from_response(error, now, ca.max_clock_skew)),
+        Err(_) => Err(EnrolError::Malformed {
+            ca: ca.addr.to_owned(),
+            what: format!("HTTP status {status}"),
+        }),
     }
 }
 
 pub(super) fn post_json<T: DeserializeOwned>(
-    ca: &str,
-    fingerprint: &Hash,
+    ca: Endpoint<'_>,
     path: &str,
     body: &impl Serialize,
     now: Wall,
 ) -> Result<T, EnrolError> {
     let body = serde_json::to_vec(body).expect("request types are always serialisable");
-    let response = https::post(ca, fingerprint, path, &body, now)?;
-    let json = success_body(ca, response)?;
+    let response = https::post(ca.host, ca.addr, ca.fingerprint, path, &body, now)?;
+    let json = success_body(ca, response, now)?;
 
     serde_json::from_slice(&json)
-        .map_err(|error| EnrolError::Malformed { ca: ca.to_owned(), what: error.to_string() })
+        .map_err(|error| EnrolError::Malformed { ca: ca.addr.to_owned(), what: error.to_string() })
 }
 
 /// Requests a certificate for `key` and validates it. `network` is the prefix of the expected
 /// network's id, if that is known.
 fn request_certificate(
-    ca: &str,
+    ca: Endpoint<'_>,
     network: Option<[u8; 8]>,
-    fingerprint: &Hash,
     path: &str,
     body: &impl Serialize,
     key: &P256Signer,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let mut response: CertificateResponse = post_json(ca, fingerprint, path, body, now)?;
+    let mut response: CertificateResponse = post_json(ca, path, body, now)?;
     let identity = Identity::new(&response.root.0, &response.certificate.0, key.clone())
         .map_err(EnrolError::Identity)?;
 
     // TLS has proved that the CA descends from the pinned root.
     if network.is_some_and(|network| identity.root.params.id.prefix() != network) {
-        return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
+        return Err(EnrolError::WrongFingerprint { ca: ca.addr.to_owned() });
     }
-    identity.check_dates(now).map_err(|error| EnrolError::Clock(error.to_string()))?;
+    if let Err(error) = identity.check_dates(now) {
+        let skew = clock_skew(Wall(response.now_ms), now, identity.root.params.max_clock_skew());
+        return Err(skew.unwrap_or_else(|| EnrolError::Clock(error.to_string())));
+    }
 
     response.contacts.addrs.truncate(CONTACTS_MAX);
     Ok(Enrolment { identity, contacts: response.contacts })
 }
 
-fn error_from_response(response: ErrorResponse) -> EnrolError {
+/// Returns the error for a CA whose clock differs from the local one by more than the network tolerates.
+fn clock_skew(ca_time: Wall, now: Wall, max_clock_skew: Duration) -> Option<EnrolError> {
+    let is_skewed = Duration::from_millis(ca_time.0.abs_diff(now.0)) > max_clock_skew;
+    is_skewed.then_some(EnrolError::ClockSkew { ca_time, local_time: now })
+}
+
+fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Duration) -> EnrolError {
+    if let Some(error) = response.now_ms.and_then(|ms| clock_skew(Wall(ms), now, max_clock_skew)) {
+        return error;
+    }
+
     let message = response.message.chars().take(200).filter(|c| !c.is_control()).collect();
 
     match response.error {

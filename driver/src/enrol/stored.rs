@@ -5,9 +5,9 @@ use super::{
     protocol::workload_digest,
     requests::{Enrolment, read_token, request_enrolment, request_renewal, request_with_token},
 };
-use crate::store::{
-    CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
-    load_existing_key, load_identity, load_root, save_identity, save_key,
+use crate::{
+    host::System,
+    store::{CERTIFICATE_FILE, KEY_FILE, Store, StoreError},
 };
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_core::{
@@ -17,7 +17,7 @@ use ifrit_core::{
 };
 use ifrit_node::{
     Contact,
-    pki::{Admission, Identity, IdentityError, Invite, PlatformToken, RingVerifier, generate_key},
+    pki::{Admission, Identity, IdentityError, Invite, PlatformToken, RingVerifier},
 };
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -134,7 +134,7 @@ pub fn obtain_identity_with_token(
     let token = &PlatformToken { fingerprint, ..token.clone() };
     let admission = Some(Admission::Token(token.clone()));
 
-    let jwt = read_token(token);
+    let jwt = read_token(store.host(), token);
     if let Some(identity) = &stored {
         // `None` if the token is unreadable or malformed.
         let is_own = jwt.as_ref().ok().and_then(|jwt| is_token_of(jwt, &identity.id()));
@@ -157,7 +157,7 @@ pub fn obtain_identity_with_token(
     let request = || {
         let key = load_or_generate_key(store)?;
         let addr = Contact::new(addrs.iter().copied());
-        request_with_token(token, &jwt, &key, files.certificate.as_deref(), addr, now)
+        request_with_token(store.host(), token, &jwt, &key, files.certificate.as_deref(), addr, now)
     };
     let enrolment = match request() {
         Err(EnrolError::OtherWorkload) => {
@@ -178,14 +178,14 @@ pub fn obtain_identity_with_token(
 fn discard_identity(store: &Store, is_workload: bool) -> Result<(), StoreError> {
     for name in [CERTIFICATE_FILE, KEY_FILE] {
         let path = store.dir().join(name);
-        if !path.exists() {
+        if !store.host().exists(&path) {
             continue;
         }
 
         let removed = if is_workload {
-            std::fs::remove_file(&path)
+            store.host().remove(&path)
         } else {
-            file::set_aside(&path).map(drop)
+            store.host().set_aside(&path).map(drop)
         };
         removed.map_err(|source| StoreError::Io { path, source })?;
     }
@@ -198,7 +198,7 @@ fn discard_identity(store: &Store, is_workload: bool) -> Result<(), StoreError> 
 /// A member that has started without a readable token may have another workload's identity. It must
 /// then be restarted, which enrols it anew.
 pub fn has_token_of(token: &PlatformToken, member: &MemberId) -> Option<bool> {
-    is_token_of(&read_token(token).ok()?, member)
+    is_token_of(&read_token(&System, token).ok()?, member)
 }
 
 /// Returns whether a token names the workload of `member`, or `None` if it is malformed.
@@ -255,10 +255,10 @@ impl Files {
             }
         }
 
-        let dir = store.dir();
-        let root = intact(load_root(&dir.join(ROOT_FILE)))?;
-        let certificate = intact(load_certificate(&dir.join(CERTIFICATE_FILE)))?;
-        let key = intact(load_existing_key(dir))?.flatten();
+        let files = store.files();
+        let root = intact(files.root())?;
+        let certificate = intact(files.certificate())?;
+        let key = intact(files.existing_key())?.flatten();
         Ok(Self { root, certificate, key })
     }
 
@@ -279,7 +279,7 @@ impl Files {
         match self.renewal() {
             Some((root, der, key)) => Identity::new(&root.bundle(), der, key.clone()),
             // The error names the file that is missing or damaged.
-            None => load_identity(store.dir()),
+            None => store.files().load(),
         }
     }
 }
@@ -335,7 +335,7 @@ fn replace(
         cas.dedup();
 
         for ca in cas {
-            match request_renewal(&ca, root, der, key, now) {
+            match request_renewal(store.host(), &ca, root, der, key, now) {
                 Ok(renewed) => {
                     if invite.is_some() {
                         tracing::warn!(
@@ -344,7 +344,11 @@ fn replace(
                     }
                     return Ok(save(store, &ca, renewed));
                 }
-                Err(error @ (EnrolError::Revoked | EnrolError::Clock(_))) => return Err(error),
+                Err(
+                    error @ (EnrolError::Revoked
+                    | EnrolError::Clock(_)
+                    | EnrolError::ClockSkew { .. }),
+                ) => return Err(error),
                 Err(error) => refusal = error,
             }
         }
@@ -358,7 +362,8 @@ fn replace(
 
     let key = load_or_generate_key(store)?;
     let addr = Contact::new(addrs.iter().copied());
-    let mut enrolment = request_enrolment(invite, &key, files.certificate.as_deref(), addr, now)?;
+    let mut enrolment =
+        request_enrolment(store.host(), invite, &key, files.certificate.as_deref(), addr, now)?;
 
     add_invite_members(&mut enrolment.contacts.addrs, invite, addrs);
     Ok(save(store, &invite.ca, enrolment))
@@ -381,7 +386,7 @@ fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment
     let saved = [
         store.save_contacts(contacts),
         store.save_ca(ca),
-        save_identity(&identity, store.dir()).map_err(StoreError::from),
+        store.files().save(&identity).map_err(StoreError::from),
     ];
     if let Some(error) = saved.into_iter().find_map(Result::err) {
         tracing::warn!(%error, "failed to save the new certificate; the next start will need the CA again");
@@ -391,18 +396,19 @@ fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment
 
 /// Loads the stored key, or generates a new key and saves it before use.
 pub(super) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreError> {
-    match load_existing_key(store.dir()) {
+    match store.files().existing_key() {
         Ok(Some(key)) => return Ok(key),
         Ok(None) => {}
         Err(IdentityError::Damaged { .. }) => {
             let path = store.dir().join(KEY_FILE);
-            let kept = file::set_aside(&path).map_err(|source| StoreError::Io { path, source })?;
+            let kept =
+                store.host().set_aside(&path).map_err(|source| StoreError::Io { path, source })?;
             tracing::warn!(kept = %kept.display(), "the key is damaged; enrolling as a new member");
         }
         Err(error) => return Err(error.into()),
     }
 
-    let key = generate_key();
-    save_key(&key, store.dir())?;
+    let key = store.host().generate_key();
+    store.files().save_key(&key)?;
     Ok(key)
 }

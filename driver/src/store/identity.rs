@@ -1,6 +1,6 @@
 //! On-disk storage of a member's identity.
 
-use super::file;
+use crate::host::{Host, System};
 use ifrit_core::{certificate::Root, crypto::P256Signer};
 use ifrit_node::{
     internals::pkcs8,
@@ -25,10 +25,7 @@ pub const KEY_FILE: &str = "key.pem";
 /// # Errors
 /// Returns [`IdentityError`] if a file is missing, unreadable or invalid.
 pub fn load_identity(dir: &Path) -> Result<Identity, IdentityError> {
-    let root = load_certificates(&dir.join(ROOT_FILE))?;
-    let certificate = load_certificate(&dir.join(CERTIFICATE_FILE))?;
-    let signer = load_key(&dir.join(KEY_FILE))?;
-    Identity::new(&root, &certificate, signer)
+    IdentityFiles::new(&System, dir).load()
 }
 
 /// Writes the root, certificate and key to `dir`, which is created with mode 0700 if missing.
@@ -39,9 +36,7 @@ pub fn load_identity(dir: &Path) -> Result<Identity, IdentityError> {
 /// Returns [`IdentityError::KeyExists`] if `dir` holds another key, or [`IdentityError::Io`] if
 /// a write fails. Files that were already written are kept.
 pub fn save_identity(identity: &Identity, dir: &Path) -> Result<(), IdentityError> {
-    save_key(&identity.signer, dir)?;
-    write(&dir.join(ROOT_FILE), &root_pem(&identity.root))?;
-    save_certificate(dir, identity.certificate.der())
+    IdentityFiles::new(&System, dir).save(identity)
 }
 
 /// Loads the key in `dir`, if any. This allows an interrupted enrolment to resume with the same
@@ -50,11 +45,7 @@ pub fn save_identity(identity: &Identity, dir: &Path) -> Result<(), IdentityErro
 /// # Errors
 /// Returns [`IdentityError`] if the file is unreadable or invalid. A missing file is not an error.
 pub fn load_existing_key(dir: &Path) -> Result<Option<P256Signer>, IdentityError> {
-    match load_key(&dir.join(KEY_FILE)) {
-        Ok(key) => Ok(Some(key)),
-        Err(IdentityError::Missing(_)) => Ok(None),
-        Err(error) => Err(error),
-    }
+    IdentityFiles::new(&System, dir).existing_key()
 }
 
 /// Loads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a root rotation,
@@ -63,13 +54,7 @@ pub fn load_existing_key(dir: &Path) -> Result<Option<P256Signer>, IdentityError
 /// # Errors
 /// Returns [`IdentityError`] if the file is missing, unreadable or invalid.
 pub fn load_root(path: &Path) -> Result<Root, IdentityError> {
-    Ok(Root::from_bundle(&load_certificates(path)?, &RingVerifier)?)
-}
-
-/// Replaces the root in `dir` with the root from a [bundle](Root::bundle).
-pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> {
-    let root = Root::from_bundle(bundle, &RingVerifier)?;
-    write(&dir.join(ROOT_FILE), &root_pem(&root))
+    Ok(Root::from_bundle(&load_certificates(&System, path)?, &RingVerifier)?)
 }
 
 /// Writes the key to `dir`, which is created with mode 0700 if missing.
@@ -78,51 +63,116 @@ pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> 
 /// Returns [`IdentityError::KeyExists`] if `dir` holds anything but the same key: **a key is never
 /// overwritten**. Returns [`IdentityError::Io`] if the write fails.
 pub fn save_key(key: &P256Signer, dir: &Path) -> Result<(), IdentityError> {
-    let path = dir.join(KEY_FILE);
-    match load_existing_key(dir) {
-        Ok(None) => {}
-        Ok(Some(existing)) if existing.scalar() == key.scalar() => return Ok(()),
-        Ok(Some(_)) | Err(IdentityError::Damaged { .. }) => {
-            return Err(IdentityError::KeyExists(path));
+    IdentityFiles::new(&System, dir).save_key(key)
+}
+
+/// The root, certificate and key in a directory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IdentityFiles<'a> {
+    host: &'a dyn Host,
+    dir: &'a Path,
+}
+
+impl<'a> IdentityFiles<'a> {
+    pub(crate) fn new(host: &'a dyn Host, dir: &'a Path) -> Self {
+        Self { host, dir }
+    }
+
+    /// Returns `true` unless the certificate is known to be missing. It is written last, so enrolment is
+    /// incomplete without it.
+    pub(crate) fn is_enrolled(self) -> bool {
+        let found = self.host.metadata(&self.dir.join(CERTIFICATE_FILE));
+        !found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
+    /// See [`load_identity`].
+    pub(crate) fn load(self) -> Result<Identity, IdentityError> {
+        let root = load_certificates(self.host, &self.dir.join(ROOT_FILE))?;
+        Identity::new(&root, &self.certificate()?, self.key()?)
+    }
+
+    pub(crate) fn root(self) -> Result<Root, IdentityError> {
+        let bundle = load_certificates(self.host, &self.dir.join(ROOT_FILE))?;
+        Ok(Root::from_bundle(&bundle, &RingVerifier)?)
+    }
+
+    pub(crate) fn certificate(self) -> Result<Vec<u8>, IdentityError> {
+        let path = self.dir.join(CERTIFICATE_FILE);
+        let pem = read(self.host, &path)?;
+        let der = CertificateDer::from_pem_slice(&pem).map_err(|error| damaged(&path, &error))?;
+        Ok(der.to_vec())
+    }
+
+    /// See [`load_existing_key`].
+    pub(crate) fn existing_key(self) -> Result<Option<P256Signer>, IdentityError> {
+        match self.key() {
+            Ok(key) => Ok(Some(key)),
+            Err(IdentityError::Missing(_)) => Ok(None),
+            Err(error) => Err(error),
         }
-        Err(error) => return Err(error),
     }
 
-    file::create_private_dir(dir)
-        .map_err(|source| IdentityError::Io { path: dir.into(), source })?;
-    write(&path, &pem("PRIVATE KEY", &pkcs8(key)))
-}
+    fn key(self) -> Result<P256Signer, IdentityError> {
+        let path = self.dir.join(KEY_FILE);
+        let damaged = |what: String| IdentityError::Damaged { path: path.clone(), what };
 
-/// Replaces the certificate in `dir` with a renewed, DER-encoded certificate.
-pub(crate) fn save_certificate(dir: &Path, certificate: &[u8]) -> Result<(), IdentityError> {
-    write(&dir.join(CERTIFICATE_FILE), &pem("CERTIFICATE", certificate))
-}
+        let pem = read(self.host, &path)?;
+        if self.host.metadata(&path).is_ok_and(|file| file.is_exposed) {
+            tracing::warn!(path = %path.display(), "private key is accessible to other users: run chmod 600 on it");
+        }
 
-fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
-    let damaged = |what: String| IdentityError::Damaged { path: path.into(), what };
-
-    let pem = read(path)?;
-    if file::is_accessible_to_others(path) {
-        tracing::warn!(path = %path.display(), "private key is accessible to other users: run chmod 600 on it");
+        let der =
+            PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
+        let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
+            .map_err(|_| damaged("not a PKCS #8 P-256 key".into()))?;
+        P256Signer::from_scalar(&secret.to_bytes().into())
+            .ok_or_else(|| damaged("the key is zero".into()))
     }
 
-    let der =
-        PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
-    let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
-        .map_err(|_| damaged("not a PKCS #8 P-256 key".into()))?;
-    P256Signer::from_scalar(&secret.to_bytes().into())
-        .ok_or_else(|| damaged("the key is zero".into()))
-}
+    /// See [`save_identity`].
+    pub(crate) fn save(self, identity: &Identity) -> Result<(), IdentityError> {
+        self.save_key(&identity.signer)?;
+        self.write(ROOT_FILE, &root_pem(&identity.root))?;
+        self.save_certificate(identity.certificate.der())
+    }
 
-pub(crate) fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    let pem = read(path)?;
-    let der = CertificateDer::from_pem_slice(&pem).map_err(|error| damaged(path, &error))?;
-    Ok(der.to_vec())
+    /// Replaces the root with the one in a [bundle](Root::bundle).
+    pub(crate) fn save_root(self, bundle: &[u8]) -> Result<(), IdentityError> {
+        let root = Root::from_bundle(bundle, &RingVerifier)?;
+        self.write(ROOT_FILE, &root_pem(&root))
+    }
+
+    /// Replaces the certificate with a renewed, DER-encoded one.
+    pub(crate) fn save_certificate(self, certificate: &[u8]) -> Result<(), IdentityError> {
+        self.write(CERTIFICATE_FILE, &pem("CERTIFICATE", certificate))
+    }
+
+    /// See [`save_key`].
+    pub(crate) fn save_key(self, key: &P256Signer) -> Result<(), IdentityError> {
+        match self.existing_key() {
+            Ok(None) => {}
+            Ok(Some(existing)) if existing.scalar() == key.scalar() => return Ok(()),
+            Ok(Some(_)) | Err(IdentityError::Damaged { .. }) => {
+                return Err(IdentityError::KeyExists(self.dir.join(KEY_FILE)));
+            }
+            Err(error) => return Err(error),
+        }
+
+        let created = self.host.create_dir(self.dir);
+        created.map_err(|source| IdentityError::Io { path: self.dir.into(), source })?;
+        self.write(KEY_FILE, &pem("PRIVATE KEY", &pkcs8(key)))
+    }
+
+    fn write(self, name: &str, text: &str) -> Result<(), IdentityError> {
+        let path = self.dir.join(name);
+        let written = self.host.write_atomic(&path, text.as_bytes());
+        written.map_err(|source| IdentityError::Io { path, source })
+    }
 }
 
 /// Loads one or more certificates and concatenates their DER encodings.
-fn load_certificates(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    let pem = read(path)?;
+fn load_certificates(host: &dyn Host, path: &Path) -> Result<Vec<u8>, IdentityError> {
+    let pem = read(host, path)?;
     let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     match ders {
         Ok(ders) if ders.is_empty() => Err(damaged(path, &pem::Error::NoItemsFound)),
@@ -135,17 +185,13 @@ fn damaged(path: &Path, error: &pem::Error) -> IdentityError {
     IdentityError::Damaged { path: path.into(), what: error.to_string() }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    file::read_regular(path).map_err(|source| match source.kind() {
+fn read(host: &dyn Host, path: &Path) -> Result<Vec<u8>, IdentityError> {
+    host.read_regular(path).map_err(|source| match source.kind() {
         io::ErrorKind::NotFound => IdentityError::Missing(path.into()),
         _ => IdentityError::Io { path: path.into(), source },
     })
 }
 
-fn write(path: &Path, text: &str) -> Result<(), IdentityError> {
-    file::write_atomic(path, text.as_bytes())
-        .map_err(|source| IdentityError::Io { path: path.into(), source })
-}
-
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 mod tests;

@@ -15,17 +15,14 @@
 //! replaced atomically, and the previous version is kept. If a file is corrupt, the previous
 //! version is used and a [`Warning`] is reported.
 
-mod access;
-pub(crate) mod file;
 mod identity;
 mod state;
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 mod tests;
 mod wills;
 
 pub use self::{
-    access::{Untrusted, check_trusted, read_trusted},
-    file::{create_private_dir, read_regular, set_aside, write_atomic},
     identity::{
         CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_identity, load_root,
         save_identity, save_key,
@@ -33,12 +30,10 @@ pub use self::{
     wills::{exit_cause, publish_will},
 };
 
-pub(crate) use self::identity::load_certificate;
+pub(crate) use self::identity::IdentityFiles;
 
-use self::{
-    identity::{save_certificate, save_root},
-    wills::WillFile,
-};
+use self::wills::WillFile;
+use crate::host::{self, Host, Lock, LockError, Untrusted};
 use ifrit_core::{PersistedState, Wall, certificate::CertificateError, internals::EPOCH_BLOCK};
 use ifrit_node::{
     CONTACTS_MAX, Contact, Contacts, NodeConfig, Save,
@@ -46,9 +41,9 @@ use ifrit_node::{
 };
 use state::{Kind, StateFile, StateRead};
 use std::{
-    fs::{self, File, OpenOptions, TryLockError},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// Directory format version, stored in the `version` file. Incremented when files are renamed or
@@ -60,6 +55,7 @@ const VERSION_FILE: &str = "version";
 /// A member's data directory, locked by this process until dropped.
 #[derive(Debug)]
 pub struct Store {
+    host: Arc<dyn Host>,
     dir: PathBuf,
     epoch: StateFile,
     records: StateFile,
@@ -75,7 +71,7 @@ pub struct Store {
     loaded: SavedState,
     /// The identity that was obtained for this run, which a read-only directory may not hold.
     identity: Option<Identity>,
-    _lock: Lock,
+    _lock: Box<dyn Lock>,
 }
 
 /// State saved by an earlier run.
@@ -135,9 +131,13 @@ pub enum Warning {
 /// Returns [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported, or
 /// [`StoreError::Identity`] if its root requires a newer version.
 pub fn check_version(dir: &Path) -> Result<(), StoreError> {
+    check_version_on(&host::System, dir)
+}
+
+fn check_version_on(host: &dyn Host, dir: &Path) -> Result<(), StoreError> {
     // An unusable file is rewritten later.
     let path = dir.join(VERSION_FILE);
-    let bytes = file::read_regular(&path).unwrap_or_default();
+    let bytes = host.read_regular(&path).unwrap_or_default();
     let version = String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(DIRECTORY_VERSION);
     if version > DIRECTORY_VERSION {
         return Err(StoreError::Newer { path, version, expected: DIRECTORY_VERSION });
@@ -147,7 +147,7 @@ pub fn check_version(dir: &Path) -> Result<(), StoreError> {
     }
 
     // A directory that was restored from a backup has a root, but no version file.
-    match load_root(&dir.join(ROOT_FILE)) {
+    match IdentityFiles::new(host, dir).root() {
         Err(IdentityError::Certificate(CertificateError::OlderVersion)) => {
             Err(StoreError::Older { dir: dir.into() })
         }
@@ -158,12 +158,12 @@ pub fn check_version(dir: &Path) -> Result<(), StoreError> {
     }
 }
 
-fn write_version(dir: &Path) -> io::Result<()> {
+fn write_version(host: &dyn Host, dir: &Path) -> io::Result<()> {
     let path = dir.join(VERSION_FILE);
     let version = format!("{DIRECTORY_VERSION}\n");
-    match file::read_regular(&path) {
+    match host.read_regular(&path) {
         Ok(found) if found == version.as_bytes() => Ok(()),
-        _ => file::write_atomic(&path, version.as_bytes()),
+        _ => host.write_atomic(&path, version.as_bytes()),
     }
 }
 
@@ -271,27 +271,37 @@ impl Store {
     /// using the directory, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported,
     /// [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
-        file::create_private_dir(dir).map_err(StoreError::io(dir))?;
-        let lock = lock(dir)?;
+        Self::open_on(host::system(), dir)
+    }
+
+    /// Like [`Store::open`], on another host than the operating system. Enrolment then uses that host too.
+    ///
+    /// # Errors
+    /// Same as [`Store::open`].
+    pub fn open_on(host: Arc<dyn Host>, dir: &Path) -> Result<Self, StoreError> {
+        host.create_dir(dir).map_err(StoreError::io(dir))?;
+        let lock = lock(&*host, dir)?;
 
         let mut store = Self {
             dir: dir.into(),
-            epoch: StateFile::new(dir, Kind::Epoch),
-            records: StateFile::new(dir, Kind::Records),
-            contacts: StateFile::new(dir, Kind::Contacts),
-            ca: StateFile::new(dir, Kind::Ca),
-            delivered: StateFile::new(dir, Kind::Delivered),
+            epoch: StateFile::new(&host, dir, Kind::Epoch),
+            records: StateFile::new(&host, dir, Kind::Records),
+            contacts: StateFile::new(&host, dir, Kind::Contacts),
+            ca: StateFile::new(&host, dir, Kind::Ca),
+            delivered: StateFile::new(&host, dir, Kind::Delivered),
             wills: WillFile::default(),
             ceiling: 0,
             is_ceiling_written: false,
             loaded: SavedState::default(),
             identity: None,
             _lock: lock,
+            host,
         };
         store.read()?;
 
         // If cleanup fails, the next run retries it.
-        let cleanup = file::remove_temp_files(dir).and_then(|()| write_version(dir));
+        let cleanup =
+            store.host.remove_temp_files(dir).and_then(|()| write_version(store.host(), dir));
         if let Err(error) = cleanup {
             tracing::warn!(%error, dir = %dir.display(), "failed to clean up the data directory");
         }
@@ -304,17 +314,22 @@ impl Store {
         &self.dir
     }
 
+    pub(crate) fn host(&self) -> &dyn Host {
+        &*self.host
+    }
+
+    pub(crate) fn files(&self) -> IdentityFiles<'_> {
+        IdentityFiles::new(self.host(), &self.dir)
+    }
+
     /// Loads the member's identity. Returns `None` if the member was never enrolled or enrolment
     /// was interrupted.
     ///
     /// # Errors
     /// Returns [`StoreError::Identity`] if the files are invalid.
     pub fn identity(&self) -> Result<Option<Identity>, StoreError> {
-        // The certificate is written last, so enrolment is incomplete without it.
-        match fs::exists(self.dir.join(CERTIFICATE_FILE)) {
-            Ok(false) => Ok(None),
-            _ => Ok(Some(load_identity(&self.dir)?)),
-        }
+        let files = self.files();
+        Ok(files.is_enrolled().then(|| files.load()).transpose()?)
     }
 
     /// Takes the state read by [`Store::open`]. Subsequent calls return an empty state.
@@ -330,7 +345,7 @@ impl Store {
     pub fn node_config(&mut self, now: Wall) -> Result<NodeConfig, StoreError> {
         let identity = match self.identity.take() {
             Some(identity) => identity,
-            None => load_identity(&self.dir)?,
+            None => self.files().load()?,
         };
         identity.check_dates(now)?;
 
@@ -341,7 +356,7 @@ impl Store {
     /// Saves the automatically chosen UDP port, for [`previous_port`].
     #[cfg(feature = "driver")]
     pub(crate) fn save_port(&self, port: u16) -> Result<(), StoreError> {
-        StateFile::new(&self.dir, Kind::Port).write(&port.to_be_bytes())
+        StateFile::new(&self.host, &self.dir, Kind::Port).write(&port.to_be_bytes())
     }
 
     /// Returns the CA's address. Must be called before [`Store::load`].
@@ -403,10 +418,10 @@ impl Store {
             }
             Save::Records(records) => self.records.write(records),
             Save::Delivered(positions) => self.delivered.write(positions),
-            Save::Certificate(der) => Ok(save_certificate(&self.dir, der)?),
-            Save::Root(bundle) => Ok(save_root(&self.dir, bundle)?),
+            Save::Certificate(der) => Ok(self.files().save_certificate(der)?),
+            Save::Root(bundle) => Ok(self.files().save_root(bundle)?),
             Save::Wills(wills) => {
-                self.wills.save(&self.dir, wills).map_err(StoreError::io(&self.dir))
+                self.wills.save(&*self.host, &self.dir, wills).map_err(StoreError::io(&self.dir))
             }
         }
     }
@@ -493,14 +508,17 @@ fn parse_contacts(payload: &[u8]) -> Vec<Contact> {
 /// user controls it, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported, or
 /// [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
-    if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
+    let host = host::system();
+    if host.exists(dir) { lock(&*host, dir).map(drop) } else { Ok(()) }
 }
 
 /// Returns the UDP port that the member in `dir` last used. It is only a hint, so errors are
 /// ignored.
 #[cfg(feature = "driver")]
-pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
-    let Ok(StateRead::Current(port)) = StateFile::new(dir, Kind::Port).read() else { return None };
+pub(crate) fn previous_port(host: &Arc<dyn Host>, dir: &Path) -> Option<u16> {
+    let Ok(StateRead::Current(port)) = StateFile::new(host, dir, Kind::Port).read() else {
+        return None;
+    };
     port.try_into().ok().map(u16::from_be_bytes)
 }
 
@@ -508,78 +526,35 @@ pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
 /// [`proven_addresses`].
 #[cfg(feature = "driver")]
 pub(crate) fn save_proven_addresses(
+    host: &Arc<dyn Host>,
     dir: &Path,
     ips: &[std::net::IpAddr],
 ) -> Result<(), StoreError> {
     let lines: String = ips.iter().map(|ip| format!("{ip}\n")).collect();
-    StateFile::new(dir, Kind::Address).write(lines.as_bytes())
+    StateFile::new(host, dir, Kind::Address).write(lines.as_bytes())
 }
 
 /// Returns the addresses at which the member in `dir` has been reached. They are only hints, so
 /// errors are ignored.
 #[cfg(feature = "driver")]
-pub(crate) fn proven_addresses(dir: &Path) -> Vec<std::net::IpAddr> {
-    let Ok(StateRead::Current(lines)) = StateFile::new(dir, Kind::Address).read() else {
+pub(crate) fn proven_addresses(host: &Arc<dyn Host>, dir: &Path) -> Vec<std::net::IpAddr> {
+    let Ok(StateRead::Current(lines)) = StateFile::new(host, dir, Kind::Address).read() else {
         return Vec::new();
     };
     String::from_utf8_lossy(&lines).lines().filter_map(|line| line.parse().ok()).collect()
 }
 
-/// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not
-/// enough: a child process being spawned by another thread shares the descriptor until it calls
-/// `exec`.
-#[derive(Debug)]
-struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // If this fails, closing the file still releases the lock.
-        let _ = self.0.unlock();
-    }
-}
-
-/// Checks the directory's owner and format, locks it, and writes this process's id into the lock file.
-fn lock(dir: &Path) -> Result<Lock, StoreError> {
+/// Checks the directory's owner and format, and locks it.
+fn lock(host: &dyn Host, dir: &Path) -> Result<Box<dyn Lock>, StoreError> {
     // The state decides which members are revoked, and `ca` where certificates come from.
-    check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"])?;
+    let trusted = [KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"];
+    host.check_trusted(dir, &trusted)?;
     // This precedes the lock, so that a refused directory stays unchanged.
-    check_version(dir)?;
+    check_version_on(host, dir)?;
 
     let path = dir.join("lock");
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false);
-    #[cfg(unix)]
-    {
-        use rustix::fs::OFlags;
-        use std::os::unix::fs::OpenOptionsExt;
-        // The file is truncated below, so a symbolic link must not be followed.
-        options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
-    }
-
-    // An enrolled member must be able to run from a directory that it cannot write to.
-    let opened = options.open(&path);
-    let is_writable = opened.is_ok();
-    let opened = opened.or_else(|error| {
-        let read_only = if path.is_file() { &path } else { dir };
-        File::open(read_only).map_err(|_| error)
-    });
-    let mut lock = opened.map_err(StoreError::io(&path))?;
-
-    match lock.try_lock() {
-        Ok(()) => {}
-        // NFS grants exclusive locks only on files that are open for writing.
-        Err(TryLockError::Error(error)) if !is_writable => {
-            tracing::warn!(%error, "failed to lock the read-only directory; never run two members from it");
-        }
-        Err(TryLockError::Error(error)) => return Err(StoreError::io(&path)(error)),
-        Err(TryLockError::WouldBlock) => {
-            let content = file::read_regular(&path).ok();
-            let pid = content.and_then(|bytes| String::from_utf8_lossy(&bytes).trim().parse().ok());
-            return Err(StoreError::Locked { dir: dir.into(), pid });
-        }
-    }
-
-    // The process id is only used in the error above, so failures can be ignored.
-    let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
-    Ok(Lock(lock))
+    host.lock_dir(&path).map_err(|error| match error {
+        LockError::Held(pid) => StoreError::Locked { dir: dir.into(), pid },
+        LockError::Io(source) => StoreError::Io { path, source },
+    })
 }

@@ -1,10 +1,12 @@
 //! A state file and its previous version.
 
-use super::{StoreError, file};
+use super::StoreError;
+use crate::host::Host;
 use sha2::{Digest, Sha256};
 use std::{
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// Magic number at the start of every state file.
@@ -47,6 +49,7 @@ impl Kind {
 
 #[derive(Debug)]
 pub(super) struct StateFile {
+    host: Arc<dyn Host>,
     pub(super) path: PathBuf,
     previous: PathBuf,
     kind: Kind,
@@ -71,9 +74,15 @@ enum Content {
 }
 
 impl StateFile {
-    pub(super) fn new(dir: &Path, kind: Kind) -> Self {
+    pub(super) fn new(host: &Arc<dyn Host>, dir: &Path, kind: Kind) -> Self {
         let path = dir.join(kind.name());
-        Self { previous: path.with_extension("old"), path, kind, is_intact: false }
+        Self {
+            host: Arc::clone(host),
+            previous: path.with_extension("old"),
+            path,
+            kind,
+            is_intact: false,
+        }
     }
 
     pub(super) fn read(&mut self) -> Result<StateRead, StoreError> {
@@ -102,9 +111,9 @@ impl StateFile {
         let bytes = encode(self.kind, payload);
         let previous = std::mem::take(&mut self.is_intact).then_some(&*self.previous);
 
-        if let Err(error) = file::replace(&self.path, &bytes, previous) {
+        if let Err(error) = self.host.replace(&self.path, &bytes, previous) {
             // The current file may already have become the previous version.
-            self.is_intact = previous.is_some() && self.path.exists();
+            self.is_intact = previous.is_some() && self.host.exists(&self.path);
             return Err(StoreError::io(&self.path)(error));
         }
 
@@ -114,7 +123,7 @@ impl StateFile {
 
     /// Reads one version of the file. Fails only if its format is too new.
     fn read_one(&self, path: &Path) -> Result<Content, StoreError> {
-        let bytes = match file::read_regular(path) {
+        let bytes = match self.host.read_regular(path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Content::Missing),
             Err(error) => {

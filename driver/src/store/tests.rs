@@ -1,6 +1,6 @@
 use super::{KEY_FILE, save_key, *};
 use ifrit_node::pki::generate_key;
-use std::net::SocketAddr;
+use std::{fs, net::SocketAddr};
 
 fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir().expect("failed to create temp dir")
@@ -77,16 +77,6 @@ fn locked_directory_error_includes_pid() {
     );
     drop(first);
     open(dir.path());
-}
-
-#[test]
-fn lock_is_released_despite_inherited_descriptor() {
-    let dir = tempfile::tempdir().expect("failed to create temp dir");
-    let store = Store::open(dir.path()).expect("failed to open store");
-    let inherited = store._lock.0.try_clone().expect("failed to duplicate descriptor");
-    drop(store);
-    Store::open(dir.path()).expect("lock should have been released");
-    drop(inherited);
 }
 
 /// Truncates, extends, zeroes and flips bits in each state file.
@@ -187,7 +177,7 @@ fn loading_identity_fails_only_if_corrupt() {
 fn block_rename_to(path: &Path) -> Vec<std::path::PathBuf> {
     fs::remove_file(path).expect("file should exist");
     let taken =
-        (1..=file::SET_ASIDE_MAX).map(|n| format!("{}.unusable-{n}", path.display()).into());
+        (1..=host::SET_ASIDE_MAX).map(|n| format!("{}.unusable-{n}", path.display()).into());
     let obstacles: Vec<_> = taken.chain([path.to_owned()]).collect();
     obstacles.iter().try_for_each(fs::create_dir).expect("failed to create directory");
     obstacles

@@ -1,6 +1,7 @@
 //! Saving wills, and publishing one after the process has exited (R25).
 
-use super::{StoreError, check_unused, file};
+use super::{StoreError, check_unused};
+use crate::host::{self, Host};
 use data_encoding::HEXLOWER;
 use ifrit_core::records::{Cause, Note};
 use ifrit_node::Wills;
@@ -42,7 +43,7 @@ pub(super) struct WillFile {
 }
 
 impl WillFile {
-    pub(super) fn save(&mut self, dir: &Path, wills: &Wills) -> io::Result<()> {
+    pub(super) fn save(&mut self, host: &dyn Host, dir: &Path, wills: &Wills) -> io::Result<()> {
         let signed = match self.signed.take() {
             Some((note, signed)) if note == *wills.note() => signed,
             _ => wills
@@ -54,7 +55,7 @@ impl WillFile {
 
         let content =
             Content { pid: std::process::id(), to: wills.contacts().to_vec(), wills: signed };
-        file::write_atomic(&dir.join(FILE), &serde_json::to_vec(&content)?)
+        host.write_atomic(&dir.join(FILE), &serde_json::to_vec(&content)?)
     }
 }
 
@@ -103,7 +104,7 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// Fails if the process left no wills because it never joined, if another process is now running
 /// this member, or if nothing could be sent.
 pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
-    let json = file::read_regular(&dir.join(FILE))?;
+    let json = host::system().read_regular(&dir.join(FILE))?;
     let content: Content = serde_json::from_slice(&json)?;
     if content.pid != pid {
         return Err(io::Error::new(
@@ -143,6 +144,7 @@ fn send_copies(
     results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the caller is a supervisor, not a member")]
 fn send(will: &[u8], to: SocketAddr) -> io::Result<()> {
     let socket = match to {
         SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)),
@@ -151,6 +153,7 @@ fn send(will: &[u8], to: SocketAddr) -> io::Result<()> {
     socket?.send_to(will, to).map(drop)
 }
 
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 
 use super::{Node, PendingOutput, awaited::Awaitable};
 use crate::{
-    Problem, ProblemKind,
+    Notice, Problem, ProblemKind,
     pki::identity::Identity,
     renewal::{
         CaFailure, CaOutcome, CaRequestKind, CaResponse, CheckInOutcome, Contacts, MemberStatus,
@@ -10,17 +10,15 @@ use crate::{
     },
     types::addr::Contact,
 };
-use ifrit_core::{Command, Now, internals::LISTS_ADVERTISED_MAX, records::Revocations};
+use ifrit_core::{Command, Now, Wall, internals::LISTS_ADVERTISED_MAX, records::Revocations};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 impl Node {
     pub(super) fn poll_ca(&mut self, now: Now) {
         self.request_from_ca(now);
 
-        // Each attempt is reported, because the expiry draws nearer. The backoff limits their rate.
         if let Some(failure) = self.ca.take_renewal_failure() {
-            self.problems.record(&failure, now.mono);
-            self.emit(failure.into());
+            self.report(failure);
         }
     }
 
@@ -84,6 +82,10 @@ impl Node {
             self.resolve(ProblemKind::CaUnreachable);
         }
 
+        if let Some(ca_time) = response.ca_time {
+            self.compare_clocks(now, ca_time);
+        }
+
         match response.result {
             Ok(CaOutcome::Renewed(identity)) => self.install_identity(now, &identity),
             Ok(CaOutcome::CheckedIn(outcome)) => self.on_checked_in(now, outcome),
@@ -102,6 +104,24 @@ impl Node {
                     self.report(Problem::CaUnreachable { reason });
                 }
             }
+        }
+    }
+
+    /// Reports a CA whose clock differs from the local one, unless the peers have found the local one wrong.
+    fn compare_clocks(&mut self, now: Now, ca_time: Wall) {
+        // The CA read its clock between the request and the response. The local one may have jumped meanwhile.
+        let local = ca_time.clamp(self.ca_requested.min(now.wall), self.ca_requested.max(now.wall));
+        let ahead_ms = ca_time.ahead_of(local);
+
+        let view = self.protocol.view();
+        if u128::from(ahead_ms.unsigned_abs()) <= view.params().max_clock_skew.as_millis() {
+            return self.resolve(ProblemKind::CaClockWrong);
+        }
+
+        self.ca.repeat_check_in(now.mono, view.live());
+        if !view.is_clock_wrong() {
+            let has_peers = view.links().next().is_some();
+            self.report(Problem::CaClockWrong { ahead_ms, has_peers });
         }
     }
 
@@ -143,6 +163,10 @@ impl Node {
     fn install_identity(&mut self, now: Now, identity: &Identity) {
         if identity.id() != self.view().me() {
             self.ca.on_renewal_failed(now, "the CA has assigned a new id: restart this member");
+            if self.view().own_certificate().not_after < now.wall {
+                ifrit_core::mark!(RenewalReplaced);
+                self.emit(Notice::IdentityReplaced { new_id: identity.id() }.into());
+            }
             return;
         }
 

@@ -67,6 +67,8 @@ pub struct CaResponse {
     pub result: Result<CaOutcome, CaFailure>,
     /// The time of the request, if it was performed. Identifies a response that is overdue.
     pub requested: Option<Wall>,
+    /// The time according to the CA's clock, if the response stated it.
+    pub ca_time: Option<Wall>,
 }
 
 /// The response to a successful [`CaRequest`].
@@ -95,6 +97,7 @@ impl CaResponse {
         Self {
             result: Err(CaFailure { reason: reason.into(), is_refusal: false }),
             requested: None,
+            ca_time: None,
         }
     }
 }

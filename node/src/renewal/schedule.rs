@@ -2,10 +2,10 @@
 //!
 //! **Renewal.** A member renews its certificate at a random point between one half and two thirds
 //! of its lifetime. Members that enrolled together therefore do not renew together, and the CA may
-//! be down for a third of the lifetime. Failures are retried with exponential backoff. After a root
-//! rotation, a certificate from the old root is renewed at a random point in the first half of the
-//! transition period. After a role change, it is renewed at once, and so is one that is not valid yet
-//! because the CA's clock was ahead.
+//! be down for a third of the lifetime. After a root rotation, a certificate from the old root is
+//! renewed at a random point in the first half of the transition period. It is renewed at once after
+//! a role change, if it is not valid yet, or if its issuer is no longer trusted. The time of the
+//! renewal follows from the certificate and the root alone, so no wrong clock leaves a plan behind.
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
 //! response contains the revocation list and the addresses of other members. Each member announces
@@ -20,9 +20,9 @@
 //! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on
 //! this to tell a running cluster from a stopped one.
 //!
-//! **Recovery.** A member whose certificate is not valid checks in often, and renews as soon as the
-//! CA responds. Lists that a restored CA lacks are returned to it after a check-in. A failed
-//! check-in is repeated, so that the member notices the end of an outage.
+//! **Recovery.** A failed request is repeated at a steady rate, so that the member notices the end of the
+//! fault, however long that has lasted. A member whose certificate is not valid checks in often. Lists that a
+//! restored CA lacks are returned to it after a check-in.
 
 #[cfg(test)]
 mod tests;
@@ -61,21 +61,21 @@ const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
 /// Check-in interval of a member without a valid certificate, which needs the CA to return to service.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
-/// Average delay before a failed check-in is repeated.
-const FAILED_INTERVAL: Duration = Duration::from_secs(20);
+/// Average delay before a failed request is repeated. With jitter, a problem ends within 30 s of its cause.
+const FAILED_INTERVAL: Duration = Duration::from_secs(15);
 /// The same delay per live member, which applies in a large cluster. It limits the load on a CA
-/// that has just returned to ten check-ins per second.
+/// that has just returned to ten check-ins and ten renewals per second.
 const FAILED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
+/// Number of attempts to renew that fit into the lifetime of a short-lived certificate.
+const ATTEMPTS_PER_LIFETIME: u32 = 32;
+/// Minimum interval between checks of whether a renewal is due.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum number of revocation lists returned after one check-in, well within the CA's rate limit.
 const RETURNS_MAX: usize = 8;
 
 /// Minimum time for remembered contacts to respond before the first check-in.
 const FIRST_DELAY_MIN: Duration = Duration::from_secs(1);
-/// Initial and maximum backoff after a failed renewal. Both are shorter for short-lived
-/// certificates.
-const RETRY_MIN: Duration = Duration::from_secs(30);
-const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// Maximum interval between comparisons of the renewal time with the wall clock, which may jump.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -93,22 +93,6 @@ pub(crate) struct MemberStatus {
     pub(crate) role_change: Option<u64>,
     /// The timeout for silent contacts (R16), if the member is still joining and has a link.
     pub(crate) joins_within: Option<Duration>,
-}
-
-/// The renewal that was planned after a root rotation.
-#[derive(Clone, Copy, Debug)]
-struct Rotation {
-    renew_at: Wall,
-    /// The certificate's remaining validity when `renew_at` was chosen.
-    remaining: Duration,
-}
-
-/// The next attempt after a failed renewal.
-#[derive(Clone, Copy, Debug)]
-struct Retry {
-    at: Mono,
-    /// The current backoff, before jitter.
-    backoff: Duration,
 }
 
 /// The last known change of the member's roles.
@@ -138,8 +122,12 @@ pub(crate) struct CaSchedule {
     returns: Vec<Vec<u8>>,
     /// Position of the renewal within its random interval, in thousandths.
     jitter: u64,
-    rotation: Option<Rotation>,
-    retry: Option<Retry>,
+    /// Whether the certificate is from neither the current root nor the former one.
+    is_orphaned: bool,
+    /// Time of the next attempt after a failed renewal.
+    retry_at: Option<Mono>,
+    /// Number of live members at the last poll.
+    live: usize,
     role_change: RoleChange,
     renewal_check_at: Mono,
     check_in_at: Mono,
@@ -177,8 +165,9 @@ impl CaSchedule {
             admission: None,
             returns: Vec::new(),
             jitter,
-            rotation: None,
-            retry: None,
+            is_orphaned: false,
+            retry_at: None,
+            live: 1,
             role_change: RoleChange::default(),
             renewal_check_at: now,
             check_in_at,
@@ -222,18 +211,16 @@ impl CaSchedule {
         }
     }
 
-    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just
-    /// returned, or the certificate is not valid.
+    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just returned.
     pub(crate) fn on_reached(&mut self, now: Now) {
         let has_returned = std::mem::take(&mut self.has_failed);
         self.responses = (self.responses + 1).min(ISOLATED_RESPONSES_MAX);
 
-        if has_returned || self.is_invalid(now.wall) {
-            if let Some(retry) = &mut self.retry {
-                retry.at = now.mono;
-            }
-            self.renewal_check_at = now.mono;
+        if has_returned {
+            self.retry_at = None;
         }
+        // The clock may have jumped, so that a renewal is due, or no longer is.
+        self.renewal_check_at = now.mono;
     }
 
     /// Handles a check-in without a response, and schedules another. Returns `true` if the previous one has
@@ -245,9 +232,8 @@ impl CaSchedule {
 
     /// Schedules another check-in after an unsuccessful one, so that the member notices the end of the fault.
     pub(crate) fn repeat_check_in(&mut self, now: Mono, live: usize) {
-        let members = u32::try_from(live).unwrap_or(u32::MAX);
-        let interval = FAILED_INTERVAL.max(FAILED_INTERVAL_PER_MEMBER.saturating_mul(members));
-        self.check_in_at = self.check_in_at.min(now + jittered(interval, &mut self.rng));
+        let delay = jittered(failed_interval(live), &mut self.rng);
+        self.check_in_at = self.check_in_at.min(now + delay);
     }
 
     /// Returns `true` if the certificate has expired, or is not valid yet.
@@ -261,7 +247,7 @@ impl CaSchedule {
         self.identity.certificate.not_before > now + self.identity.root.params.max_clock_skew()
     }
 
-    /// Returns `true` if the certificate should be renewed now, apart from any backoff.
+    /// Returns `true` if the certificate should be renewed now, unless an attempt has just failed.
     pub(crate) fn needs_renewal(&self, now: Wall) -> bool {
         self.renewal(now) <= now
     }
@@ -325,16 +311,17 @@ impl CaSchedule {
             return Some(CaRequestKind::Leave);
         }
 
-        self.plan_rotation(now.wall);
+        self.live = status.live;
         if status.role_change > self.role_change.revision {
+            ifrit_core::mark!(RenewalForRoles);
             self.role_change = RoleChange { revision: status.role_change, needs_renewal: true };
-            self.retry = None;
+            self.retry_at = None;
         }
 
         if !self.needs_renewal(now.wall) {
             // A renewal may have seemed due only because the clock was wrong.
-            self.retry = None;
-        } else if self.retry.is_none_or(|retry| retry.at <= now.mono) {
+            self.retry_at = None;
+        } else if self.retry_at.is_none_or(|at| at <= now.mono) {
             return Some(CaRequestKind::Renew);
         }
         if let Some(list) = self.returns.pop() {
@@ -402,10 +389,15 @@ impl CaSchedule {
 
     /// Adopts the member's current root and certificate, which the application may have renewed.
     pub(crate) fn update_identity(&mut self, root: &Root, certificate: &Certificate) {
-        self.identity.root = root.clone();
-        if *certificate == self.identity.certificate {
+        if (root, certificate) == (&self.identity.root, &self.identity.certificate) {
             return;
         }
+
+        self.is_orphaned = Certificate::parse(certificate.der(), root).is_err();
+        if self.is_orphaned {
+            ifrit_core::mark!(RenewalOrphaned);
+        }
+        self.identity.root = root.clone();
 
         // A certificate from the future has become valid, and has undone a role change.
         if certificate.grant().revision < self.identity.certificate.grant().revision {
@@ -413,19 +405,8 @@ impl CaSchedule {
         }
 
         self.identity.certificate = certificate.clone();
-        self.retry = None;
-        self.rotation = None;
+        self.retry_at = None;
         self.jitter = self.rng.below(1000);
-    }
-
-    /// Chooses the renewal time if the certificate's root has been replaced.
-    fn plan_rotation(&mut self, now: Wall) {
-        if self.identity.certificate.is_issued_by_former() && self.rotation.is_none() {
-            // The jitter is in thousandths, so this falls in the first half of the remaining time.
-            let remaining = self.identity.certificate.not_after.since(now);
-            let renew_at = now + remaining / 2000 * (self.jitter as u32);
-            self.rotation = Some(Rotation { renew_at, remaining });
-        }
     }
 
     /// Reconsiders the renewal time, because the root or the roles have changed.
@@ -451,6 +432,11 @@ impl CaSchedule {
             let reason =
                 "the certificate with the new roles is dated earlier: is the CA's clock behind?";
             self.on_renewal_failed(now, reason);
+        } else if certificate.not_after >= self.identity.root.not_after {
+            self.on_renewal_failed(
+                now,
+                "the network's root ends then: replace it with `ifrit ca rotate`",
+            );
         } else if !was_early {
             self.on_renewal_failed(now, "the CA returned the same certificate");
         }
@@ -468,33 +454,22 @@ impl CaSchedule {
         self.check_in_at = self.check_in_at.min(now.mono);
     }
 
-    /// Schedules the next attempt with randomised exponential backoff, so that a CA that has been
-    /// down is not flooded.
+    /// Schedules the next attempt.
     pub(crate) fn on_renewal_failed(&mut self, now: Now, reason: &str) {
-        let backoff = self.next_backoff(now.wall);
-        let delay = backoff / 2 + backoff * (self.rng.below(1000) as u32) / 1000;
-        self.retry = Some(Retry { at: now.mono + delay, backoff });
+        ifrit_core::mark!(RenewalRetried);
+
+        // A short-lived certificate needs several attempts before it expires.
+        let mut interval = failed_interval(self.live);
+        if !self.is_invalid(now.wall) {
+            interval =
+                interval.min(self.lifetime() / ATTEMPTS_PER_LIFETIME).max(CHECK_INTERVAL_MIN);
+        }
+        self.retry_at = Some(now.mono + jittered(interval, &mut self.rng));
         self.renewal_check_at = now.mono + self.next_renewal_check(now);
 
         let expires_in_ms = self.identity.certificate.not_after.since(now.wall).as_millis() as u64;
         self.renewal_failure =
             Some(Problem::RenewalFailed { reason: reason.into(), expires_in_ms });
-    }
-
-    /// Returns the backoff after a failed renewal. It doubles with each failure, up to a limit.
-    fn next_backoff(&self, now: Wall) -> Duration {
-        let initial = RETRY_MIN.min(self.lifetime() / 64).max(Duration::from_millis(100));
-        let Some(retry) = self.retry else { return initial };
-
-        let limit = if self.role_change.needs_renewal {
-            initial
-        } else if self.is_invalid(now) {
-            // While the certificate is invalid, check-ins detect the return of the CA.
-            RETRY_MAX
-        } else {
-            RETRY_MAX.min(self.lifetime() / 16).max(initial)
-        };
-        (retry.backoff * 2).min(limit)
     }
 
     /// Takes the event for a renewal that has failed since the last call.
@@ -539,38 +514,46 @@ impl CaSchedule {
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most
     /// certificates are already past half of it, and would all be renewed at once.
     fn renewal(&self, now: Wall) -> Wall {
-        if self.role_change.needs_renewal || self.is_postdated(now) {
+        let Identity { certificate, root, .. } = &self.identity;
+        let is_rotated = certificate.is_issued_by_former();
+        // The overlap is unknown if the CA's clock was ahead at the rotation.
+        let is_overlap_unknown = is_rotated && root.not_before > now;
+        if self.role_change.needs_renewal
+            || self.is_orphaned
+            || self.is_postdated(now)
+            || is_overlap_unknown
+        {
             return Wall(0); // at once
         }
-        if let Some(rotation) = self.rotation {
-            return rotation.renew_at;
-        }
 
-        // The jitter adds up to a sixth of the lifetime, which makes two thirds in total.
+        // The jitter is in thousandths.
         let lifetime = self.lifetime();
-        self.issued() + lifetime / 2 + lifetime * (self.jitter as u32) / 6000
+        let jitter = lifetime / 1000 * (self.jitter as u32);
+        self.lifetime_start() + if is_rotated { jitter / 2 } else { lifetime / 2 + jitter / 6 }
     }
 
-    /// Returns the time of issue. A certificate is backdated by the max clock skew.
-    fn issued(&self) -> Wall {
-        let max_clock_skew = self.identity.root.params.max_clock_skew();
-        let certificate = &self.identity.certificate;
-        (certificate.not_before + max_clock_skew).min(certificate.not_after)
+    /// Returns the time at which the certificate was issued, or its root was replaced. Both are backdated by the max
+    /// clock skew.
+    fn lifetime_start(&self) -> Wall {
+        let Identity { certificate, root, .. } = &self.identity;
+        let start = if certificate.is_issued_by_former() {
+            root.not_before
+        } else {
+            certificate.not_before
+        };
+        (start + root.params.max_clock_skew()).min(certificate.not_after)
     }
 
     /// Returns the certificate's lifetime, or what was left of it at the root rotation.
     fn lifetime(&self) -> Duration {
-        match self.rotation {
-            Some(rotation) => rotation.remaining,
-            None => self.identity.certificate.not_after.since(self.issued()),
-        }
+        self.identity.certificate.not_after.since(self.lifetime_start())
     }
 
     /// Returns the time until the next check of whether a renewal is due.
     fn next_renewal_check(&self, now: Now) -> Duration {
         let until_renewal = self.renewal(now.wall).since(now.wall);
-        let until_retry = self.retry.map_or(Duration::ZERO, |retry| retry.at.since(now.mono));
-        until_renewal.max(until_retry).clamp(Duration::from_millis(100), CLOCK_CHECK_INTERVAL)
+        let wait = self.retry_at.map_or(until_renewal, |at| at.since(now.mono));
+        wait.clamp(CHECK_INTERVAL_MIN, CLOCK_CHECK_INTERVAL)
     }
 
     /// Returns the maximum time until the next check-in. It is announced to the CA, so it also
@@ -597,6 +580,12 @@ impl CaSchedule {
 fn settled_interval(live: usize) -> Duration {
     let members = u32::try_from(live.max(1)).unwrap_or(u32::MAX);
     NETWORK_INTERVAL.saturating_mul(members).min(INTERVAL_MAX)
+}
+
+/// Returns the average delay before one of `live` members repeats a failed request.
+fn failed_interval(live: usize) -> Duration {
+    let members = u32::try_from(live).unwrap_or(u32::MAX);
+    FAILED_INTERVAL.max(FAILED_INTERVAL_PER_MEMBER.saturating_mul(members))
 }
 
 /// Returns a random duration between 50 % and 150 % of `mean`.

@@ -56,6 +56,12 @@ pub enum Notice {
         /// The epoch of that process's note.
         epoch: u64,
     },
+    /// The local member's certificate has expired, and the CA has issued one with another id instead of renewing
+    /// it. The member cannot return: stop it, and start a new one. The drivers stop by themselves.
+    IdentityReplaced {
+        /// The id that the next start gets.
+        new_id: MemberId,
+    },
     /// A member violated the protocol.
     Misbehaviour {
         /// The member.
@@ -120,6 +126,7 @@ impl Notice {
             | Self::TimingChanged { .. }
             | Self::AccusedMyself { .. }
             | Self::IdentityInUse { .. }
+            | Self::IdentityReplaced { .. }
             | Self::EpochOverrun { .. }
             | Self::Stalled { .. }
             | Self::CertificateRejected { .. } => None,
@@ -162,6 +169,11 @@ impl fmt::Display for Notice {
             Self::IdentityInUse { .. } => {
                 f.write_str("another process is using this member's key: stop one of them; a copied machine or directory needs its own identity")
             }
+            Self::IdentityReplaced { new_id } => write!(
+                f,
+                "this member's certificate has expired, and the CA has assigned the new id {}: restart the member",
+                new_id.short()
+            ),
             Self::Misbehaviour { member, what } => write!(f, "{} {what}", name(member)),
             Self::Slow { member, rtt_ms, is_distant: true } => write!(
                 f,

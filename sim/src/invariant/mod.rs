@@ -22,6 +22,7 @@ mod epochs;
 mod equal_roots;
 mod equal_views;
 mod false_removal;
+pub(crate) mod identity;
 mod in_lease;
 mod isolation;
 mod join;
@@ -80,7 +81,13 @@ pub trait Invariant: std::fmt::Debug {
     }
 }
 
-/// Returns a new instance of every invariant, with its name in the `violations` field of the JSON
+/// Returns the invariants of a run: those of identity if it has the real CA, and otherwise [`all`] of the protocol,
+/// whose conditions assume a fixed root and fixed ids.
+pub fn of(has_ca: bool) -> Vec<(&'static str, Box<dyn Invariant>)> {
+    if has_ca { identity::all() } else { all() }
+}
+
+/// Returns a new instance of every invariant of the protocol, with its name in the `violations` field of the JSON
 /// output.
 pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
     vec![

@@ -1,6 +1,6 @@
 //! The entries of a scenario's timeline.
 
-use super::{Line, Load, Selector, attack::Act, is_default, value};
+use super::{CaAction, DiskAction, Line, Load, Selector, attack::Act, is_default, value};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -236,6 +236,13 @@ pub enum Action {
     },
     /// Makes clients send requests, streams or broadcasts for some time.
     Load(Load),
+    /// Acts on the real CA.
+    Ca(CaAction),
+    /// Acts on the disks of members that have the real CA.
+    Disk(DiskAction),
+    /// Cuts the power of all members and the real CA for this long, which takes no simulated time. Only the CA
+    /// starts again by itself.
+    Sleep(#[serde(with = "value::duration")] Duration),
 }
 
 fn default_message_bytes() -> usize {
@@ -285,6 +292,9 @@ impl Action {
             Self::Publish { .. } => "publish",
             Self::Send { .. } => "send",
             Self::Load(_) => "load",
+            Self::Ca(_) => "ca",
+            Self::Disk(_) => "disk",
+            Self::Sleep(_) => "sleep",
         }
     }
 
@@ -310,7 +320,16 @@ impl Action {
                     .map(|(i, group)| (format!(".groups[{i}]"), group))
                     .collect();
             }
-            Self::Join { .. } | Self::Attack { .. } | Self::Heal {} => (None, None),
+            Self::Ca(action) => {
+                return Vec::from_iter(action.selector().map(|(key, it)| (key.to_owned(), it)));
+            }
+            Self::Disk(action) => {
+                let (key, selector) = action.selector();
+                return vec![(key.to_owned(), selector)];
+            }
+            Self::Join { .. } | Self::Attack { .. } | Self::Heal {} | Self::Sleep(_) => {
+                (None, None)
+            }
             Self::Latency { .. } | Self::Loss { .. } | Self::Cut { .. } => {
                 return self.paths().map(PathKeys::selectors).unwrap_or_default();
             }

@@ -10,6 +10,7 @@ mod document;
 mod expect;
 mod fault_trace;
 pub(crate) mod generate;
+mod identity;
 mod load;
 mod selector;
 mod setting;
@@ -25,6 +26,7 @@ pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
 pub use generate::{generate, generated_name, theme_names};
+pub use identity::{CaAction, CaTable, DiskAction};
 pub use load::Load;
 pub use selector::Selector;
 pub use setting::Setting;
@@ -92,6 +94,8 @@ pub struct Scenario {
     /// Network parameters set by the CA.
     #[serde(default)]
     pub network_params: NetworkParams,
+    /// The real CA with which members enrol, or `None` if they are handed their certificates.
+    pub ca: Option<CaTable>,
     /// Link characteristics.
     #[serde(default)]
     pub links: LinkConditions,
@@ -285,6 +289,7 @@ impl Scenario {
             contacts: Vec::new(),
             greet_on_up: false,
             network_params: NetworkParams::default(),
+            ca: None,
             links: LinkConditions::default(),
             adversary: Vec::new(),
             at: Vec::new(),
@@ -421,6 +426,7 @@ impl Scenario {
             has_idle_timeout: self.links.idle_timeout,
             has_silent_address: self.links.silent_address,
             has_audits: self.network_params.audits.unwrap_or(true),
+            ca: self.ca.as_ref().map(CaTable::setup),
             ..Setup::new(self.members, seed)
         }
     }

@@ -280,7 +280,12 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
         Action::Load(load) => Some(&mut load.members),
         Action::Churn { members, .. } => members.as_mut(),
         Action::Partition { groups, .. } => groups.first_mut(),
-        Action::Join { .. } | Action::Attack { .. } | Action::Heal {} => None,
+        Action::Join { .. }
+        | Action::Attack { .. }
+        | Action::Heal {}
+        | Action::Ca(_)
+        | Action::Disk(_)
+        | Action::Sleep(_) => None,
     }
 }
 

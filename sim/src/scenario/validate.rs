@@ -1,8 +1,8 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Action, Adversary, At, CallKind, Contacts, Error, Expect, Load, NO_STRATEGY, PathKeys,
-    Scenario, Selector, Setting, Source, attack::SCRIPTED, document::Document,
+    Action, Adversary, At, CaAction, CaTable, CallKind, Contacts, Error, Expect, Load, NO_STRATEGY,
+    PathKeys, Scenario, Selector, Setting, Source, Start, attack::SCRIPTED, document::Document,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
@@ -10,7 +10,7 @@ use crate::{
     world::{Cpu, SENDING_STRATEGIES, Stack},
 };
 use core::time::Duration;
-use ifrit_core::{BROADCAST_MAX, MESSAGE_MAX, SEEDS_MAX, VALUES_MAX};
+use ifrit_core::{BROADCAST_MAX, MESSAGE_MAX, SEEDS_MAX, VALUES_MAX, certificate::Grant};
 use ifrit_node::REQUEST_MAX;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -37,12 +37,25 @@ const LISTS: &[&str] = &[
     "equal_digests",
     "violations",
     "violations_allowed",
+    "roles",
+    "add",
+    "remove",
 ];
 /// Those of them with two elements. serde would ignore further ones.
 const PAIRS: &[&str] = &["between", "knows", "equal_digests"];
 /// Keys whose values name an enum variant.
 const STRINGS: &[&str] = &[
-    "start", "preset", "crypto", "stack", "contacts", "kind", "epoch", "withhold", "route", "call",
+    "start",
+    "preset",
+    "crypto",
+    "stack",
+    "contacts",
+    "kind",
+    "epoch",
+    "withhold",
+    "route",
+    "call",
+    "admission",
 ];
 
 /// The only key that all format versions share.
@@ -144,10 +157,65 @@ impl Validator<'_> {
 
         self.expect(&scenario.expect)?;
 
-        if let Err(error) = scenario.network() {
-            return Err(self.document.error("network_params", error.to_string()));
+        let network = scenario.network();
+        let network =
+            network.map_err(|error| self.document.error("network_params", error.to_string()))?;
+        scenario.ca.as_ref().map_or(Ok(()), |ca| self.ca(ca, network.certificate_lifetime_min()))
+    }
+
+    fn ca(&self, ca: &CaTable, lifetime_min: Duration) -> Result<(), Error> {
+        let scenario = self.scenario;
+        self.ensure(scenario.stack == Stack::Client, "ca", "requires `stack = \"client\"`")?;
+
+        let reason = "cannot be combined with `[ca]`";
+        self.ensure(scenario.start == Start::Converged, "start", reason)?;
+        self.ensure(scenario.contacts.is_empty(), "contacts", reason)?;
+        self.ensure(scenario.adversary.is_empty(), "adversary", reason)?;
+
+        let reason = format!("must be at least {} s with this lease", lifetime_min.as_secs());
+        self.ensure(
+            ca.lifetime.is_none_or(|lifetime| lifetime >= lifetime_min),
+            "ca.lifetime",
+            &reason,
+        )?;
+        self.roles("ca.roles", &ca.roles)
+    }
+
+    fn roles(&self, key: &str, roles: &[String]) -> Result<(), Error> {
+        let encoded = roles.iter().fold(Grant::default(), Grant::with_role).encode();
+        encoded.map(drop).map_err(|error| self.document.error(key, error.to_string()))
+    }
+
+    /// Checks that an action fits the source of the scenario's certificates.
+    fn identity(&self, key: &str, action: &Action) -> Result<(), Error> {
+        let has_ca = self.scenario.ca.is_some();
+        if let Action::Ca(CaAction::Roles { add, remove, .. }) = action {
+            self.roles(&format!("{key}.roles.add"), add)?;
+            self.roles(&format!("{key}.roles.remove"), remove)?;
         }
-        Ok(())
+
+        match action {
+            Action::Ca(_) | Action::Disk(_) | Action::Sleep(_) => {
+                self.ensure(has_ca, key, "requires the real CA: add the table `[ca]`")
+            }
+            Action::Rotate(_) => {
+                let reason = r#"is `ca = { rotate = { overlap = "1h" } }` for the real CA"#;
+                self.ensure(!has_ca, key, reason)
+            }
+            Action::Certificate { .. } => {
+                self.ensure(!has_ca, key, "bypasses the real CA: set `ca.lifetime` instead")
+            }
+            Action::Revoke { to: Some(_), .. } => {
+                self.ensure(!has_ca, &format!("{key}.to"), "is not needed: members ask the real CA")
+            }
+            Action::Join { through, .. } if !through.is_empty() => {
+                self.ensure(!has_ca, &format!("{key}.through"), "is chosen by the real CA")
+            }
+            Action::Kill(_) => {
+                self.ensure(!has_ca, key, "cannot be combined with `[ca]`: use `crash`")
+            }
+            _ => Ok(()),
+        }
     }
 
     fn adversary(&self, key: &str, adversary: &Adversary) -> Result<(), Error> {
@@ -211,6 +279,8 @@ impl Validator<'_> {
     }
 
     fn action(&self, key: &str, action: &Action) -> Result<(), Error> {
+        self.identity(key, action)?;
+
         match *action {
             Action::Join { count, contacts, ref through } => {
                 self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?;
@@ -426,7 +496,7 @@ impl Validator<'_> {
     }
 
     fn invariants(&self, key: &str, names: &[String]) -> Result<(), Error> {
-        let invariants = invariant::all();
+        let invariants = invariant::of(self.scenario.ca.is_some());
         let known: Vec<_> =
             invariants.iter().map(|(name, _)| *name).chain([invariant::UNDETECTED]).collect();
         match names.iter().position(|name| !known.contains(&name.as_str())) {

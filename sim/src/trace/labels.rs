@@ -3,7 +3,9 @@
 use crate::{
     duration::format_duration,
     numbers::{self, member_list},
-    scenario::{Action, Adversary, LinkConditions, PathKeys, Scenario, Start},
+    scenario::{
+        Action, Adversary, CaAction, DiskAction, LinkConditions, PathKeys, Scenario, Start,
+    },
     world::{Cpu, Latency, Snapshot},
 };
 use core::time::Duration;
@@ -17,7 +19,7 @@ pub fn label(snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) ->
 
     let mut failed = groups.concat();
     let started = failed.len();
-    failed.retain(|member| !snapshot.truth.facts[*member].is_running());
+    failed.retain(|member| !snapshot.world.has_process(*member));
     match failed.len() {
         0 => label,
         count if count == started => format!("failed {label}"),
@@ -51,11 +53,7 @@ pub(super) fn describe(action: &Action, groups: &[Vec<usize>]) -> String {
         Action::Certificate { valid, .. } => {
             format!("certificate of {who} valid for only {}", format_duration(*valid))
         }
-        Action::Skew { by_ms: 0, .. } => format!("clock of {who} corrected"),
-        Action::Skew { by_ms, .. } => {
-            let by = format_duration(Duration::from_millis(by_ms.unsigned_abs()));
-            format!("clock of {who} {by} {}", if *by_ms > 0 { "ahead" } else { "behind" })
-        }
+        Action::Skew { by_ms, .. } => describe_skew(&who, *by_ms),
         Action::Cut { .. } => format!("cut {}", paths()),
         Action::Latency { add, .. } => {
             format!("{} more latency {}", format_duration(*add), paths())
@@ -80,6 +78,44 @@ pub(super) fn describe(action: &Action, groups: &[Vec<usize>]) -> String {
         }
         Action::Greet(_) => format!("greetings among {who}"),
         Action::Attack { .. } => format!("attack by {who}"),
+        Action::Ca(action) => describe_ca(action, &who),
+        Action::Disk(DiskAction::Fill(_)) => format!("full disk of {who}"),
+        Action::Disk(DiskAction::Free(_)) => format!("room on the disk of {who}"),
+        Action::Disk(DiskAction::PowerLoss(_)) => format!("power failure of {who}"),
+        Action::Disk(DiskAction::Backup(_)) => format!("backup of {who}"),
+        Action::Disk(DiskAction::Restore(_)) => format!("restore of {who}"),
+        Action::Sleep(span) => format!("power failure everywhere for {}", format_duration(*span)),
+    }
+}
+
+fn describe_ca(action: &CaAction, who: &str) -> String {
+    match action {
+        CaAction::Stop => "stop of the CA".into(),
+        CaAction::Crash => "power failure of the CA".into(),
+        CaAction::Start => "start of the CA".into(),
+        CaAction::Backup => "backup of the CA".into(),
+        CaAction::Restore => "restore of the CA".into(),
+        CaAction::FillDisk => "full disk of the CA".into(),
+        CaAction::FreeDisk => "room on the disk of the CA".into(),
+        CaAction::LoseResponses => "loss of the CA's responses".into(),
+        CaAction::Cut(_) => format!("cut between the CA and {who}"),
+        CaAction::Skew(by_ms) => describe_skew("the CA", *by_ms),
+        CaAction::Rotate { overlap } => {
+            format!("root rotation with an overlap of {}", format_duration(*overlap))
+        }
+        CaAction::Timing { patience } => format!("patience of {}", format_duration(*patience)),
+        CaAction::Roles { add, remove, .. } => {
+            format!("{who} gains [{}] and loses [{}]", add.join(", "), remove.join(", "))
+        }
+    }
+}
+
+fn describe_skew(who: &str, by_ms: i64) -> String {
+    let by = format_duration(Duration::from_millis(by_ms.unsigned_abs()));
+    match by_ms {
+        0 => format!("clock of {who} corrected"),
+        1.. => format!("clock of {who} {by} ahead"),
+        _ => format!("clock of {who} {by} behind"),
     }
 }
 
@@ -124,6 +160,7 @@ pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
 
     let conditions = [
         flag(scenario.start == Start::Bootstrap, "all members start at once"),
+        flag(scenario.ca.is_some(), "the real CA"),
         flag(links.latency != LinkConditions::default().latency, &format!("latency {latency}")),
         share(links.loss, "loss"),
         share(links.duplicate, "duplicates"),
@@ -165,6 +202,9 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         | Action::Sever(_)
         | Action::Greet(_)
         | Action::Load(_)
+        | Action::Ca(_)
+        | Action::Disk(_)
+        | Action::Sleep(_)
         | Action::Attack { .. }
         | Action::Rotate(_)
         | Action::Restart(_)

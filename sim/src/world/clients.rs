@@ -3,7 +3,8 @@
 use super::{
     World,
     client::{
-        self, ClientProcess, Host, HostState, Output, Service, Shared, Started, Virtual, panics,
+        self, ClientProcess, Disk, Machine, MachineState, Output, Service, Shared, Started,
+        Virtual, VirtualHost, panics,
     },
     event::EventKind,
     process::Program,
@@ -11,14 +12,18 @@ use super::{
 };
 use crate::rng::{Decision, Rng};
 use ifrit_core::{Mono, Notification, SEEDS_MAX};
-use ifrit_driver::{Builder, Client};
+use ifrit_driver::{Builder, Client, host::Host, store::CERTIFICATE_FILE};
 use std::{
+    collections::BTreeMap,
     fmt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Instant,
 };
 use tempfile::TempDir;
+
+/// The data directory of every client, on its own disk.
+const DATA_DIR: &str = "/var/lib/ifrit";
 
 /// What the clients of a world have in common.
 #[derive(Debug)]
@@ -26,16 +31,31 @@ pub(crate) struct Clients {
     pub(crate) shared: Arc<Shared>,
     /// Whether the run continues after a task has panicked.
     pub(crate) allows_panics: bool,
-    /// Contains the members' directories. Created when the first client starts.
+    disks: BTreeMap<usize, Disk>,
+    /// Contains the directories of the members' applications. Created when the first client starts.
     dir: Option<TempDir>,
 }
 
 impl Clients {
     pub(super) fn new(origin: Instant) -> Self {
-        Self { shared: Arc::new(Shared::new(origin)), allows_panics: false, dir: None }
+        Self {
+            shared: Arc::new(Shared::new(origin)),
+            allows_panics: false,
+            disks: BTreeMap::new(),
+            dir: None,
+        }
     }
 
-    /// Returns the path of a member's directory, which need not exist.
+    pub(crate) fn disk(&mut self, member: usize) -> &Disk {
+        self.disks.entry(member).or_default()
+    }
+
+    /// Returns `true` if any member's disk is full.
+    pub(crate) fn has_full_disk(&self) -> bool {
+        self.disks.values().any(Disk::is_filled)
+    }
+
+    /// Returns the path of an application's directory, which need not exist.
     pub(super) fn dir(&mut self, member: usize) -> PathBuf {
         let create = || tempfile::tempdir().expect("failed to create a temporary directory");
         self.dir.get_or_insert_with(create).path().join(member.to_string())
@@ -48,14 +68,16 @@ impl World {
         let dir = self.clients.dir(node);
         std::fs::create_dir_all(&dir).expect("failed to create the member's directory");
         self.clients.shared.set_now(self.now());
+        let disk = self.clients.disk(node).clone();
 
         let process = &self.processes[node];
+        let ip = process.addr.ip();
+        let id = self.ca.is_none().then_some(process.id);
         let life = u64::from(self.schedule.incarnation(node)) + 1;
         let order = Rng(self.rng.bits(Decision::Run, node, 0, life));
-        let state = HostState::new(process.addr.ip(), process.clock.ahead_ms, order, self.now());
-        let host = Arc::new(Host {
+        let state = MachineState::new(ip, id, process.clock.ahead_ms, order, self.now());
+        let machine = Arc::new(Machine {
             member: node,
-            id: process.id,
             has_audits: self.setup.has_audits,
             shared: Arc::clone(&self.clients.shared),
             steps: Arc::clone(&self.steps),
@@ -63,15 +85,22 @@ impl World {
             state: Mutex::new(state),
         });
 
-        let mut builder = Builder::new(Virtual { host, dir: dir.as_path().into() })
-            .identity(self.node_identity(node))
-            .data_dir(dir.join("ifrit"))
-            .bind(process.addr);
+        let shared = Arc::clone(&self.clients.shared);
+        let host: Arc<dyn Host> = Arc::new(VirtualHost { shared, member: Some(node), ip, disk });
+        let is_enrolled = host.exists(&Path::new(DATA_DIR).join(CERTIFICATE_FILE));
+        let runtime = Virtual { machine: Arc::clone(&machine), host, dir: dir.as_path().into() };
+
+        let mut builder = Builder::new(runtime).data_dir(DATA_DIR).bind(process.addr);
+        if let Some(ca) = &self.ca {
+            builder = ca.configure(builder, (&machine, ip), is_enrolled);
+        } else {
+            builder = builder.identity(self.node_identity(node));
+            for seed in process.seeds.iter().take(SEEDS_MAX) {
+                builder = builder.seed_addr(self.processes[*seed].addr);
+            }
+        }
         if self.setup.has_silent_address {
             builder = self.advertised_addrs(node).into_iter().fold(builder, Builder::advertise);
-        }
-        for seed in process.seeds.iter().take(SEEDS_MAX) {
-            builder = builder.seed_addr(self.processes[*seed].addr);
         }
 
         let service = process.service.clone().unwrap_or_else(client::service);
@@ -96,8 +125,16 @@ impl World {
             process.clock.boot(at);
         }
 
+        // The real CA chooses the id. Earlier ones still lead to this member.
+        if let Some(id) = client.node().map(|node| node.view().me()).filter(|id| *id != process.id)
+        {
+            process.id = id;
+            process.credentials.id = id;
+            self.by_id.insert(id, node);
+        }
+
         // A scenario's process ends with its event loop. A user's program may carry on.
-        let has_exited = process.service.is_none() && client.node().is_none();
+        let has_exited = process.service.is_none() && client.has_ended();
         if has_exited {
             process.start_error = client.take_started().and_then(Result::err);
         }
@@ -176,6 +213,32 @@ impl World {
     /// Returns `true` if a client's node has been given an input, and its event loop has yet to run.
     pub(crate) fn has_pending_step(&self, node: usize) -> bool {
         matches!(&self.processes[node].program, Some(Program::Client(client)) if client.is_woken())
+    }
+
+    /// Returns `true` if a member has a process, even one that still waits to start.
+    pub(crate) fn has_process(&self, node: usize) -> bool {
+        self.processes[node].program.is_some()
+    }
+
+    /// Returns the problems that a member's node has open.
+    pub(crate) fn problems(&self, node: usize) -> impl Iterator<Item = &ifrit_node::OpenProblem> {
+        self.processes[node].node().into_iter().flat_map(|node| node.problems().iter())
+    }
+
+    /// Crashes a client, and loses some of what it has not synced to its disk.
+    pub(crate) fn lose_power(&mut self, node: usize) {
+        let life = u64::from(self.schedule.incarnation(node));
+        let mut rng = Rng(self.rng.bits(Decision::Run, node, 1, life));
+        self.crash(node);
+        self.clients.disk(node).lose_power(&mut rng);
+    }
+
+    /// Advances all wall clocks without simulating the time in between. All machines must be switched off.
+    pub(crate) fn sleep(&mut self, span: core::time::Duration) {
+        self.clients.shared.sleep(span);
+        for process in &mut self.processes {
+            process.clock.slept = self.clients.shared.slept();
+        }
     }
 
     /// Returns the reason why the last client of a member has failed to start.

@@ -21,6 +21,7 @@ use ifrit_core::{
     crypto::P256Signer,
     internals::SharedView,
 };
+use ifrit_driver::store::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE};
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
 use std::sync::Arc;
 
@@ -58,6 +59,7 @@ impl World {
         let now = self.now();
         self.processes[node].uptime.start(now);
         self.processes[node].program = program;
+        self.processes[node].start_error = None;
 
         // A client reads its own directory, in its first step.
         self.step_client(node);
@@ -167,6 +169,7 @@ impl World {
 
         // A client's tasks run their destructors.
         if let Some(Program::Client(client)) = process.program.take() {
+            self.clients.disk(node).kill();
             let ((), panics) = panics::collect(|| drop(client));
             self.check_panics(format_args!("member {node}"), &panics);
         }
@@ -219,6 +222,7 @@ impl World {
         self.processes[node].disk = Disk::default();
 
         if self.setup.stack == Stack::Client {
+            self.clients.disk(node).erase_except(&[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "ca"]);
             let dir = self.clients.dir(node);
             if dir.exists() {
                 std::fs::remove_dir_all(dir).expect("failed to remove the member's directory");
@@ -376,6 +380,9 @@ impl World {
             }
         }
         self.net.conditions.partition(&groups, oneway);
+        if let Some(ca) = &self.ca {
+            ca.partition(&groups);
+        }
     }
 
     /// Limits the bytes per second that each member can send from now on.
@@ -387,6 +394,9 @@ impl World {
     /// Ends all partitions.
     pub fn heal(&mut self) {
         self.net.conditions.heal();
+        if let Some(ca) = &self.ca {
+            ca.partition(&[]);
+        }
     }
 
     /// Sets the offset of a member's wall clock from world time. Negative values set the clock

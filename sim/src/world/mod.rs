@@ -15,12 +15,14 @@
 //! | `run` | event delivery to processes, and execution of their actions |
 //! | `schedule`, `cpu` | event ordering, process incarnations and CPU time |
 //! | `process`, `state_machine`, `quic`, `client`, `clients` | a member's machine and the program that runs on it |
+//! | `pki`, `ca` | a stand-in that only signs certificates, or the real CA |
 //! | `net` | links, handshakes, latency, loss, partitions |
 //! | `interceptor` | Byzantine behaviour |
 //! | `journal`, `activity`, `steps` | what the members have done |
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
 
 mod activity;
+mod ca;
 mod callers;
 pub(crate) mod client;
 mod clients;
@@ -47,6 +49,7 @@ mod steps;
 mod views;
 
 pub use self::{
+    ca::{Admission, CaSetup, SimulatedCa},
     cpu::Cpu,
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
     net::{Conditions, Latency, Net},
@@ -84,7 +87,7 @@ use core::{
 use ifrit_core::{
     MemberId, Mono, Notification, Now, Protocol, Wall,
     internals::{NoInterning, RecordInterner, Rings, SharedView},
-    params::{NetworkSpec, Params},
+    params::{NetworkParams, NetworkSpec, Params},
     records::Mask,
 };
 use std::{
@@ -133,6 +136,8 @@ pub struct Setup {
     pub has_silent_address: bool,
     /// Whether members audit each other and raise alarms (R35, R36), as real members always do.
     pub has_audits: bool,
+    /// The real CA with which [clients](Stack::Client) enrol, or `None` if they are handed their certificates.
+    pub ca: Option<CaSetup>,
 }
 
 impl Setup {
@@ -156,6 +161,7 @@ impl Setup {
             has_idle_timeout: true,
             has_silent_address: false,
             has_audits: true,
+            ca: None,
         }
     }
 
@@ -210,6 +216,9 @@ pub struct SentMessage {
 pub struct World {
     setup: Setup,
     pki: Arc<Pki>,
+    ca: Option<SimulatedCa>,
+    /// The parameters with which the network was created.
+    network: NetworkParams,
     rng: CounterRng,
     schedule: Schedule,
     /// The network between the members.
@@ -269,10 +278,20 @@ impl World {
         let empty_view = SharedView::empty(*pki.params(), store);
         let net = Net::new(conditions, members, setup.has_idle_timeout);
         let quic_origin = quic::origin();
+        let clients = Clients::new(quic_origin);
+
+        let ca = setup.ca.clone().map(|ca| {
+            assert_eq!(setup.stack, Stack::Client, "only clients can enrol with the real CA");
+            SimulatedCa::new(ca, &setup.spec, Arc::clone(&clients.shared), rng)
+                .unwrap_or_else(|error| panic!("failed to create the CA: {error}"))
+        });
+        let network = ca.as_ref().map_or_else(|| *pki.params(), |ca| ca.root().params);
 
         Self {
             setup,
             pki,
+            ca,
+            network,
             rng,
             schedule: Schedule::new(members),
             net,
@@ -288,7 +307,7 @@ impl World {
             steps: Arc::default(),
             greetings: Greetings::default(),
             loads: Loads::default(),
-            clients: Clients::new(quic_origin),
+            clients,
         }
     }
 
@@ -303,6 +322,12 @@ impl World {
     /// joined yet.
     pub fn bootstrap(setup: Setup) -> Self {
         let mut world = Self::new(setup);
+        if let Some(ca) = &mut world.ca {
+            for node in 0..world.setup.members {
+                ca.admit(node, None).expect("a new CA creates any valid invite");
+            }
+        }
+
         world.schedule.enqueue(0, Mono(0), EventKind::Start);
         for node in 1..world.setup.members {
             let bits = world.rng.bits(Decision::Start, node, 0, 0);
@@ -412,7 +437,7 @@ impl World {
 
     /// Returns the world's wall-clock time, which is used to issue certificates.
     pub fn wall(&self) -> Wall {
-        Clock::default().at(self.now()).wall
+        Clock::default().at(self.now()).wall + self.clients.shared.slept()
     }
 
     /// Returns a member's clocks.
@@ -502,7 +527,17 @@ impl World {
 
     /// Returns the network's timing parameters and limits.
     pub fn params(&self) -> Params {
-        Params::derive(self.pki.params())
+        Params::derive(&self.network)
+    }
+
+    /// Returns the real CA, if the world has one.
+    pub fn ca(&self) -> Option<&SimulatedCa> {
+        self.ca.as_ref()
+    }
+
+    /// Like [`World::ca`], for its commands and faults.
+    pub fn ca_mut(&mut self) -> Option<&mut SimulatedCa> {
+        self.ca.as_mut()
     }
 
     /// Returns the world's source of random decisions.
@@ -512,7 +547,7 @@ impl World {
 
     /// Returns all members in the order of `ring`, whether running or not.
     pub fn ring(&self, ring: u8) -> Vec<usize> {
-        let params = self.pki.params();
+        let params = self.network;
         let rings = Rings::new(params.id, params.rings);
         let mut order: Vec<_> = (0..self.len()).collect();
         order.sort_by_cached_key(|node| (rings.position(ring, &self.id(*node)), self.id(*node)));

@@ -208,6 +208,8 @@ pub(super) struct Clock {
     pub(super) origin: Duration,
     /// Offset of the wall clock, in ms.
     pub(super) ahead_ms: i64,
+    /// Time for which the machine has been switched off outside world time.
+    pub(super) slept: Duration,
     /// Reading of the monotonic clock from which the member counts. Only a client has one.
     zero: Duration,
 }
@@ -230,7 +232,7 @@ impl Clock {
 
     /// Returns both clock readings at the given world time.
     pub(super) fn at(&self, world: Mono) -> Now {
-        let wall = WALL_START.0 + world.0 / 1_000_000;
+        let wall = (WALL_START + self.slept).0 + world.0 / 1_000_000;
         Now { mono: world + self.origin, wall: Wall(wall.saturating_add_signed(self.ahead_ms)) }
     }
 

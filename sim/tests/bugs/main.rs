@@ -134,15 +134,20 @@ fn every_planted_bug_is_caught() {
 #[test]
 fn sweep_of_256_seeds_reaches_every_mark() {
     const SEEDS: u64 = 256;
+    const HISTORIES: u64 = 48;
     let _guard = lock_globals();
     for mark in Mark::ALL {
         _ = take_mark(*mark);
     }
     let (mut seeds, mut failed) = (vec![0; Mark::ALL.len()], Vec::new());
-    for seed in 0..SEEDS {
-        if let Some(reason) = caught_by(outcomes(&scenario::generated_name(None, seed))) {
-            println!("seed {seed}: {reason}");
-            failed.push(seed);
+    let histories = (0..HISTORIES).map(|seed| scenario::generated_name(Some("identity"), seed));
+    let with_ca = scenario::BUNDLED.iter().filter(|(_, text)| text.contains("\n[ca]\n"));
+    let protocol = (0..SEEDS).map(|seed| scenario::generated_name(None, seed));
+    let incidents = with_ca.map(|(name, _)| format!("../../scenarios/{name}.toml"));
+    for name in incidents.chain(histories).chain(protocol) {
+        if let Some(reason) = caught_by(outcomes(&name)) {
+            println!("{name}: {reason}");
+            failed.push(name);
         }
         for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
             *seeds += u64::from(take_mark(*mark));
@@ -151,14 +156,11 @@ fn sweep_of_256_seeds_reaches_every_mark() {
     let mut marks: Vec<_> =
         Mark::ALL.iter().zip(seeds).map(|(mark, seeds)| (seeds, *mark)).collect();
     marks.sort();
-    println!(
-        "rarest of {} marks, by number of seeds (out of {SEEDS}) that reach them:",
-        marks.len()
-    );
+    println!("rarest of {} marks, by number of runs that reach them:", marks.len());
     for (seeds, mark) in marks.iter().take(12) {
         println!("{seeds:5} {mark:?}: {}", mark.about());
     }
-    assert_eq!(failed, Vec::<u64>::new(), "seeds failed without a planted bug");
+    assert_eq!(failed, Vec::<String>::new(), "seeds failed without a planted bug");
     let never: Vec<_> =
         marks.iter().filter(|(seeds, _)| *seeds == 0).map(|(_, mark)| *mark).collect();
     assert_eq!(never, [], "some marks were never reached");

@@ -157,6 +157,16 @@ names! {
         Heal: "heal: a member that is skippable is dialled",
         HealLinked: "heal: a member that is skippable responds over an existing link",
         Left: "leave: a note announces that its owner is leaving",
+        CaClockStep: "R9: the CA's clock jumps",
+        CaReopened: "CA: the database is opened again after a fault",
+        CaRecovered: "R14: a restored CA recognises a certificate that its backup lacks",
+        CaRolesReturned: "R14: a member returns a role change to a restored CA",
+        CaRolesRepeated: "R14: a restored CA repeats a role change above a returned one",
+        CaTimingRepeated: "R14: a restored CA repeats a timing change above a returned root",
+        RenewalRetried: "R14: a failed renewal is retried",
+        RenewalForRoles: "R14: a role change makes a member renew",
+        RenewalOrphaned: "R14: a member's certificate is from a root that is no longer trusted",
+        RenewalReplaced: "R14: an expired member is assigned a new id",
     }
 }
 

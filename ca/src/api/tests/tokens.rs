@@ -65,7 +65,7 @@ impl Site {
     /// Has the CA forget the certificates that have ended, as any request does.
     fn forget_ended(&self) -> TestResult {
         let ca = self.service.ca();
-        ca.on_request(self.now);
+        ca.tick(self.now);
         ca.invite("x:1", 1, Duration::ZERO, self.now.wall)?;
 
         let rows = ca.certificates(0, 99, self.now.wall)?;
@@ -245,7 +245,7 @@ fn withdrawal_outlasts_the_certificate_and_a_second_identity() -> TestResult {
     let mut site = Site::new();
     let (mut restored, id) = (site.backup(), site.enrol(&site.token("a"), &generate_key())?.id);
     site.service.ca().change_roles(&id, &[], &["web".into()], NOW.wall)?;
-    restored.service.ca().started_at.get_or_init(|| NOW.wall);
+    restored.service.ca().tick(NOW);
     site.wait(6000);
     restored.wait(6000);
     site.service.ca().revoke_unknown(&ifrit_core::MemberId([1; 32]), "", site.now.wall)?;
@@ -268,7 +268,7 @@ fn recovered_member_gets_its_name_back_from_a_workload() -> TestResult {
     let (site, key) = (Site::new(), generate_key());
     let (mut restored, grant) = (site.backup(), Grant::default().with_name("web-0"));
     let issued = site.service.ca().issue_with(&key.public_key(), &grant, NOW.wall)?;
-    restored.service.ca().started_at.get_or_init(|| NOW.wall);
+    restored.service.ca().tick(NOW);
     restored.wait(1);
     let (ca, usurper) = (restored.service.ca(), restored.enrol(&site.token("a"), &generate_key())?);
     ca.check_in(&issued.certificate, &generate_csr(&key), None, Duration::ZERO, restored.now.wall)?;
@@ -399,7 +399,7 @@ fn recovered_workload_gets_its_name_back_from_another_rule_but_not_from_its_repl
     for (rule, checks_in) in [("db", false), ("db", true), ("web", false), ("web", true)] {
         let (site, key) = (Site::new(), generate_key());
         let (mut restored, old) = (site.backup(), site.enrol(&site.token("a"), &key)?);
-        restored.service.ca().started_at.get_or_init(|| NOW.wall);
+        restored.service.ca().tick(NOW);
         restored.wait(25);
         let other = restored.enrol(&restored.token_with("b", "/sub", rule), &generate_key())?;
         let (ca, now) = (restored.service.ca(), restored.now.wall);

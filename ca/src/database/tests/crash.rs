@@ -18,6 +18,8 @@ struct Disk(Arc<Mutex<Image>>);
 
 #[derive(Debug)]
 struct Image {
+    /// The real file that this one stands in for.
+    original: host::Metadata,
     synced: Vec<u8>,
     /// Contents visible to the process.
     current: Vec<u8>,
@@ -27,6 +29,20 @@ struct Image {
 }
 
 impl Disk {
+    fn copy_of(dir: &Path) -> Self {
+        let path = dir.join(DATABASE_FILE);
+        let original = host::system().metadata(&path).expect("database file exists");
+        let current = fs::read(path).expect("database file exists");
+        let image = Image {
+            original,
+            synced: current.clone(),
+            current,
+            unsynced: vec![],
+            remaining: usize::MAX,
+        };
+        Self(Arc::new(Mutex::new(image)))
+    }
+
     fn image(&self) -> MutexGuard<'_, Image> {
         self.0.lock().expect("lock is not poisoned")
     }
@@ -55,12 +71,17 @@ impl Disk {
     }
 }
 
-impl redb::StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.image().current.len() as u64)
+impl host::File for Disk {
+    fn metadata(&self) -> io::Result<host::Metadata> {
+        let image = self.image();
+        Ok(host::Metadata { len: image.current.len() as u64, ..image.original.clone() })
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn try_lock(&self) -> io::Result<bool> {
+        Ok(true)
+    }
+
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let image = self.image();
         let from = image.current.get(offset as usize..).and_then(|rest| rest.get(..out.len()));
         out.copy_from_slice(from.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -75,7 +96,7 @@ impl redb::StorageBackend for Disk {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync(&self) -> io::Result<()> {
         let mut image = self.change()?;
         for (at, bytes) in std::mem::take(&mut image.unsynced) {
             image.synced[at..at + bytes.len()].copy_from_slice(&bytes);
@@ -83,7 +104,7 @@ impl redb::StorageBackend for Disk {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let (mut image, at) = (self.change()?, offset as usize);
         image.current[at..at + data.len()].copy_from_slice(data);
         image.unsynced.push((at, data.to_vec()));
@@ -92,7 +113,10 @@ impl redb::StorageBackend for Disk {
 }
 
 fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
-    Ca::from_storage(dir, Storage::with_backend(disk.clone())?)
+    let authority = read_authority(dir, &storage::verify(&disk.image().current, dir)?)?;
+    let ca = Ca::from_parts(host::system(), dir, Storage::new(Box::new(disk.clone()))?, authority);
+    ca.detect_restore()?;
+    Ok(ca)
 }
 
 #[test]
@@ -100,16 +124,9 @@ fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
 fn committed_invites_survive_crash_during_recovery() {
     let dir = tempfile::tempdir().expect("temp dir is created");
     drop(Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created"));
-    let initial = fs::read(dir.path().join(DATABASE_FILE)).expect("database file exists");
     let (mut rng, mut during_recovery) = (RngSeed([8; 32]).rng(), 0);
     for round in 0..300 {
-        let image = Image {
-            synced: initial.clone(),
-            current: initial.clone(),
-            unsynced: vec![],
-            remaining: usize::MAX,
-        };
-        let disk = Disk(Arc::new(Mutex::new(image)));
+        let disk = Disk::copy_of(dir.path());
         let ca = open(&disk, dir.path()).expect("CA opens");
         let invite = || ca.invite("ca.example:1", 1, Duration::from_secs(60), NOW);
         let mut committed: Vec<Invite> =
@@ -140,10 +157,7 @@ fn ca_works_again_after_a_failed_write() {
 
     for _ in 0..2 {
         // This copy of the file accepts no more writes. The file itself is intact.
-        let current = fs::read(dir.path().join(DATABASE_FILE)).expect("database file exists");
-        let image =
-            Image { synced: current.clone(), current, unsynced: vec![], remaining: usize::MAX };
-        let disk = Disk(Arc::new(Mutex::new(image)));
+        let disk = Disk::copy_of(dir.path());
         let ca = open(&disk, dir.path()).expect("CA opens");
         disk.image().remaining = 0;
 
@@ -157,29 +171,82 @@ fn ca_works_again_after_a_failed_write() {
 #[test]
 fn interrupted_init_can_be_repeated() {
     let (dir, spec) = (tempfile::tempdir().expect("temp dir is created"), NetworkSpec::default());
-    assert!(Ca::init_with(dir.path(), &spec, NOW, |_| Err(CaError::Restored)).is_err());
+    assert!(
+        Ca::init_on(host::system(), dir.path(), &spec, NOW, |_| Err(CaError::Restored)).is_err()
+    );
     assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
 
-    let leftover = dir.path().join(format!("{UNFINISHED}1"));
-    fs::write(&leftover, [7; 100]).expect("file is written");
-    fs::write(dir.path().join(DATABASE_FILE), []).expect("file is written");
+    let (leftover, _) = host::system().create_temp(dir.path()).expect("file is created");
     drop(Ca::init(dir.path(), &spec, NOW).expect("CA is created"));
     assert!(Ca::open(dir.path()).is_ok() && !leftover.exists());
 }
 
 #[test]
-fn backup_that_replaces_a_failed_database_is_noticed() {
+fn backup_that_replaces_an_open_database_is_noticed() {
     let dir = tempfile::tempdir().expect("temp dir is created");
     let (path, copy) = (dir.path().join(DATABASE_FILE), dir.path().join("copy"));
     let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created");
-    ca.started_at.get_or_init(|| NOW);
+    run_until(&ca, NOW + Duration::from_secs(600));
 
-    *ca.storage.lock().expect("lock is not poisoned") = None;
     fs::copy(&path, &copy).and_then(|_| fs::rename(&copy, &path)).expect("file is replaced");
 
     let is_settled = |minutes: u32| {
-        let write = ca.begin().expect("the database is opened again");
-        ca.check_settled(&write, NOW + Duration::from_secs(60) * minutes).is_ok()
+        let elapsed = Duration::from_secs(60) * minutes;
+        ca.tick(Now { mono: Mono(0) + elapsed, wall: NOW + elapsed });
+        !ca.is_restored().expect("the database is open")
     };
+    assert!(!ca.is_healthy(), "the operator must learn that the file was replaced");
     assert_eq!([is_settled(10), is_settled(11)], [false, true]);
+    assert!(ca.is_healthy());
+}
+
+#[test]
+fn each_damaged_page_is_reported_or_unused() {
+    let (dir, ca) = temp_ca();
+    let members = [(); 3]
+        .map(|()| ca.issue(&generate_key().public_key(), NOW).expect("certificate is issued"));
+    drop(ca);
+
+    let path = dir.path().join(DATABASE_FILE);
+    let intact = fs::read(&path).expect("database file exists");
+    let used = (0..intact.len() / 4096)
+        .filter(|page| intact[page * 4096..][..4096].iter().any(|byte| *byte != 0));
+
+    let mut reported = 0;
+    for page in used {
+        let mut damaged = intact.clone();
+        damaged[page * 4096..][..4096].fill(0);
+        fs::write(&path, &damaged).expect("file is written");
+
+        match Ca::open(dir.path()) {
+            Ok(ca) => {
+                assert_eq!(ca.certificates(0, 9, NOW).expect("page is unused").len(), members.len())
+            }
+            Err(CaError::Corrupt { .. }) => {
+                assert!(
+                    fs::read(&path).is_ok_and(|found| found == damaged),
+                    "page {page} was changed"
+                );
+                reported += 1;
+            }
+            Err(error) => panic!("page {page}: {error}"),
+        }
+    }
+    assert!(reported >= 5, "{reported}");
+}
+
+#[test]
+fn damage_that_the_cache_hides_is_found_within_a_minute() {
+    let (dir, ca) = temp_ca();
+    let minutes = |count: u32| NOW + Duration::from_secs(60) * count;
+    run_until(&ca, minutes(1));
+    assert!(ca.is_healthy());
+
+    let file = host::system().open(&dir.path().join(DATABASE_FILE)).expect("database file exists");
+    let len = file.metadata().expect("file is open").len;
+    file.write_at(4096, &vec![0; len as usize - 4096]).expect("file is written");
+
+    run_until(&ca, minutes(2));
+    assert!(!ca.is_healthy());
+    assert!(matches!(ca.invite("ca.example:1", 1, HOUR, minutes(2)), Err(CaError::Corrupt { .. })));
 }

@@ -130,6 +130,7 @@ fn r16_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
     let (_copy, restored) = backup(&dir);
     let invite = invite(&restored, 9);
     assert_eq!(join(&restored, &invite, 1, NOW).1.contacts.others, None);
+    run_until(&restored, NOW + MINUTE);
     assert_eq!(join(&restored, &invite, 2, NOW + MINUTE).1.contacts.others, Some(1));
 }
 
@@ -161,6 +162,7 @@ fn r14_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
     let named = restored.invite_with("ca:1", 1, HOUR, &Grant::default().with_name("db-1"), NOW);
     assert!(matches!(named, Err(CaError::Restored)));
 
+    run_until(&restored, NOW + MINUTE);
     restored.rotate(HOUR, NOW + MINUTE).expect("rotation succeeds");
     assert!(matches!(renew(&restored, &offline, NOW + DAY), Err(Refusal::NotRenewable)));
     assert!(renew(&restored, &offline, NOW + MINUTE * 2).is_ok());
@@ -349,7 +351,7 @@ fn unrelated_change_by_a_restored_ca_does_not_undo_a_withdrawal() -> Result<(), 
     let (dir, ca) = temp_ca();
     let thief = member(&ca, &Grant::default().with_role("db"), NOW);
     let ((_copy, restored), later) = (backup(&dir), NOW + MINUTE);
-    restored.started_at.get_or_init(|| NOW);
+    run_until(&restored, later);
     ca.change_roles(&thief.1.id, &[], &["db".into()], NOW)?;
     restored.change_roles(&thief.1.id, &["web".into()], &[], later)?;
     assert!(ca.revocations()?.grant(&renew(&restored, &thief, later)?).roles.iter().eq(["web"]));
@@ -472,4 +474,222 @@ fn r14_certificate_from_the_future_does_not_limit_those_from_the_next_root() {
     let renewed = renew(&ca, &holder, NOW + HOUR).expect("renewal succeeds");
     assert!(renewed.supersedes(&parse(&ca, postdated.der())));
     assert!(renewed.not_after > NOW + DAY * 8, "the certificate should outlast the overlap");
+}
+
+#[test]
+fn restore_settles_after_a_minute_whatever_the_clock_says() {
+    for step in [Wall(NOW.0 - 7_200_000), NOW + HOUR * 2] {
+        let (dir, _ca) = temp_ca();
+        let (_copy, restored) = backup(&dir);
+
+        restored.tick(Now { mono: Mono(0), wall: step });
+        restored.tick(Now { mono: Mono(1000), wall: NOW });
+        assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
+
+        restored.tick(Now { mono: Mono(0) + MINUTE, wall: NOW + MINUTE });
+        restored.rotate(HOUR, NOW + MINUTE).expect("a minute has passed");
+    }
+}
+
+#[test]
+fn withdrawal_after_a_restore_supersedes_a_grant_with_a_later_date() -> Result<(), Refusal> {
+    let ((dir, ca), db) = (temp_ca(), ["db".to_owned()]);
+    let mut holder = member(&ca, &Grant::default().with_role("db"), NOW);
+    let (_copy, restored) = backup(&dir);
+
+    let later = NOW + MINUTE * 5;
+    ca.change_roles(&holder.1.id, &[], &db, later)?;
+    ca.change_roles(&holder.1.id, &db, &[], later)?;
+    holder.1 = renew(&ca, &holder, later)?;
+
+    restored.change_roles(&holder.1.id, &[], &db, NOW)?;
+    for list in ca.revocations()?.lists() {
+        restored.merge(list.signed().bytes(), "", NOW)?;
+    }
+    assert!(!restored.revocations()?.grant(&holder.1).has_role("db"));
+    assert!(!renew(&restored, &holder, NOW)?.grant().has_role("db"));
+    Ok(())
+}
+
+#[test]
+fn timing_that_is_set_after_a_restore_supersedes_a_root_with_a_later_date() -> Result<(), CaError> {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let patience = |secs| ParamsChange {
+        patience: Some(Duration::from_secs(secs)),
+        ..ParamsChange::default()
+    };
+
+    ca.change_params(patience(5), NOW + MINUTE * 5)?;
+    restored.change_params(patience(7), NOW)?;
+    restored.recover_root(ca.root().der(), "", NOW)?;
+
+    assert_eq!(restored.root().params.patience_ms, 7000);
+    assert!(restored.root().not_before > ca.root().not_before);
+    Ok(())
+}
+
+#[test]
+fn root_that_has_expired_can_be_replaced() -> Result<(), Refusal> {
+    let (_dir, ca) = temp_ca();
+    let end = ca.root().not_after;
+    let holder = member(&ca, &Grant::default(), Wall(end.0 - 86_400_000));
+
+    let later = end + DAY;
+    assert!(matches!(ca.change_params(ParamsChange::default(), later), Err(CaError::RootExpired)));
+    ca.rotate(DAY * 30, later)?;
+    assert!(!parse(&ca, holder.1.der()).is_current(later, MINUTE));
+    assert!(renew(&ca, &holder, later)?.is_current(later, MINUTE));
+    Ok(())
+}
+
+#[test]
+fn superseded_certificates_are_deleted_once_they_have_ended() -> Result<(), Refusal> {
+    let (_dir, ca) = temp_ca();
+    ca.set_lifetime(HOUR)?;
+    let (invite, key) = (invite(&ca, 1), generate_key());
+    let first = parse(&ca, &enrol(&ca, &invite, &key, NOW)?.certificate);
+
+    let (holder, mut now) = ((key, first), NOW);
+    for _ in 0..40 {
+        now = now + MINUTE * 35;
+        run_until(&ca, now);
+        renew(&ca, &holder, now)?;
+    }
+
+    assert!(ca.certificates(0, 99, now)?.len() <= 3);
+    assert_eq!(ca.revoke_invite(&invite_id(&invite), "", now)?, [holder.1.id]);
+    assert!(matches!(renew(&ca, &holder, now), Err(Refusal::Revoked)));
+    Ok(())
+}
+
+#[test]
+fn ambiguous_prefix_selects_no_member() {
+    let (_dir, ca) = temp_ca();
+    let mut ids = [(); 2].map(|()| [7; 32]);
+    ids[1][31] = 8;
+
+    for (id, key) in ids.map(MemberId).into_iter().zip([(); 2].map(|()| generate_key())) {
+        let der = ca.authority().issue(&key.public_key(), id, NOW, NOW + DAY, 9);
+        ca.renew(&der, &generate_csr(&key), "", NOW).expect("the certificate is recognised");
+    }
+    assert!(matches!(ca.find(&MemberId(ids[0]).base32()[..8]), Err(CaError::Ambiguous(_))));
+}
+
+#[test]
+fn roles_of_a_revoked_member_do_not_change() {
+    let (_dir, ca) = temp_ca();
+    let (_, revoked) = member(&ca, &Grant::default(), NOW);
+    ca.revoke(&revoked.id, "", NOW).expect("revocation succeeds");
+
+    assert!(ca.change_roles(&revoked.id, &["db".into()], &[], NOW).is_err());
+}
+
+#[test]
+fn former_key_binds_no_second_key_to_a_member_of_a_restored_ca() {
+    let (dir, thief) = temp_ca();
+    let (_, known) = member(&thief, &Grant::default(), NOW);
+    let (_copy, ca) = backup(&dir);
+    run_until(&ca, NOW + MINUTE);
+    ca.rotate(DAY, NOW + MINUTE).expect("rotation succeeds");
+
+    let key = generate_key();
+    let der = thief.authority().issue(&key.public_key(), known.id, NOW, NOW + DAY, 9);
+    assert!(matches!(
+        renew(&ca, &(key, parse(&thief, &der)), NOW + MINUTE),
+        Err(Refusal::NotRenewable)
+    ));
+}
+
+#[test]
+fn lineage_of_roots_is_kept() {
+    let (_dir, ca) = temp_ca();
+    for day in 0..3 {
+        ca.rotate(HOUR, NOW + DAY * day).expect("rotation succeeds");
+    }
+    assert_eq!(ca.lineage().expect("read succeeds").len(), 2);
+}
+
+#[test]
+fn r14_renewal_is_valid_at_the_moment_when_a_certificate_from_the_future_becomes_valid() {
+    let (_dir, ca) = temp_ca();
+    let skew = ca.root().params.max_clock_skew();
+    let holder = member(&ca, &Grant::default(), NOW + HOUR);
+    renew(&ca, &holder, NOW).expect("renewal succeeds");
+
+    let now = NOW + (holder.1.not_before.since(NOW) - skew);
+    assert!(renew(&ca, &holder, now).expect("renewal succeeds").is_current(now, skew));
+}
+
+#[test]
+fn grant_after_a_restore_supersedes_a_lost_withdrawal() -> Result<(), Refusal> {
+    for now in [NOW, NOW + MINUTE * 9] {
+        let ((dir, ca), db) = (temp_ca(), ["db".to_owned()]);
+        let holder = member(&ca, &Grant::default().with_role("db"), NOW);
+        let (_copy, restored) = backup(&dir);
+        ca.change_roles(&holder.1.id, &[], &db, NOW + MINUTE * 5)?;
+
+        restored.change_roles(&holder.1.id, &db, &[], now)?;
+        for list in ca.revocations()?.lists() {
+            restored.merge(list.signed().bytes(), "", now)?;
+        }
+        let renewed = renew(&restored, &holder, now)?;
+        assert!(restored.revocations()?.grant(&renewed).has_role("db"));
+    }
+    Ok(())
+}
+
+#[test]
+fn former_key_does_not_make_a_restored_ca_revise_the_roles_of_another_member() -> Result<(), Refusal>
+{
+    let (dir, thief) = temp_ca();
+    let (_, victim) = member(&thief, &Grant::default(), NOW);
+    let (_copy, ca) = backup(&dir);
+
+    run_until(&ca, NOW + MINUTE);
+    let revision = ca.change_roles(&victim.id, &["db".into()], &[], NOW + MINUTE)?.revision;
+    ca.rotate(DAY, NOW + MINUTE)?;
+
+    let (key, mut id, mut grant) = (generate_key(), victim.id, Grant::default());
+    id.0[0] ^= 1;
+    grant.revision = u64::MAX - 1;
+    let der = thief.authority().issue_with(&key.public_key(), id, (NOW, NOW + DAY), 9, &grant);
+    renew(&ca, &(key, parse(&thief, &der.expect("grant is valid"))), NOW + MINUTE)?;
+
+    assert!(ca.revocations()?.role_changes(&victim.id).all(|change| change.revision == revision));
+    Ok(())
+}
+
+#[test]
+fn roles_that_no_longer_fit_after_a_restore_block_no_renewal() -> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let mut holder = member(&ca, &Grant::default().with_role("db"), NOW);
+    let (id, (_copy, restored)) = (holder.1.id, backup(&dir));
+
+    let role = |prefix, n| [format!("{prefix}{n:030}")];
+    let later = NOW + MINUTE * 5;
+    let count =
+        (0..).take_while(|n| ca.change_roles(&id, &role("a", *n), &[], later).is_ok()).count();
+    holder.1 = renew(&ca, &holder, later)?;
+
+    restored.change_roles(&id, &role("b", 0), &["db".into()], NOW)?;
+    let grant = renew(&restored, &holder, NOW)?.grant();
+    assert_eq!((grant.roles.len(), grant.has_role("db")), (count, false));
+    Ok(())
+}
+
+#[test]
+fn r14_revocation_outlasts_a_certificate_from_the_future_that_a_restore_has_lost()
+-> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let holder = member(&ca, &Grant::default(), NOW);
+    let (_copy, restored) = backup(&dir);
+    let lost = renew(&ca, &holder, NOW + DAY * 300)?;
+
+    let id = holder.1.id;
+    assert!(restored.revoke(&id, "", NOW)?.until(&id) >= Some(lost.not_after));
+
+    let (_, later) = member(&ca, &Grant::default(), NOW + DAY * 300);
+    assert!(restored.revoke_unknown(&later.id, "", NOW)?.until(&later.id) >= Some(later.not_after));
+    Ok(())
 }

@@ -308,6 +308,7 @@ fn detail(event: &Event) -> Option<String> {
         | Event::Notice(
             Notice::Slow { .. }
             | Notice::CertificateRejected { .. }
+            | Notice::IdentityReplaced { .. }
             | Notice::TimingChanged { .. }
             | Notice::Flapping { .. }
             | Notice::NoteFlood { .. }

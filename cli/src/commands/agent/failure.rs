@@ -11,10 +11,7 @@ use ifrit_driver::{
 };
 use ifrit_node::{NodeError, pki::IdentityError};
 use ifrit_tokio::error::StartError;
-use std::{
-    io,
-    mem::{Discriminant, discriminant},
-};
+use std::mem::{Discriminant, discriminant};
 
 pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyhow::Error {
     let dir = settings.dir().display();
@@ -34,9 +31,8 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
     }
 }
 
-/// Returns the message for a transient failure, such as a wrong clock, an unreachable CA or a full
-/// disk.
-pub(super) fn transient_message(error: &StartError) -> Option<String> {
+/// Returns the message for a [transient](StartError::is_transient) failure.
+pub(super) fn transient_message(error: &StartError) -> String {
     let clock_symptom = match error {
         StartError::Identity(IdentityError::NotYetValid { ahead, .. }) => {
             format!(
@@ -48,30 +44,36 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
             "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite",
             format_duration(*ago)
         ),
-        StartError::Enrol(EnrolError::Clock(symptom)) => symptom.clone(),
         StartError::Enrol(EnrolError::Expired { .. }) => {
-            return Some(format!(
+            return format!(
                 "{error} Or is this machine's clock wrong? The agent will keep retrying"
-            ));
+            );
         }
-        StartError::Enrol(cause) if cause.is_temporary() => {
-            return Some(format!("{error} The agent will keep retrying"));
+        StartError::Enrol(EnrolError::ExpiredInvite | EnrolError::NotRenewable) => {
+            return format!(
+                "{error}. The agent reads an invite only when it starts; until it is restarted, it will keep retrying \
+                 in case the clocks are wrong"
+            );
         }
         // After a minute, the clock has passed all epochs reserved by the previous run.
-        StartError::Store(StoreError::Io { source, .. }) if is_full(source) => {
-            return Some(format!(
+        StartError::Store(_) => {
+            return format!(
                 "{error}. The agent will start once disk space is available, or in a minute regardless"
-            ));
+            );
         }
-        StartError::Record { source, .. } if is_full(source) => {
-            return Some(format!("{error}. The agent will start once disk space is available"));
+        StartError::Record { .. } => {
+            return format!("{error}. The agent will start once disk space is available");
         }
-        _ => return None,
+        _ => {
+            let sentence = error.to_string();
+            let stop = if sentence.ends_with(['.', '?']) { "" } else { "." };
+            return format!("{sentence}{stop} The agent will keep retrying");
+        }
     };
 
-    Some(format!(
+    format!(
         "is this machine's clock wrong? {clock_symptom}. The agent will wait until the clock is corrected"
-    ))
+    )
 }
 
 /// Identifies the kind of an error, regardless of its details.
@@ -80,11 +82,6 @@ pub(super) fn kind(
 ) -> (Discriminant<StartError>, Option<Discriminant<EnrolError>>) {
     let cause = if let StartError::Enrol(cause) = error { Some(discriminant(cause)) } else { None };
     (discriminant(error), cause)
-}
-
-fn is_full(error: &io::Error) -> bool {
-    use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-    matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
 /// Returns `true` if retrying the same command cannot succeed. I/O errors are excluded, since they
@@ -111,20 +108,7 @@ fn is_bad_input(error: &StartError) -> bool {
         ))
         | StartError::RecordExists(_)
         | StartError::Record { .. } => true,
-        StartError::Enrol(error) => matches!(
-            error,
-            EnrolError::Invite(_)
-                | EnrolError::WrongFingerprint { .. }
-                | EnrolError::UnknownInvite
-                | EnrolError::ExpiredInvite
-                | EnrolError::ExhaustedInvite
-                | EnrolError::Revoked
-                | EnrolError::NotRenewable
-                | EnrolError::OtherNetwork { .. }
-                | EnrolError::Proxy
-                | EnrolError::Refused(_)
-                | EnrolError::WithdrawnInvite
-        ),
+        StartError::Enrol(error) => error.is_permanent(),
         _ => false,
     }
 }

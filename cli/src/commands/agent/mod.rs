@@ -72,8 +72,8 @@ pub(crate) struct AgentArgs {
 
 /// Grace period for blocking tasks after the member has stopped.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Delay before retrying startup after a transient error.
-const START_RETRY: Duration = Duration::from_secs(3);
+/// Time for which a signal waits for the member to start, if it has instances to withdraw.
+const START_GRACE: Duration = Duration::from_secs(3);
 /// Interval between reads of the token.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for delivering the result of a leave request to the client.
@@ -135,6 +135,7 @@ async fn run_agent(
     logging: Logging,
     out: Out,
 ) -> anyhow::Result<()> {
+    let began = tokio::time::Instant::now();
     let mut signals = Signals::new()?;
     let hangups = Hangups::new()?;
     let mut supervisor = supervisor::Watch::new()?;
@@ -157,12 +158,13 @@ async fn run_agent(
         // The previous run's instances are still listed, and only a running member can withdraw
         // them, so give the member time to start before acting on a signal.
         if saved.offers().any(|(_, health)| health.is_passing()) {
-            sleep(START_RETRY).await;
+            sleep(START_GRACE).await;
         }
         signals.next().await;
     };
     let client = tokio::select! {
         client = starting => client?,
+        never = systemd::report_until_started(began) => match never {},
         () = interrupted => bail!("interrupted during startup"),
         _ = restarts.recv() => bail!("interrupted during startup"),
         () = supervisor.killed() => bail!("the agent's parent process was killed"),
@@ -207,7 +209,7 @@ async fn run_agent(
 
     print_started(&client, &settings, page.is_some(), out)?;
     // The task exits when the member stops.
-    tokio::spawn(systemd::report_status(client.clone(), servers.catalog().subscribe()));
+    tokio::spawn(systemd::report_status(client.clone(), servers.catalog().subscribe(), began));
 
     let live = reload::Live {
         client: client.clone(),
@@ -309,6 +311,12 @@ async fn stop(
                 "the token names another workload than this member's: start the agent again to enrol anew"
             )
         }
+        StopReason::Replaced => {
+            client.stop().await.ok();
+            bail!(
+                "this member has expired, and the CA has assigned a new id: start the agent again to use it"
+            )
+        }
         StopReason::SupervisorKilled => {
             client.abort().await.ok();
             supervisor::report_supervisor_killed(dir);
@@ -330,6 +338,8 @@ enum StopReason {
     Revoked,
     /// The platform's token names another workload.
     ForeignToken,
+    /// The certificate has expired, and the CA has assigned a new id.
+    Replaced,
     SupervisorKilled,
     /// The member's event loop has exited.
     Died,
@@ -349,44 +359,41 @@ async fn foreign_token(token: Option<PlatformToken>, me: MemberId) {
     }
 }
 
-/// Feeds the API's event log until the CA revokes this member (R14) or its event loop exits.
+/// Feeds the API's event log until the CA revokes (R14) or replaces this member, or its event loop exits.
 async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopReason {
     while let Some(event) = events.next().await {
         log.push(EventRow::from(&event).stamped());
-        if matches!(event, Event::Revoked { member } if member.id == me) {
-            return StopReason::Revoked;
+        match event {
+            Event::Revoked { member } if member.id == me => return StopReason::Revoked,
+            Event::Notice(ifrit_node::Notice::IdentityReplaced { .. }) => {
+                return StopReason::Replaced;
+            }
+            _ => {}
         }
     }
     StopReason::Died
 }
 
-/// Starts the member, retrying after transient errors such as an incorrect clock.
+/// Starts the member, and waits for the end of transient errors such as an incorrect clock.
 async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client> {
-    let mut logged_kind = None;
-    loop {
-        let mut builder = builder(settings)?;
-        for (service, health) in saved.offers() {
-            builder = builder.offer(service, health);
-        }
+    let mut builder = builder(settings)?;
+    for (service, health) in saved.offers() {
+        builder = builder.offer(service, health);
+    }
 
-        let error = match builder.start().await {
-            Ok(client) => return Ok(client),
-            Err(error) => error,
-        };
-        let Some(reason) = failure::transient_message(&error) else {
-            return Err(failure::explain_start(error, settings));
-        };
+    let mut logged_kind = None;
+    let builder = builder.retry_start(move |error| {
+        let reason = failure::transient_message(error);
 
         // Compare kinds instead of messages, which may contain a time.
-        let kind = Some(failure::kind(&error));
+        let kind = Some(failure::kind(error));
         if logged_kind != kind {
             logged_kind = kind;
             tracing::warn!("{reason}");
         }
-
         systemd::waiting(&reason);
-        sleep(START_RETRY).await;
-    }
+    });
+    builder.start().await.map_err(|error| failure::explain_start(error, settings))
 }
 
 fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {

@@ -1,6 +1,7 @@
 //! Binds and runs the agent's servers.
 
 use crate::{
+    agent::socket::ControlSocket,
     api::{
         catalog::{Feed, Snapshots},
         consul,
@@ -18,28 +19,17 @@ use crate::{
     settings::{
         Settings,
         agent::AgentSettings,
-        directory::{
-            Access, PrivateSocket, bind_socket, check_socket_path, control_socket_path,
-            remove_stale_temp_dirs,
-        },
+        directory::{Access, check_socket_path, control_socket_path, remove_stale_temp_dirs},
         values::Endpoint,
     },
 };
 use anyhow::Context;
 use axum::Router;
 use ifrit_core::{MemberId, params::Params};
-use ifrit_driver::store::{check_trusted, create_private_dir};
+use ifrit_driver::host::{self, check_trusted};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::{
-    collections::BTreeSet,
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 use tokio::task::JoinSet;
-
-/// Interval between attempts to create the control socket, for example on a full disk.
-const SOCKET_RETRY: Duration = Duration::from_secs(3);
 
 /// The running servers. Dropping this value stops them from accepting connections.
 pub(super) struct Servers {
@@ -49,8 +39,7 @@ pub(super) struct Servers {
     access: Access,
     feed: Option<Feed>,
     web: Option<Web>,
-    /// The control socket's file, once it exists. Its task only has a weak reference.
-    socket: Arc<OnceLock<PrivateSocket>>,
+    socket: Option<Arc<ControlSocket>>,
 }
 
 impl Servers {
@@ -75,7 +64,7 @@ impl Servers {
             access: settings.socket_access()?,
             feed: Some(feed),
             web: None,
-            socket: Arc::default(),
+            socket: None,
         };
 
         let read_token = || token(settings, settings.read_token_file.as_ref(), "read.token");
@@ -163,32 +152,16 @@ impl Servers {
 
     /// Serves the API on the control socket, as soon as that can be created.
     fn serve_control_socket(&mut self, path: PathBuf) {
-        let access = self.access;
-        let file = Arc::downgrade(&self.socket);
-        let bind = move || {
-            let file = file.upgrade().context("the agent is stopping")?;
-            let (listener, socket) = bind_socket(path.clone(), access)?;
-            file.get_or_init(|| socket);
-            anyhow::Ok(listener)
-        };
-
-        let mut bound = bind().inspect_err(|error| {
+        let socket = ControlSocket::new(path, self.access);
+        if let Err(error) = socket.bind() {
             tracing::warn!(
                 "tools such as `ifrit members` cannot reach this agent: {error:#}; set --control-socket to another path"
             );
-        });
+        }
 
         let router = v1::router(self.shared.clone(), None);
-        let hosts = self.hosts.clone();
-        self.tasks.spawn(async move {
-            loop {
-                if let Ok(listener) = bound {
-                    return serve(listener, router, Policy::PERSISTENT, hosts).await;
-                }
-                tokio::time::sleep(SOCKET_RETRY).await;
-                bound = bind().inspect(|_| tracing::info!("tools can now reach this agent"));
-            }
-        });
+        self.spawn(Arc::downgrade(&socket), router, Policy::PERSISTENT);
+        self.socket = Some(socket);
     }
 
     fn spawn(&mut self, listener: impl Listener, router: Router, policy: Policy) {
@@ -203,7 +176,9 @@ fn token(settings: &AgentSettings, file: Option<&PathBuf>, name: &str) -> anyhow
     }
 
     let dir = settings.dir();
-    create_private_dir(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    host::system()
+        .create_dir(dir)
+        .with_context(|| format!("failed to create {}", dir.display()))?;
     check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;
     Token::load_or_create(&dir.join(name))
 }

@@ -10,7 +10,7 @@ use crate::{
         extract::JsonBody,
         server::{self, Policy},
     },
-    output::{error::bad_input, format_duration},
+    output::{error::bad_input, format_duration, warn},
     settings::directory::{check_root_version, connect_socket},
 };
 use anyhow::bail;
@@ -26,7 +26,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{net::UnixListener, sync::watch, task::spawn_blocking};
+use tokio::{sync::watch, task::spawn_blocking};
 
 /// Timeout for acquiring the database, which another command may hold briefly.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -86,6 +86,15 @@ pub(super) enum Request {
         overlap_ms: Option<u64>,
         change: ParamsChange,
     },
+}
+
+impl Request {
+    fn is_change(&self) -> bool {
+        !matches!(
+            self,
+            Self::Invites { .. } | Self::Certificates { .. } | Self::Log { .. } | Self::Revocations
+        )
+    }
 }
 
 /// The CA's response to a [`Request`]. Revocation lists are PEM-encoded.
@@ -161,6 +170,9 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
                          If new members need a different address, start `ifrit ca serve` and create a new invite"
                     );
                 }
+                if request.is_change() {
+                    warn_about_target(&ca, dir, request)?;
+                }
                 return execute(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
             }
             Err(CaError::Busy(_)) if Instant::now() < deadline => pause(),
@@ -173,6 +185,24 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
             Err(error) => return Err(to_cli_error(error)),
         }
     }
+}
+
+/// Says that a change goes to a database that no service is using, in case the operator meant another one.
+fn warn_about_target(ca: &Ca, dir: &Path, request: &Request) -> anyhow::Result<()> {
+    let dir = dir.display();
+    if ca.is_restored().map_err(to_cli_error)? {
+        warn(format_args!(
+            "{dir} is a copy or a restored backup, and no service is running in it: this command does not affect a \
+             CA that runs in another directory"
+        ));
+    } else if !matches!(request, Request::Issue { .. })
+        && ca.address().map_err(to_cli_error)?.is_some()
+    {
+        warn(format_args!(
+            "the CA in {dir} is stopped: members cannot use this change through it until it runs"
+        ));
+    }
+    Ok(())
 }
 
 #[expect(
@@ -209,6 +239,7 @@ fn is_bad_input(error: &CaError) -> bool {
         error,
         CaError::Missing(_)
             | CaError::Exists(_)
+            | CaError::Corrupt { .. }
             | CaError::Newer { .. }
             | CaError::Older { .. }
             | CaError::Authority(_)
@@ -218,6 +249,7 @@ fn is_bad_input(error: &CaError) -> bool {
             | CaError::RevokedKey
             | CaError::Rotating(_)
             | CaError::ShortOverlap
+            | CaError::RootExpired
             | CaError::Grant(_)
             | CaError::SharedName
             | CaError::NameOfMember { .. }
@@ -229,7 +261,7 @@ fn is_bad_input(error: &CaError) -> bool {
 
 /// Serves admin requests while this process holds the database. Runs until dropped.
 pub(super) async fn serve(
-    listener: UnixListener,
+    listener: impl server::Listener,
     ca: Arc<Ca>,
     address: String,
     trust: watch::Receiver<Trust>,

@@ -176,7 +176,8 @@ fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
         Ok::<_, CaError>(())
     };
 
-    let ca = Ca::init_with(&args.dir, spec, wall(), configure).map_err(to_cli_error)?;
+    let ca = Ca::init_on(ifrit_driver::host::system(), &args.dir, spec, wall(), configure)
+        .map_err(to_cli_error)?;
     Ok(ca.root())
 }
 
@@ -194,7 +195,8 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
         enrol::create_open_network(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
 
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-    ifrit_driver::store::write_atomic(&file, pem.as_bytes())
+    ifrit_driver::host::system()
+        .write_atomic(&file, pem.as_bytes())
         .and_then(|()| std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)))
         .with_context(|| format!("failed to write {}", file.display()))?;
     Ok(root)

@@ -17,7 +17,7 @@ use axum::{
 use futures_util::future::join_all;
 use ifrit_ca::{Trust, TrustRule};
 use ifrit_core::certificate::Root;
-use ifrit_driver::store::read_trusted;
+use ifrit_driver::host::read_trusted;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{

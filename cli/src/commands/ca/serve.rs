@@ -9,6 +9,7 @@ use crate::{
     agent::{
         logging::Logging,
         signals::{Hangups, Signals},
+        socket::ControlSocket,
         systemd,
     },
     http::server::{self, Policy},
@@ -16,7 +17,7 @@ use crate::{
     settings::{
         self, Flags, Loaded, Reload, Settings,
         ca::CaSettings,
-        directory::{Access, bind_socket, connect_socket},
+        directory::{Access, connect_socket},
     },
 };
 use anyhow::{Context, bail};
@@ -48,6 +49,7 @@ Examples:
   ifrit ca serve --dir ca                                for members on this machine
   ifrit ca serve --dir ca --listen 192.0.2.1:8300        for members on other machines
   ifrit ca serve --dir ca --listen 0.0.0.0:8300 --advertise ca.example:8300
+  ifrit ca serve --dir backup --check                    verify a backup
 
 Members need the CA only to enrol and to renew their certificates. They can run and restart without it.
 
@@ -57,7 +59,8 @@ pub(crate) struct ServeArgs {
     /// Print a config file containing all settings and exit.
     #[arg(long)]
     pub(crate) write_config: bool,
-    /// Validate the settings and the file of --trust, and exit.
+    /// Validate the settings and the file of --trust, verify the database unless it is in use, and exit. Changes
+    /// nothing, so it also verifies a backup.
     #[arg(long, conflicts_with = "write_config")]
     pub(crate) check: bool,
     #[command(flatten)]
@@ -73,7 +76,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     let settings = loaded.start()?;
     let issuers = check(&settings)?;
     if args.check {
-        return out.print(&json!({ "valid": true }), "The settings are valid.");
+        return verify_database(&settings, out);
     }
 
     stream::detach().context("failed to start the log writer")?;
@@ -111,8 +114,9 @@ async fn run_service(
     let (trust_updates, current_trust) = watch::channel(issuers.trust()?);
     save_validity(&ca, settings)?;
 
-    // Dropping the guard removes the socket file.
-    let (listener, _socket_guard) = bind_socket(socket_path(settings.dir()), Access::OWNER)?;
+    let socket = ControlSocket::new(socket_path(settings.dir()), Access::OWNER);
+    socket.bind()?;
+    let listener = Arc::downgrade(&socket);
     print_started(&server, settings, out)?;
     systemd::ready(&format!("listening on {}", server.local_addr()));
 
@@ -203,6 +207,21 @@ fn check(settings: &CaSettings) -> anyhow::Result<Issuers> {
         issuers.read(file)?;
     }
     Ok(issuers)
+}
+
+/// Verifies the database, unless a running service is writing to it.
+fn verify_database(settings: &CaSettings, out: Out) -> anyhow::Result<()> {
+    let dir = settings.dir();
+    let (database, text) = if connect_socket(&socket_path(dir)).is_ok() {
+        ("in-use", "The database is in use, so it was not verified.".to_owned())
+    } else {
+        let root = Ca::verify(dir).map_err(to_cli_error)?;
+        ("intact", format!("The database of network {} is intact.", root.params.id))
+    };
+    out.print(
+        &json!({ "valid": true, "database": database }),
+        format!("The settings are valid. {text}"),
+    )
 }
 
 fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Result<()> {

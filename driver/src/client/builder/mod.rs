@@ -35,7 +35,10 @@ pub struct Builder<R> {
     broadcast_history: bool,
     record: Option<PathBuf>,
     limits: Limits,
+    on_transient_error: Option<ErrorCallback>,
 }
+
+type ErrorCallback = Box<dyn FnMut(&StartError) + Send>;
 
 impl<R: Runtime> Builder<R> {
     /// Creates a builder for a member that runs on `runtime` and listens on an ephemeral port on
@@ -60,6 +63,7 @@ impl<R: Runtime> Builder<R> {
             broadcast_history: false,
             record: None,
             limits: Limits::default(),
+            on_transient_error: None,
         }
     }
 
@@ -285,6 +289,20 @@ impl<R: Runtime> Builder<R> {
     /// Replaces the default limits on requests, handlers, queues and recordings.
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
+        self
+    }
+
+    /// Makes [`Builder::start`] wait for the end of a [transient](StartError::is_transient) error, such as an
+    /// unreachable CA, a wrong clock or a full disk. It tries again every few seconds without a limit, and calls
+    /// `on_error` after each failure. By default, the first error is returned.
+    ///
+    /// ```
+    /// # fn configure<R: ifrit_driver::Runtime>(builder: ifrit_driver::Builder<R>) -> ifrit_driver::Builder<R> {
+    /// builder.retry_start(|error| eprintln!("waiting to start: {error}"))
+    /// # }
+    /// ```
+    pub fn retry_start(mut self, on_error: impl FnMut(&StartError) + Send + 'static) -> Self {
+        self.on_transient_error = Some(Box::new(on_error));
         self
     }
 

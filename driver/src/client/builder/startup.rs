@@ -1,6 +1,6 @@
 //! Starts a member: binds its socket, loads or obtains its identity, and launches its event loop.
 
-use super::Builder;
+use super::{Builder, ErrorCallback};
 #[cfg(feature = "discovery")]
 use crate::service::{Health, ServiceDefinition};
 use crate::{
@@ -21,9 +21,11 @@ use crate::{
         trace::TraceWriter,
     },
     enrol,
+    host::Host,
     internals::CALLS_MAX,
-    store::{self, SavedState, Store, StoreError, load_identity},
+    store::{self, SavedState, Store, StoreError},
 };
+use futures_util::FutureExt;
 use ifrit_core::{Command, RngSeed, SetValue};
 use ifrit_node::{
     Input, Node,
@@ -46,6 +48,11 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time to wait for a port or a directory that is in use. An idle member whose last client was dropped releases
 /// them much sooner.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Delay before a start is repeated after a transient error.
+const START_RETRY: Duration = Duration::from_secs(3);
+/// The same after a refusal by the CA, which counts against the rate limit of the source address.
+const REFUSAL_RETRY: Duration = Duration::from_secs(15);
 
 impl<R: Runtime> Builder<R> {
     /// Starts the member. All log output from the member and its handlers is emitted within `span`.
@@ -90,52 +97,27 @@ impl<R: Runtime> Builder<R> {
         let time = runtime.clone();
         let clock = Clock::new(move || (time.now(), time.wall(), time.suspended()));
 
-        let (store, previous_port) = match &self.source.dir {
-            Some(dir) => {
-                open_when_free(&runtime, dir).await.map(|(store, port)| (Some(store), port))?
-            }
-            None => (None, None),
+        let plan = Plan {
+            source: self.source,
+            bind: self.bind,
+            advertise: self.advertise,
+            host_name: self.host,
+            seeds: self.seeds.clone(),
+            record: self.record,
+            record_bytes: limits.record_bytes,
+            renew: self.renew,
         };
-        let BoundSocket { socket, local_addr, new_port } =
-            bind_socket(&runtime, self.bind, previous_port).await?;
-        let address = AutoAddress::new(local_addr, self.advertise, self.host, self.seeds.clone());
-
-        let load = {
-            let source = self.source;
-            let record = self.record;
-            let renew = self.renew;
-            let address = address.clone();
-            let clock = clock.clone();
-
-            move || {
-                // Create the trace before enrolling, so that a failure does not waste the invite.
-                let dir = source.dir.clone();
-                let trace = create_trace(record, limits.record_bytes)?;
-
-                let find_addrs = |ca: Option<&String>, is_enrolled| {
-                    if let Some(dir) = dir {
-                        address.resume(dir);
-                    }
-                    address.set_ca(ca.cloned());
-                    advertised(address.initial(is_enrolled), local_addr)
-                };
-                let loaded = source.load(store, find_addrs, renew, &clock)?;
-
-                if let (Some(store), Some(port)) = (&loaded.store, new_port) {
-                    save_port(store, port);
-                }
-                Ok::<_, StartError>((loaded, trace))
-            }
-        };
-        let (Loaded { identity, store, mut state, addrs }, trace) =
-            runtime.spawn_blocking(in_span(load)).await.ok_or(StartError::NoRuntime)??;
+        // Without the box, the compiler cannot prove that a start is `Send` (rust-lang/rust#100013).
+        let resources = plan.wait_for_resources(&runtime, &clock, self.on_transient_error).boxed();
+        let Resources { socket, local_addr, address, loaded, trace } = resources.await?;
+        let Loaded { identity, store, mut state, addrs } = loaded;
 
         let id = identity.id();
         let network = identity.root.params;
         let signer = AppSigner::new(&identity);
         span.record("id", display(id.short()));
 
-        let provider = runtime.crypto();
+        let provider = runtime.host().crypto();
         let warnings = std::mem::take(&mut state.warnings);
         state.ca = state.ca.filter(|_| self.renew && !identity.root.is_open());
         let mut config = state.into_config(identity);
@@ -211,6 +193,100 @@ impl<R: Runtime> Builder<R> {
             results: driver.results(),
             event_loop: Box::pin(driver.run(on_closed)),
         })
+    }
+}
+
+/// The settings for the part of a start that depends on the environment, and may be repeated.
+#[derive(Clone)]
+struct Plan {
+    source: StateSource,
+    bind: SocketAddr,
+    advertise: Vec<SocketAddr>,
+    host_name: Option<String>,
+    seeds: Vec<String>,
+    record: Option<PathBuf>,
+    record_bytes: u64,
+    renew: bool,
+}
+
+/// What a member needs from its machine and its CA.
+struct Resources<S> {
+    socket: S,
+    local_addr: SocketAddr,
+    address: AutoAddress,
+    loaded: Loaded,
+    trace: Option<TraceWriter>,
+}
+
+impl Plan {
+    /// Acquires the resources. With `on_error`, repeats that until the end of a transient error.
+    async fn wait_for_resources<R: Runtime>(
+        self,
+        runtime: &R,
+        clock: &Clock,
+        mut on_error: Option<ErrorCallback>,
+    ) -> Result<Resources<R::Socket>, StartError> {
+        loop {
+            let error = match self.clone().acquire(runtime, clock).await {
+                Ok(resources) => return Ok(resources),
+                Err(error) => error,
+            };
+
+            match &mut on_error {
+                Some(on_error) if error.is_transient() => on_error(&error),
+                _ => return Err(error),
+            }
+            let is_refusal = matches!(&error, StartError::Enrol(error) if error.is_refusal());
+            runtime.sleep(if is_refusal { REFUSAL_RETRY } else { START_RETRY }).await;
+        }
+    }
+
+    /// Locks the directory, binds the socket and obtains the identity. Holds nothing after an error.
+    async fn acquire<R: Runtime>(
+        self,
+        runtime: &R,
+        clock: &Clock,
+    ) -> Result<Resources<R::Socket>, StartError> {
+        let Self { source, bind, advertise, host_name, seeds, record, record_bytes, renew } = self;
+        let (store, previous_port) = match &source.dir {
+            Some(dir) => {
+                open_when_free(runtime, dir).await.map(|(store, port)| (Some(store), port))?
+            }
+            None => (None, None),
+        };
+        let BoundSocket { socket, local_addr, new_port } =
+            bind_socket(runtime, bind, previous_port).await?;
+        let address = AutoAddress::new(runtime.host(), local_addr, advertise, host_name, seeds);
+
+        let load = {
+            let address = address.clone();
+            let clock = clock.clone();
+            let host = runtime.host();
+
+            move || {
+                // Create the trace before enrolling, so that a failure does not waste the invite.
+                let dir = source.dir.clone();
+                let trace = create_trace(record, record_bytes)?;
+
+                let find_addrs = |ca: Option<&String>, is_enrolled| {
+                    if let Some(dir) = dir {
+                        address.resume(dir);
+                    }
+                    address.set_ca(ca.cloned());
+                    advertised(address.initial(is_enrolled), local_addr)
+                };
+                let loaded = source.load(&*host, store, find_addrs, renew, &clock)?;
+
+                if let (Some(store), Some(port)) = (&loaded.store, new_port) {
+                    save_port(store, port);
+                }
+                Ok::<_, StartError>((loaded, trace))
+            }
+        };
+
+        let (loaded, trace) =
+            runtime.spawn_blocking(in_span(load)).await.ok_or(StartError::NoRuntime)??;
+        Ok(Resources { socket, local_addr, address, loaded, trace })
     }
 }
 
@@ -307,7 +383,9 @@ async fn open_when_free(
     let began = runtime.now();
     loop {
         let dir = dir.to_owned();
-        let open = move || Ok((Store::open(&dir)?, store::previous_port(&dir)));
+        let host = runtime.host();
+        let open =
+            move || Ok((Store::open_on(host.clone(), &dir)?, store::previous_port(&host, &dir)));
         let result = runtime.spawn_blocking(in_span(open)).await.ok_or(StartError::NoRuntime)?;
 
         let timeout = match result {
@@ -325,6 +403,7 @@ async fn open_when_free(
 }
 
 /// The method by which a new member obtains its identity.
+#[derive(Clone)]
 pub(super) enum JoinMethod {
     Invite(String),
     Token(PlatformToken),
@@ -333,7 +412,7 @@ pub(super) enum JoinMethod {
 }
 
 /// The source of a member's identity and stored state.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StateSource {
     pub(super) identity: Option<Identity>,
     pub(super) dir: Option<PathBuf>,
@@ -358,6 +437,7 @@ impl StateSource {
     /// member already has an identity.
     fn load(
         self,
+        host: &dyn Host,
         mut store: Option<Store>,
         find_addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
         renew: bool,
@@ -380,7 +460,7 @@ impl StateSource {
             invite.and_then(|invite| invite.parse::<Invite>().ok()).map(|invite| invite.ca);
         let ca = self.ca.clone().or_else(|| store.as_ref()?.ca().cloned()).or(invite_ca);
         let is_enrolled = self.identity.is_some()
-            || self.dir.as_ref().is_none_or(|dir| dir.join(store::CERTIFICATE_FILE).exists());
+            || store.as_ref().is_none_or(|store| store.files().is_enrolled());
         let addrs = find_addrs(ca.as_ref(), is_enrolled);
 
         let identity = match (self.identity, &self.join_method, &mut store) {
@@ -395,12 +475,14 @@ impl StateSource {
             (None, Some(JoinMethod::Open(root)), Some(store)) => {
                 enrol::join_open_network_in(root, store)?
             }
-            (None, Some(JoinMethod::Open(root)), None) => enrol::join_open_network(root)?,
+            (None, Some(JoinMethod::Open(root)), None) => {
+                enrol::identity_for_key(root, host.generate_key())?
+            }
             (None, _, None) => return Err(StartError::NoIdentity),
             (None, Some(JoinMethod::Token(token)), Some(store)) => {
                 enrol::obtain_identity_with_token(token, store, &addrs, now)?
             }
-            (None, None, Some(store)) if !renew || !is_enrolled => load_identity(store.dir())?,
+            (None, None, Some(store)) if !renew || !is_enrolled => store.files().load()?,
             (None, _, Some(store)) => enrol::obtain_identity(invite, store, &addrs, now)?,
         };
 
@@ -470,7 +552,15 @@ mod tests {
             Vec::new()
         };
         assert!(
-            origin.load(Store::open(dir.path()).ok(), detect, true, &Clock::system()).is_err(),
+            origin
+                .load(
+                    &crate::host::System,
+                    Store::open(dir.path()).ok(),
+                    detect,
+                    true,
+                    &Clock::system()
+                )
+                .is_err(),
             "loading should fail without an identity"
         );
         assert_eq!(target.as_deref(), Some("ca.example:8300"));

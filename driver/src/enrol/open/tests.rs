@@ -1,6 +1,7 @@
 use super::*;
 use crate::store::{CERTIFICATE_FILE, KEY_FILE, load_identity};
 use ifrit_core::{MemberId, certificate::Certificate, crypto::P256Verifier};
+use ifrit_node::pki::generate_key;
 use rcgen::{CertificateParams, CustomExtension, DnType};
 use std::time::Duration;
 

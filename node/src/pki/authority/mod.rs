@@ -82,7 +82,7 @@ impl Authority {
 
     /// Creates the network's next root, with a new key. The old root signs a cross-certificate that
     /// names the new root as its successor. Members accept certificates from both roots until
-    /// `until`.
+    /// `until`, which may have passed.
     ///
     /// # Errors
     /// Returns [`AuthorityError::Root`] if the dates are out of order, `key` is the current root's
@@ -114,7 +114,7 @@ impl Authority {
 
         let generation = self.root.generation + 1;
         let der = self_signed_root(params, generation, &key, not_before, not_after);
-        let cross_params = ca_params(&params.id, generation, not_before, until);
+        let cross_params = ca_params(&params.id, generation, not_before.min(until), until);
         let cross = self.sign(&cross_params, &key.public_key());
 
         // Parsing the bare certificate drops the current root's own predecessor.

@@ -30,18 +30,27 @@ fn schedule(lifetime: Duration, seed: u8) -> CaSchedule {
     schedule_for(identity(&authority(), lifetime), seed)
 }
 
+/// Returns the authority that replaces `ca` at `after`, backdated as by the real CA.
+fn successor(ca: &Authority, after: Duration, overlap: Duration) -> Authority {
+    let skew = ca.root().params.max_clock_skew();
+    ca.successor(
+        generate_key(),
+        ISSUED + (after - skew),
+        ISSUED + DAY * 100,
+        ISSUED + after + overlap,
+    )
+    .unwrap()
+}
+
 /// Returns the schedule for a 90-day certificate whose root is trusted for `overlap` after a
 /// rotation.
 fn rotated(overlap: Duration, seed: u8) -> CaSchedule {
     let ca = authority();
     let identity = identity(&ca, DAY * 90);
     let der = identity.certificate.der().to_vec();
-    let next = ca
-        .successor(generate_key(), ROOT_BEGIN, ISSUED + DAY * 100, ISSUED + ROTATED + overlap)
-        .unwrap();
+    let next = successor(&ca, ROTATED, overlap);
     let mut schedule = schedule_for(identity, seed);
     schedule.update_identity(next.root(), &Certificate::parse(&der, next.root()).unwrap());
-    schedule.plan_rotation(ISSUED + ROTATED);
     schedule
 }
 
@@ -111,21 +120,48 @@ fn r14_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
 }
 
 #[test]
-fn r14_failed_renewal_is_retried_with_backoff() {
-    let attempts = failed_renewals(schedule(DAY, 1), Duration::ZERO, DAY);
-    let waits: Vec<_> = attempts.windows(2).map(|pair| pair[1] - pair[0]).collect();
+fn r14_failed_renewal_is_retried_within_30_s_however_long_the_fault_lasts() {
+    let attempts = failed_renewals(schedule(DAY, 1), Duration::ZERO, DAY * 2);
+    let mut waits = attempts.windows(2).map(|pair| pair[1] - pair[0]);
+    assert!(waits.all(|wait| (FAILED_INTERVAL / 2..Duration::from_secs(30)).contains(&wait)));
+}
 
-    assert!((8..40).contains(&attempts.len()), "{waits:?}");
-    assert!(waits[0] <= RETRY_MIN * 3 / 2, "{waits:?}");
-    assert!(waits.iter().all(|wait| *wait <= RETRY_MAX * 3 / 2), "{waits:?}");
-    assert!(waits.last().is_some_and(|wait| *wait >= RETRY_MAX / 2), "{waits:?}");
+#[test]
+fn r14_failed_renewals_of_a_large_cluster_reach_the_ca_ten_times_per_second() {
+    let mut schedule = schedule(DAY, 1);
+    let (now, kind) = next_request(&mut schedule, DAY, settled(10_000));
+    assert_eq!(kind, CaRequestKind::Renew);
+
+    schedule.on_renewal_failed(at(now), "unreachable");
+    let wait = schedule.retry_at.unwrap().since(at(now).mono);
+    assert!((500..1500).contains(&wait.as_secs()), "{wait:?}");
+}
+
+#[test]
+fn r14_certificate_is_renewed_at_once_after_a_second_rotation() {
+    let ca = authority();
+    let identity = identity(&ca, DAY * 90);
+    let first = successor(&ca, ROTATED, DAY * 30);
+    let certificate = Certificate::parse(identity.certificate.der(), first.root()).unwrap();
+
+    let mut schedule = schedule_for(identity, 1);
+    schedule.update_identity(first.root(), &certificate);
+    assert!(!schedule.needs_renewal(ISSUED + ROTATED));
+
+    schedule.update_identity(successor(&first, ROTATED, DAY * 30).root(), &certificate);
+    assert!(schedule.needs_renewal(ISSUED + ROTATED));
+}
+
+#[test]
+fn r14_certificate_is_renewed_at_once_after_a_rotation_that_is_dated_in_the_future() {
+    assert!(rotated(DAY * 30, 1).needs_renewal(ISSUED + DAY));
 }
 
 #[test]
 fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
     let overlap = DAY * 7;
     let due: Vec<_> = (0..20)
-        .map(|seed| rotated(overlap, seed).renewal(ISSUED).since(ISSUED + ROTATED))
+        .map(|seed| rotated(overlap, seed).renewal(ISSUED + ROTATED).since(ISSUED + ROTATED))
         .collect();
 
     assert!(due.iter().all(|due| *due <= overlap / 2), "{due:?}");
@@ -133,13 +169,13 @@ fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
 }
 
 #[test]
-fn r14_retries_are_frequent_during_a_short_rotation_and_rare_afterwards() {
+fn r14_retries_are_frequent_during_a_short_rotation_and_steady_afterwards() {
     let overlap = Duration::from_secs(60);
-    let attempts = failed_renewals(rotated(overlap, 1), ROTATED, ROTATED + overlap + HOUR * 12);
+    let attempts = failed_renewals(rotated(overlap, 1), ROTATED, ROTATED + overlap + HOUR);
 
     let within = attempts.iter().filter(|at| **at < ROTATED + overlap).count();
     assert!((8..100).contains(&within), "{attempts:?}");
-    assert!(attempts.len() - within < 40, "{attempts:?}");
+    assert!(attempts.len() - within < 300, "{attempts:?}");
 }
 
 #[test]
@@ -151,7 +187,7 @@ fn r14_only_a_newer_certificate_is_installed() {
 
     assert!(schedule.on_renewed(at(HOUR), &later));
     assert!(!schedule.on_renewed(at(HOUR), &same));
-    assert!(schedule.retry.is_some());
+    assert!(schedule.retry_at.is_some());
 }
 
 #[test]
@@ -279,5 +315,5 @@ fn r14_renewal_is_repeated_until_the_new_roles_supersede_the_old_ones() {
     };
 
     assert!(!renew(Duration::ZERO, ROOT_BEGIN), "the CA's clock is behind");
-    assert!(renew(RETRY_MIN * 2, ISSUED));
+    assert!(renew(FAILED_INTERVAL * 2, ISSUED));
 }

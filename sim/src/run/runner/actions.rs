@@ -42,7 +42,11 @@ impl Runner<'_> {
             _ => self.pool(),
         };
 
-        let has_joined = |member: &usize| facts.get(*member).is_some_and(|it| it.started.is_some());
+        // A member of the real CA may still be waiting for its first certificate.
+        let launched = if self.has_ca() { self.next_newcomer } else { 0 };
+        let has_joined = |member: &usize| {
+            *member < launched || facts.get(*member).is_some_and(|it| it.started.is_some())
+        };
         let selector = match selector {
             Selector::Count(count) if entry.is_lenient() => Selector::Count(pool.len().min(*count)),
             Selector::Ids(ids) if entry.is_lenient() => {
@@ -112,16 +116,20 @@ impl Runner<'_> {
             self.refill_pool(action);
         }
 
+        self.operator.failure = None;
         let groups = self.perform(action, occurrence)?;
+        let failure = self.operator.failure.take();
         if has_effect(action, &groups) {
             self.announce(action, &groups);
         } else if !entry.is_lenient() {
             let reason = format!(
                 "has no effect: {}; set `optional = true` to allow that",
-                precondition(action)
+                failure.as_deref().unwrap_or_else(|| precondition(action))
             );
             return Err(self.error(occurrence, reason));
         }
+
+        self.repeat_lost_commands(true);
         Ok(())
     }
 
@@ -147,6 +155,9 @@ impl Runner<'_> {
             Action::Sever(selector) => self.each(selector, occurrence, Self::sever)?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
+            Action::Join { count, .. } if self.has_ca() => {
+                self.enrol(*count, self.state.world.now())
+            }
             Action::Join { count, contacts, through } => {
                 self.join(*count, *contacts, through, occurrence)
             }
@@ -183,6 +194,9 @@ impl Runner<'_> {
                     self.renew_certificate(*member, *valid, *age);
                 }
                 members
+            }
+            Action::Revoke { members, .. } if self.has_ca() => {
+                self.each(members, occurrence, Self::revoke)?
             }
             Action::Revoke { members, to } => {
                 let members = self.choose(members, occurrence, 0)?;
@@ -242,6 +256,12 @@ impl Runner<'_> {
                 self.state.world.greet_each_other(&members);
                 members
             }
+            Action::Ca(action) => return self.act_on_ca(action, occurrence),
+            Action::Disk(action) => self.act_on_disks(action, occurrence)?,
+            Action::Sleep(span) => {
+                self.sleep(*span, self.state.world.now());
+                return Ok(Vec::new());
+            }
         };
         Ok(vec![members])
     }
@@ -282,6 +302,11 @@ impl Runner<'_> {
 
     /// Returns `true` if the member has crashed, or has left and its process has ended.
     fn has_exited(&self, member: usize) -> bool {
+        if self.has_ca() {
+            // A process may run for a long time before its member starts.
+            return member < self.next_newcomer && !self.state.world.has_process(member);
+        }
+
         self.state.truth.facts[member].crashed.is_some()
             || (self.leavers.contains(&member) && self.state.world.running_member(member).is_none())
     }
@@ -296,10 +321,26 @@ impl Runner<'_> {
 
     /// Ends a process without leaving, so that the other members have to detect it.
     fn end_process(&mut self, member: usize, now: Mono, end: fn(&mut World, usize)) -> bool {
-        if !self.state.truth.facts[member].is_running() || self.has_exited(member) {
+        self.set_wanted(member, false);
+        let is_running = self.state.truth.facts[member].is_running();
+        if self.has_exited(member) || !(is_running || self.state.world.has_process(member)) {
             return false;
         }
 
+        if is_running {
+            self.on_exit(member, now);
+        }
+
+        let world = &mut self.state.world;
+        end(world, member);
+        if let Some(twin) = world.twin_of(member) {
+            end(world, twin);
+        }
+        true
+    }
+
+    /// Records that a member has stopped without leaving.
+    pub(super) fn on_exit(&mut self, member: usize, now: Mono) {
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].crashed = Some(now);
         truth.facts[member].last_crash = Some(now);
@@ -307,12 +348,6 @@ impl Runner<'_> {
             world.running_member(member).map_or(0, |real| real.view().epoch());
         self.stats.on_exit(member, true, truth, views, now);
         views.clear(member, now);
-
-        end(world, member);
-        if let Some(twin) = world.twin_of(member) {
-            end(world, twin);
-        }
-        true
     }
 
     fn change_address(&mut self, member: usize, now: Mono) -> bool {
@@ -380,8 +415,9 @@ impl Runner<'_> {
         true
     }
 
-    fn start(&mut self, member: usize, now: Mono) {
-        let RunState { world, truth, views, .. } = &mut self.state;
+    pub(super) fn start(&mut self, member: usize, now: Mono) {
+        self.set_wanted(member, true);
+        let RunState { world, truth, .. } = &mut self.state;
         world.start(member);
         if world.running_member(member).is_none() {
             let fact = &mut truth.facts[member];
@@ -393,6 +429,12 @@ impl Runner<'_> {
             return;
         }
 
+        self.on_started(member, now);
+    }
+
+    /// Records that a member's node is running.
+    pub(super) fn on_started(&mut self, member: usize, now: Mono) {
+        let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].started = Some(now);
         truth.facts[member].joined = None;
         truth.facts[member].crashed = None;
@@ -433,6 +475,7 @@ impl Runner<'_> {
         }
 
         self.leavers.insert(member);
+        self.set_wanted(member, false);
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].left = Some(now);
         self.stats.on_exit(member, false, truth, views, now);
@@ -495,6 +538,10 @@ impl Runner<'_> {
         };
 
         let mut members = BTreeSet::new();
+        if self.state.world.ca_mut().is_some_and(|ca| ca.heal()) {
+            members.extend(0..self.next_newcomer);
+        }
+
         for number in self.disturbances.find_active(None, is_healed) {
             match self.disturbances.end(number, now).map(|ended| ended.kind) {
                 Some(DisturbanceKind::Partition { groups, .. }) => members.extend(groups.concat()),
@@ -586,6 +633,17 @@ impl Runner<'_> {
         self.scheduled.push(forgotten, Scheduled::Forgotten(member, nth));
     }
 
+    /// Records that the list with this sequence number revokes a member.
+    pub(super) fn on_revoked(&mut self, member: usize, sequence: u64, now: Mono) {
+        let RunState { truth, views, .. } = &mut self.state;
+        let fact = &mut truth.facts[member];
+        fact.revoked.get_or_insert(sequence);
+        fact.left.get_or_insert(now);
+        if fact.is_running() {
+            self.stats.on_exit(member, false, truth, views, now);
+        }
+    }
+
     /// Signs the next revocation list, adding `members` to it, and delivers it to the members in
     /// `to` as an operator would. Returns the revoked members.
     fn publish_list(
@@ -605,20 +663,13 @@ impl Runner<'_> {
             return Ok(Vec::new());
         }
 
-        let RunState { world, truth, views, .. } = &mut self.state;
-        let now = world.now();
         self.lists += 1;
         let sequence = self.lists;
-
         for member in members.iter().copied() {
-            let fact = &mut truth.facts[member];
-            fact.revoked.get_or_insert(sequence);
-            fact.left.get_or_insert(now);
-            if fact.is_running() {
-                self.stats.on_exit(member, false, truth, views, now);
-            }
+            self.on_revoked(member, sequence, self.state.world.now());
         }
 
+        let RunState { world, truth, .. } = &mut self.state;
         let revoked =
             (0..truth.facts.len()).filter(|member| truth.facts[*member].revoked.is_some());
         let ids: Vec<_> = revoked.map(|member| world.id(member)).collect();

@@ -2,9 +2,10 @@
 
 mod actions;
 mod churn;
+mod operator;
 mod paths;
 
-use self::churn::Cycle;
+use self::{churn::Cycle, operator::Operator};
 use super::{
     NetworkSummary, Options, Outcome, Verdict, ViewSizes, Violation,
     active_period::ActivePeriod,
@@ -117,6 +118,7 @@ pub(crate) struct Runner<'a> {
     /// What the members had sent and signed before the run.
     usage_before: Usage,
     next_newcomer: usize,
+    operator: Operator,
     /// The members that have left gracefully and may restart.
     leavers: BTreeSet<usize>,
     /// Per member, the number of certificates issued to it during the run.
@@ -144,7 +146,7 @@ impl<'a> Runner<'a> {
         let world = scenario.world(seed, newcomers)?;
 
         let active = |(name, invariant)| ActiveInvariant { name, invariant, kept: 0 };
-        let invariants = invariant::all().into_iter().map(active).collect();
+        let invariants = invariant::of(scenario.ca.is_some()).into_iter().map(active).collect();
         Ok(Self { meter, invariants, ..Self::unchecked(scenario, seed, world, options)? })
     }
 
@@ -192,6 +194,7 @@ impl<'a> Runner<'a> {
             witnesses: Witnesses::new(&scenario.expect, origin),
             usage_before: Usage::total(&world),
             next_newcomer: scenario.members,
+            operator: Operator::default(),
             leavers: BTreeSet::new(),
             certificates: vec![0; members],
             lists: 0,
@@ -235,6 +238,9 @@ impl<'a> Runner<'a> {
                 .collect(self.origin + end.min(*period.start())..=self.origin + end);
         }
         self.script.begin(&mut self.state.world);
+        if self.has_ca() {
+            self.open_ledger();
+        }
         self.refresh();
 
         self.options.tell(|listener| listener.on_start(&self.state.snapshot()));
@@ -368,6 +374,7 @@ impl<'a> Runner<'a> {
 
     /// Processes the notifications that applications have received.
     fn take_notices(&mut self) {
+        self.follow_processes();
         self.take_crashed_adversaries();
         self.record_saturation();
         self.report_steps();
@@ -435,6 +442,11 @@ impl<'a> Runner<'a> {
             Notification::Joined { .. } => {
                 self.state.truth.facts[observer].joined.get_or_insert(observed.at);
                 self.stats.on_join(observer, observed.at);
+
+                // A member that has expired by its own clock lists itself again.
+                if self.state.views.set(observer, observer, true, observed.at) {
+                    self.expected.changed(observer, observer, true, observed.at);
+                }
             }
             _ => self.record_liveness(observed),
         }
@@ -456,7 +468,12 @@ impl<'a> Runner<'a> {
         let observer = observed.observer;
         let now = observed.at;
         let RunState { world, truth, views, .. } = &mut self.state;
-        let subject = world.index(&subject);
+        let id = subject;
+        let subject = world.index(&id);
+        // An ephemeral member may have returned under a new id.
+        if world.id(subject) != id {
+            return;
+        }
 
         let changed = views.set(observer, subject, live, now);
         if changed {
@@ -498,6 +515,7 @@ impl<'a> Runner<'a> {
     }
 
     fn every_second(&mut self) {
+        self.supervise();
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
         self.record_saturation();
@@ -576,24 +594,37 @@ impl<'a> Runner<'a> {
 
     /// Updates the disturbances, the ground truth and the expected views after a change.
     fn refresh(&mut self) {
-        let RunState { world, truth, views, .. } = &mut self.state;
+        let RunState { world, truth, .. } = &mut self.state;
         self.disturbances.apply(world, truth);
         truth.has_fault |= self.has_lasting_fault;
         truth.spread_lists();
 
+        self.refresh_views();
+        self.restart_calm();
+        self.report_witnesses();
+    }
+
+    /// Updates the expected views after a change of the ground truth.
+    fn refresh_views(&mut self) {
+        let RunState { world, truth, views, .. } = &self.state;
         let was_wrong = self.expected.converged_at().is_none();
         let wrong_pair = self.expected.wrong_pair(truth, views);
         self.expected.recompute(truth, &self.disturbances.exempt, views, world.now());
         if was_wrong && self.expected.converged_at().is_some() {
             self.witnesses.on_convergence(world.now(), wrong_pair);
         }
-        self.report_witnesses();
     }
 
     /// Records a violation for each crash that some healthy member did not detect in time.
     fn check_detection(&mut self) {
         let now = self.state.world.now();
+        let has_ca = self.has_ca();
         for crash in self.stats.end(&self.state.truth, now) {
+            // This is an invariant of the protocol, whose conditions know nothing of the real CA.
+            if has_ca {
+                continue;
+            }
+
             let member = crash.member;
             let observers = numbers::member_list(&crash.observers);
             let ago = numbers::seconds(now.since(crash.at).as_secs_f64());

@@ -78,7 +78,8 @@ fn with_expectations(mut text: String) -> String {
         text += "\n[expect]\n";
     }
 
-    if meets_delta(&scenario) {
+    // With the real CA, certificates expire at times that the conditions of accuracy know nothing of.
+    if meets_delta(&scenario) && scenario.ca.is_none() {
         text += "false_removals = 0\n";
     }
 

@@ -1,294 +1,182 @@
-//! The state that a client's tasks share with the world: time, timers and sockets.
+//! The [`Host`] of a simulated machine. A request to the CA is served inside the client's own reads and writes,
+//! and takes no virtual time.
 
-use crate::{
-    rng::Rng,
-    world::{
-        loads::{Call, Departure},
-        pki::WALL_START,
-        steps::StepLog,
-    },
+use super::{
+    disk::Disk,
+    machine::{CaService, Shared, lock},
+    token,
 };
-use ifrit_core::{MemberId, Mono, Notification};
-use ifrit_driver::{driver::ReadBuffer, internals::NodeSlot};
+use crate::world::quic::tls;
+use ifrit_ca::internals::{read_request, write_response};
+use ifrit_core::params::NetworkParams;
+use ifrit_driver::host::{Connection, File, Host, Lock, LockError, Metadata, Target, Untrusted};
+use rustls::{ServerConnection, crypto::CryptoProvider};
 use std::{
-    collections::{BTreeMap, VecDeque},
-    io,
-    net::{IpAddr, SocketAddr},
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
-    task::Waker,
-    time::{Duration, Instant, SystemTime},
+    io::{self, ErrorKind, Read, Write},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
 };
-use tokio::runtime::RuntimeMetrics;
 
-/// Port assigned when a member binds to port 0.
-const DEFAULT_PORT: u16 = 7000;
+/// The name under which members reach the CA.
+pub(in crate::world) const CA_NAME: &str = "ca.test:8300";
+/// The CA's address, above those of all members.
+pub(in crate::world) const CA_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 255, 255, 254));
 
-/// A panicking task does not leave this state inconsistent, and tests may allow such panics.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// What all clients of a world share.
 #[derive(Debug)]
-pub(crate) struct Shared {
-    /// The instant that corresponds to `Mono(0)`.
-    origin: Instant,
-    now: AtomicU64,
-    woken: Mutex<Woken>,
-    /// The runtimes that run a user's tasks, by member.
-    runtimes: Mutex<BTreeMap<usize, (Weak<Host>, RuntimeMetrics)>>,
-}
-
-#[derive(Debug, Default)]
-struct Woken {
-    /// The members whose tasks were woken by somebody else.
-    members: Vec<usize>,
-    /// Is told about the next one.
-    watcher: Option<Waker>,
-}
-
-impl Shared {
-    pub(in crate::world) fn new(origin: Instant) -> Self {
-        Self { origin, now: AtomicU64::new(0), woken: Mutex::default(), runtimes: Mutex::default() }
-    }
-
-    pub(super) fn now(&self) -> Mono {
-        Mono(self.now.load(Relaxed))
-    }
-
-    /// Sets the time that the clients' clocks show.
-    pub(crate) fn set_now(&self, now: Mono) {
-        self.now.store(now.0, Relaxed);
-    }
-
-    pub(super) fn instant(&self) -> Instant {
-        self.origin + self.now().since(Mono(0))
-    }
-
-    pub(super) fn world_time(&self, at: Instant) -> Mono {
-        Mono(0) + at.saturating_duration_since(self.origin)
-    }
-
-    /// Returns `true` if a member has been woken. Otherwise, `watcher` is woken when that happens.
-    pub(crate) fn has_woken(&self, watcher: &Waker) -> bool {
-        let mut woken = lock(&self.woken);
-        woken.watcher = Some(watcher.clone());
-        !woken.members.is_empty()
-    }
-
-    /// Includes a member in [`wake_runnable`](Self::wake_runnable).
-    pub(super) fn watch(&self, host: &Arc<Host>, runtime: RuntimeMetrics) {
-        lock(&self.runtimes).insert(host.member, (Arc::downgrade(host), runtime));
-    }
-
-    /// Wakes the members whose tasks have been spawned or woken from outside, through a runtime
-    /// handle or a channel. Their hosts know nothing of that.
-    pub(crate) fn wake_runnable(&self) {
-        let runtimes = lock(&self.runtimes);
-        let runnable = runtimes.values().filter(|(_, runtime)| runtime.global_queue_depth() > 0);
-        runnable.filter_map(|(host, _)| host.upgrade()).for_each(|host| host.wake());
-    }
-
-    pub(in crate::world) fn take_woken(&self) -> Vec<usize> {
-        core::mem::take(&mut lock(&self.woken).members)
-    }
-}
-
-/// The machine of one incarnation of a member.
-#[derive(Debug)]
-pub(in crate::world) struct Host {
-    pub(in crate::world) member: usize,
-    pub(in crate::world) id: MemberId,
-    pub(in crate::world) has_audits: bool,
+pub(in crate::world) struct VirtualHost {
     pub(in crate::world) shared: Arc<Shared>,
-    pub(in crate::world) steps: Arc<StepLog>,
-    /// Whether a task is ready to run, or the tasks are running now.
-    pub(in crate::world) is_woken: AtomicBool,
-    pub(in crate::world) state: Mutex<HostState>,
+    /// The member's number, or `None` for the CA.
+    pub(in crate::world) member: Option<usize>,
+    pub(in crate::world) ip: IpAddr,
+    pub(in crate::world) disk: Disk,
 }
 
-impl Host {
-    /// Asks the world to run this member's tasks.
-    pub(super) fn wake(&self) {
-        if self.is_woken.swap(true, Relaxed) {
-            return;
+impl Host for VirtualHost {
+    fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        let addr = if name == CA_NAME { Some((CA_IP, 8300).into()) } else { name.parse().ok() };
+        Ok(vec![addr.ok_or_else(|| io::Error::other("the name is unknown"))?])
+    }
+
+    fn source_towards(&self, target: SocketAddr) -> Option<IpAddr> {
+        target.is_ipv4().then_some(self.ip)
+    }
+
+    fn connect(&self, addr: &str, _: Duration) -> io::Result<Box<dyn Connection>> {
+        let is_ca = self.resolve(addr)?[0].ip() == CA_IP;
+        let route = lock(&self.shared.ca);
+        if !is_ca || self.member.is_some_and(|member| route.is_cut(member)) {
+            return Err(ErrorKind::TimedOut.into());
         }
 
-        let mut woken = lock(&self.shared.woken);
-        woken.members.push(self.member);
-        if let Some(watcher) = woken.watcher.take() {
-            watcher.wake();
-        }
+        let service = route.service.upgrade().ok_or(ErrorKind::ConnectionRefused)?;
+        let loses_response = route.loses_responses;
+        drop(route);
+
+        let mut tls = service.tls.accept(service.api.ca(), self.shared.ca_wall())?;
+        tls.set_buffer_limit(None);
+        let shared = Arc::clone(&self.shared);
+        Ok(Box::new(Exchange {
+            tls,
+            service,
+            shared,
+            from: self.ip,
+            request: Vec::new(),
+            loses_response,
+        }))
     }
 
-    pub(super) fn wall(&self) -> SystemTime {
-        let start = WALL_START.0.saturating_add_signed(lock(&self.state).ahead_ms);
-        SystemTime::UNIX_EPOCH + Duration::from_millis(start) + self.shared.now().since(Mono(0))
+    fn probe(&self, targets: &[Target], _: &NetworkParams) -> io::Result<bool> {
+        Ok(targets.iter().any(|target| self.shared.answers_ca(target.member, target.addr)))
     }
 
-    pub(super) fn output(&self, output: Output) {
-        lock(&self.state).outputs.push(output);
-    }
-}
-
-/// Something that a client has done, which the world carries out after the step.
-#[derive(Debug)]
-pub(in crate::world) enum Output {
-    Bound(SocketAddr),
-    Send {
-        from: SocketAddr,
-        to: SocketAddr,
-        bytes: Vec<u8>,
-    },
-    Notify(Notification),
-    /// The greeting with this token has an outcome.
-    Greeted(u64, Result<(), String>),
-    Called(Call),
-    Left(Departure),
-}
-
-#[derive(Debug)]
-pub(in crate::world) struct HostState {
-    ip: IpAddr,
-    /// Offset of the wall clock.
-    pub(super) ahead_ms: i64,
-    /// Determines the order in which tasks run.
-    pub(super) order: Rng,
-    /// Last time at which one of Ifrit's tasks ran.
-    pub(super) active_at: Mono,
-    /// The slot of a node that has just been created, and the time of that.
-    pub(super) new_slot: Option<(NodeSlot, Mono)>,
-    pub(super) outputs: Vec<Output>,
-    sockets: BTreeMap<u16, Inbox>,
-    timers: BTreeMap<TimerKey, Waker>,
-    next_timer: u64,
-}
-
-/// A timer's deadline, and a number that makes it unique.
-pub(super) type TimerKey = (Mono, u64);
-
-/// Receive queue of a socket.
-#[derive(Debug, Default)]
-struct Inbox {
-    packets: VecDeque<(SocketAddr, Vec<u8>)>,
-    reader: Option<Waker>,
-    /// Whether the socket is readable once, even without a packet.
-    is_interrupted: bool,
-}
-
-impl Inbox {
-    fn wake_reader(&mut self) {
-        if let Some(reader) = self.reader.take() {
-            reader.wake();
-        }
-    }
-}
-
-impl HostState {
-    pub(in crate::world) fn new(ip: IpAddr, ahead_ms: i64, order: Rng, now: Mono) -> Self {
-        Self {
-            ip,
-            ahead_ms,
-            order,
-            active_at: now,
-            new_slot: None,
-            outputs: Vec::new(),
-            sockets: BTreeMap::new(),
-            timers: BTreeMap::new(),
-            next_timer: 0,
-        }
-    }
-}
-
-/// Timers.
-impl HostState {
-    pub(super) fn new_timer(&mut self, at: Mono) -> TimerKey {
-        self.next_timer += 1;
-        (at, self.next_timer)
+    fn var(&self, _: &str) -> Option<String> {
+        None
     }
 
-    pub(super) fn set_timer(&mut self, key: TimerKey, waker: &Waker) {
-        self.timers.insert(key, waker.clone());
+    fn crypto(&self) -> Arc<CryptoProvider> {
+        Arc::new(tls::provider())
     }
 
-    pub(super) fn cancel_timer(&mut self, key: TimerKey) {
-        self.timers.remove(&key);
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        self.disk.metadata(path)
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Mono> {
-        self.timers.first_key_value().map(|((at, _), _)| *at)
-    }
-
-    pub(super) fn fire_timers(&mut self, now: Mono) {
-        while let Some(timer) = self.timers.first_entry()
-            && timer.key().0 <= now
-        {
-            timer.remove().wake();
-        }
-    }
-}
-
-/// Sockets.
-impl HostState {
-    /// Binds a socket, ignoring the requested interface.
-    pub(super) fn bind(&mut self, requested: SocketAddr) -> io::Result<SocketAddr> {
-        let port = if requested.port() == 0 { DEFAULT_PORT } else { requested.port() };
-        if self.sockets.contains_key(&port) {
-            return Err(io::ErrorKind::AddrInUse.into());
-        }
-
-        let addr = SocketAddr::new(self.ip, port);
-        self.sockets.insert(port, Inbox::default());
-        self.outputs.push(Output::Bound(addr));
-        Ok(addr)
-    }
-
-    pub(super) fn close(&mut self, port: u16) {
-        self.sockets.remove(&port);
-    }
-
-    pub(super) fn has_sockets(&self) -> bool {
-        !self.sockets.is_empty()
-    }
-
-    /// Queues a packet, unless no socket is bound to its port.
-    pub(super) fn receive(&mut self, from: SocketAddr, port: u16, bytes: &[u8]) {
-        if let Some(inbox) = self.sockets.get_mut(&port) {
-            inbox.packets.push_back((from, bytes.to_vec()));
-            inbox.wake_reader();
-        }
-    }
-
-    /// Makes the event loop take a turn.
-    pub(super) fn interrupt(&mut self) {
-        for inbox in self.sockets.values_mut() {
-            inbox.is_interrupted = true;
-            inbox.wake_reader();
-        }
-    }
-
-    /// Returns `true` if a socket should be read. Otherwise, `reader` is woken when it should.
-    pub(super) fn is_readable(&mut self, port: u16, reader: &Waker) -> bool {
-        let Some(inbox) = self.sockets.get_mut(&port) else { return false };
-
-        let is_readable = core::mem::take(&mut inbox.is_interrupted) || !inbox.packets.is_empty();
-        if !is_readable {
-            inbox.reader = Some(reader.clone());
-        }
-        is_readable
-    }
-
-    pub(super) fn read(&mut self, port: u16, into: &mut ReadBuffer) -> io::Result<()> {
-        let inbox = self.sockets.get_mut(&port).ok_or(io::ErrorKind::NotConnected)?;
-
-        while let Some((from, bytes)) = inbox.packets.pop_front() {
-            if !into.push(from, Some(self.ip), &bytes) {
-                return Ok(());
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        match self.member {
+            // The platform keeps the token fresh, by its own clock.
+            Some(member) if path == Path::new(token::FILE) => {
+                Ok(token::issue(member, self.shared.wall()))
             }
+            _ => self.disk.read(path),
         }
-        Err(io::ErrorKind::WouldBlock.into())
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.disk.open(path)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.disk.create(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.rename(from, to, true)
+    }
+
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.rename(from, to, false)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
+        self.disk.list(dir)
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        self.disk.create_dir(dir);
+        Ok(())
+    }
+
+    fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        self.disk.sync_dir()
+    }
+
+    fn lock_dir(&self, path: &Path) -> Result<Box<dyn Lock>, LockError> {
+        self.disk.lock_dir(path)
+    }
+
+    /// A simulated machine has only one user.
+    fn check_trusted(&self, _: &Path, _: &[&str]) -> Result<(), Untrusted> {
+        Ok(())
+    }
+}
+
+/// A connection to the CA, whose end runs when the client reads.
+struct Exchange {
+    tls: ServerConnection,
+    service: Arc<CaService>,
+    shared: Arc<Shared>,
+    from: IpAddr,
+    /// The plaintext that the client has written.
+    request: Vec<u8>,
+    loses_response: bool,
+}
+
+impl Write for Exchange {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let len = self.tls.read_tls(&mut &*bytes)?;
+        let state = self.tls.process_new_packets().map_err(|_| ErrorKind::ConnectionReset)?;
+
+        let mut plaintext = vec![0; state.plaintext_bytes_to_read()];
+        self.tls.reader().read_exact(&mut plaintext)?;
+        self.request.extend(plaintext);
+        Ok(len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Read for Exchange {
+    fn read(&mut self, mut into: &mut [u8]) -> io::Result<usize> {
+        if !self.request.is_empty() {
+            let now = self.service.now(&self.shared);
+            let response = match read_request(&mut &core::mem::take(&mut self.request)[..])? {
+                Ok(it) => self.service.api.handle(now, self.from, &it.method, &it.path, &it.body),
+                Err(response) => response,
+            };
+
+            if self.loses_response {
+                return Err(ErrorKind::TimedOut.into());
+            }
+            write_response(&mut self.tls.writer(), &response)?;
+        }
+        self.tls.write_tls(&mut into)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A call's body starts with the size of its response and the handler's delay, so handlers need no state.
 
-use super::{Virtual, host::Output, process::ClientProcess};
+use super::{Virtual, machine::Output, process::ClientProcess};
 use crate::world::loads::{Call, CallError, CallKind, Flow, Route, Workload};
 use core::{fmt::Display, time::Duration};
 use futures_util::{
@@ -102,20 +102,20 @@ struct Loop {
 
 impl Loop {
     async fn run(mut self, until: Mono) {
-        let host = Arc::clone(&self.time.host);
-        while host.shared.now() < until {
-            let began = host.shared.now();
+        let machine = Arc::clone(&self.time.machine);
+        while machine.shared.now() < until {
+            let began = machine.shared.now();
             let listed = self.find_recipient().await;
             let to = self.to.or_else(|| listed.as_ref().map(|member| member.id));
 
             let cancel_after = self.load.cancel_after.unwrap_or(Duration::MAX);
             if let Some(result) = self.within(cancel_after, self.call(to)).await {
                 let to = listed.map(|member| (member.id, member.run));
-                let ended = host.shared.now();
-                host.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
+                let ended = machine.shared.now();
+                machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
             }
 
-            self.time.sleep((began + self.load.interval).since(host.shared.now())).await;
+            self.time.sleep((began + self.load.interval).since(machine.shared.now())).await;
         }
     }
 

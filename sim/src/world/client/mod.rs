@@ -1,7 +1,7 @@
 //! Real clients (`stack = "client"`): the driver's event loop and an application, on virtual UDP.
 //!
 //! ```text
-//!   World ── packet, due timer ──► Host ── wakes ──► tasks, on the member's own tokio runtime
+//!   World ── packet, due timer ──► Machine ── wakes ──► tasks, on the member's own tokio runtime
 //!     ▲                                                │ a step runs them until all are idle
 //!     └────── packets, notifications, next step ◄──────┘
 //! ```
@@ -9,22 +9,29 @@
 //! Between steps, the event loop lends its node to the world, so that the same invariants apply as
 //! with the other stacks.
 
+mod disk;
 mod host;
 mod load;
+mod machine;
 pub(crate) mod panics;
 mod process;
 mod runtime;
 mod service;
+pub(super) mod token;
 
-pub use self::runtime::{Virtual, VirtualSocket};
-pub(crate) use self::{
-    host::Shared,
-    process::{TICK, advance, paused_runtime},
+pub use self::{
+    disk::{Backup, Disk},
+    runtime::{Virtual, VirtualSocket},
 };
 pub(super) use self::{
-    host::{Host, HostState, Output},
+    host::{CA_IP, CA_NAME, VirtualHost},
+    machine::{CaService, Machine, MachineState, Output, lock},
     process::ClientProcess,
     service::{GREETING, service},
+};
+pub(crate) use self::{
+    machine::Shared,
+    process::{TICK, advance, paused_runtime},
 };
 
 use futures_util::future::BoxFuture;

@@ -2,7 +2,7 @@
 
 use super::{
     Service, Started, Virtual,
-    host::{Host, Output, lock},
+    machine::{Machine, Output, lock},
 };
 use crate::world::quic::tls::TlsRng;
 use futures_util::FutureExt;
@@ -31,7 +31,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(4);
 const STOPPED_POLL_DIVISOR: u32 = 256;
 
 pub(in crate::world) struct ClientProcess {
-    pub(super) host: Arc<Host>,
+    pub(super) machine: Arc<Machine>,
     /// The runtime as the member's tasks see it.
     pub(super) time: Virtual,
     /// Dropping it aborts all tasks.
@@ -65,16 +65,16 @@ impl ClientProcess {
         tls_rng: TlsRng,
     ) -> Self {
         let time = builder.runtime();
-        let host = Arc::clone(&time.host);
+        let machine = Arc::clone(&time.machine);
         let runtime = paused_runtime().build().expect("the runtime needs no OS resources");
 
         let guard = runtime.enter();
         let startup = Startup::Pending(tokio::spawn(service.start(builder)));
         drop(guard);
 
-        let ready_at = host.shared.now();
+        let ready_at = machine.shared.now();
         Self {
-            host,
+            machine,
             time,
             runtime,
             tls_rng,
@@ -90,14 +90,14 @@ impl ClientProcess {
     /// Runs all tasks until they are idle.
     pub(in crate::world) fn step(&mut self, now: Mono) {
         // Wake-ups during the step need no further step.
-        self.host.is_woken.store(true, Relaxed);
+        self.machine.is_woken.store(true, Relaxed);
         if let Some(node) = &self.node {
             self.counters = node.protocol().counters();
         }
         if let Some((slot, _)) = &self.slot {
             *lock(slot) = self.node.take();
         }
-        lock(&self.host.state).fire_timers(now);
+        lock(&self.machine.state).fire_timers(now);
 
         // A paused runtime advances its clock only when no task can run.
         advance(&self.runtime, now.since(self.ready_at));
@@ -105,12 +105,12 @@ impl ClientProcess {
         self.tls_rng.scope(|| self.runtime.block_on(idle));
         self.ready_at = self.ready_at.max(now) + TICK;
 
-        if let Some(slot) = lock(&self.host.state).new_slot.take() {
+        if let Some(slot) = lock(&self.machine.state).new_slot.take() {
             self.slot = Some(slot);
         }
         self.node = self.slot.as_ref().and_then(|(slot, _)| lock(slot).take());
         self.poll_startup();
-        self.host.is_woken.store(false, Relaxed);
+        self.machine.is_woken.store(false, Relaxed);
     }
 
     fn poll_startup(&mut self) {
@@ -131,7 +131,7 @@ impl ClientProcess {
 
         // tokio does not tell when its next timer is due. The event loop uses the world's timers, so
         // only other tasks have to be polled. Most of their timers are set soon after it has run.
-        let state = lock(&self.host.state);
+        let state = lock(&self.machine.state);
         let tasks = self.runtime.metrics().num_alive_tasks();
         let poll = (tasks > usize::from(self.node.is_some())).then(|| {
             let has_stopped = self.slot.is_some() && !state.has_sockets();
@@ -148,23 +148,23 @@ impl ClientProcess {
 
     /// Makes sure that a step follows if a task is spawned or woken from outside the process.
     pub(in crate::world) fn watch_tasks(&self) {
-        self.host.shared.watch(&self.host, self.runtime.metrics());
+        self.machine.shared.watch(&self.machine, self.runtime.metrics());
     }
 
     pub(in crate::world) fn is_woken(&self) -> bool {
-        self.host.is_woken.load(Relaxed)
+        self.machine.is_woken.load(Relaxed)
     }
 
     pub(in crate::world) fn take_outputs(&self) -> Vec<Output> {
-        core::mem::take(&mut lock(&self.host.state).outputs)
+        core::mem::take(&mut lock(&self.machine.state).outputs)
     }
 
     pub(in crate::world) fn receive(&self, from: SocketAddr, port: u16, bytes: &[u8]) {
-        lock(&self.host.state).receive(from, port, bytes);
+        lock(&self.machine.state).receive(from, port, bytes);
     }
 
     pub(in crate::world) fn skew(&self, ahead_ms: i64) {
-        lock(&self.host.state).ahead_ms = ahead_ms;
+        lock(&self.machine.state).ahead_ms = ahead_ms;
     }
 
     /// Returns the node, unless the event loop has not started or has ended.
@@ -181,8 +181,13 @@ impl ClientProcess {
     pub(in crate::world) fn with<T>(&mut self, act: impl FnOnce(&mut Node) -> T) -> Option<T> {
         let node = self.node.as_mut()?;
         let result = self.tls_rng.scope(|| act(node));
-        lock(&self.host.state).interrupt();
+        lock(&self.machine.state).interrupt();
         Some(result)
+    }
+
+    /// Returns `true` if the service has failed to start, or its event loop has ended.
+    pub(in crate::world) fn has_ended(&self) -> bool {
+        self.node.is_none() && !matches!(self.startup, Startup::Pending(_))
     }
 
     pub(in crate::world) fn client(&self) -> Option<&Client> {
@@ -208,7 +213,7 @@ impl ClientProcess {
     {
         if let Some(client) = self.client() {
             self.runtime.spawn(task(client.clone()));
-            self.host.wake();
+            self.machine.wake();
         }
     }
 }

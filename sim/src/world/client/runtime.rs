@@ -1,14 +1,13 @@
 //! The [`Runtime`] of a simulated client. Its timers and sockets are events of the world.
 
-use super::host::{Host, Output, TimerKey, lock};
-use crate::world::quic::tls;
+use super::machine::{Machine, Output, TimerKey, lock};
 use ifrit_core::{Action, Input, Notification, view::View};
 use ifrit_driver::{
     driver::{Datagrams, ReadBuffer, Runtime, Socket},
+    host::Host,
     internals::NodeSlot,
 };
 use ifrit_node::{Node, internals::Tap};
-use rustls::crypto::CryptoProvider;
 use std::{
     future::{Future, poll_fn},
     io,
@@ -28,7 +27,8 @@ const YIELD_PPM: u32 = 250_000;
 /// The runtime of a simulated member.
 #[derive(Clone, Debug)]
 pub struct Virtual {
-    pub(in crate::world) host: Arc<Host>,
+    pub(in crate::world) machine: Arc<Machine>,
+    pub(in crate::world) host: Arc<dyn Host>,
     pub(in crate::world) dir: Arc<Path>,
 }
 
@@ -36,11 +36,11 @@ impl Virtual {
     /// Returns the member's number. Get the runtime from
     /// [`Builder::runtime`](ifrit_driver::Builder::runtime).
     pub fn member(&self) -> usize {
-        self.host.member
+        self.machine.member
     }
 
-    /// Returns a temporary directory for the member's files. It survives crashes, which lose no
-    /// writes. The data directory is its subdirectory `ifrit`.
+    /// Returns a temporary directory for the application's own files. It is real, and survives crashes, which
+    /// lose no writes. The member's data directory is on its [simulated disk](super::Disk) instead.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -50,16 +50,16 @@ impl Runtime for Virtual {
     type Socket = VirtualSocket;
 
     fn bind(&self, addr: SocketAddr) -> io::Result<VirtualSocket> {
-        let addr = lock(&self.host.state).bind(addr)?;
-        Ok(VirtualSocket { addr, host: Arc::clone(&self.host) })
+        let addr = lock(&self.machine.state).bind(addr)?;
+        Ok(VirtualSocket { addr, machine: Arc::clone(&self.machine) })
     }
 
     fn now(&self) -> Instant {
-        self.host.shared.instant()
+        self.machine.shared.instant()
     }
 
     fn wall(&self) -> SystemTime {
-        self.host.wall()
+        self.machine.wall()
     }
 
     fn suspended(&self) -> Duration {
@@ -67,33 +67,33 @@ impl Runtime for Virtual {
     }
 
     async fn sleep_until(&self, at: Instant) {
-        let host = &*self.host;
-        let at = host.shared.world_time(at);
-        let timer = Timer { host, key: lock(&host.state).new_timer(at) };
+        let machine = &*self.machine;
+        let at = machine.shared.world_time(at);
+        let timer = Timer { machine, key: lock(&machine.state).new_timer(at) };
 
         let elapsed = poll_fn(|cx| {
-            if host.shared.now() >= at {
+            if machine.shared.now() >= at {
                 return Poll::Ready(());
             }
 
-            lock(&host.state).set_timer(timer.key, cx.waker());
+            lock(&machine.state).set_timer(timer.key, cx.waker());
             // The world must learn of the timer, even if this is not one of the member's tasks.
-            host.wake();
+            machine.wake();
             Poll::Pending
         });
         elapsed.await;
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let host = Arc::clone(&self.host);
+        let machine = Arc::clone(&self.machine);
         tokio::spawn(async move {
             let own = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
-            let waker = Waker::from(Arc::new(TaskWaker { host: Arc::clone(&host), own }));
+            let waker = Waker::from(Arc::new(TaskWaker { machine: Arc::clone(&machine), own }));
 
             let mut task = pin!(task);
             let run = poll_fn(|cx| {
-                let mut state = lock(&host.state);
-                state.active_at = host.shared.now();
+                let mut state = lock(&machine.state);
+                state.active_at = machine.shared.now();
                 let yields = state.order.chance(YIELD_PPM);
                 drop(state);
 
@@ -115,57 +115,58 @@ impl Runtime for Virtual {
         catch_unwind(AssertUnwindSafe(work)).ok()
     }
 
-    fn crypto(&self) -> Arc<CryptoProvider> {
-        Arc::new(tls::provider())
+    fn host(&self) -> Arc<dyn Host> {
+        Arc::clone(&self.host)
     }
 
     fn inspect(&self, node: &mut Node) -> Option<NodeSlot> {
         // A program may start further members, of which the world knows nothing.
-        if node.view().me() != self.host.id {
+        let id = node.view().me();
+        if *lock(&self.machine.state).id.get_or_insert(id) != id {
             return None;
         }
 
-        if !self.host.has_audits {
+        if !self.machine.has_audits {
             node.disable_audits();
         }
-        node.set_tap(Box::new(HostTap(Arc::clone(&self.host))));
+        node.set_tap(Box::new(MachineTap(Arc::clone(&self.machine))));
 
         let slot = NodeSlot::default();
-        lock(&self.host.state).new_slot = Some((Arc::clone(&slot), self.host.shared.now()));
+        lock(&self.machine.state).new_slot = Some((Arc::clone(&slot), self.machine.shared.now()));
         Some(slot)
     }
 }
 
 /// Cancels a timer when it is dropped.
 struct Timer<'a> {
-    host: &'a Host,
+    machine: &'a Machine,
     key: TimerKey,
 }
 
 impl Drop for Timer<'_> {
     fn drop(&mut self) {
-        lock(&self.host.state).cancel_timer(self.key);
+        lock(&self.machine.state).cancel_timer(self.key);
     }
 }
 
 /// Wakes a task, and tells the world that its member has work to do.
 struct TaskWaker {
-    host: Arc<Host>,
+    machine: Arc<Machine>,
     own: Waker,
 }
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         self.own.wake_by_ref();
-        self.host.wake();
+        self.machine.wake();
     }
 }
 
 /// Reports the core's notifications about members. The application reports its messages itself.
 #[derive(Debug)]
-struct HostTap(Arc<Host>);
+struct MachineTap(Arc<Machine>);
 
-impl Tap for HostTap {
+impl Tap for MachineTap {
     fn on_input(&mut self, view: View<'_>, input: &Input<'_>) {
         self.0.steps.on_input(self.0.member, view, input);
     }
@@ -184,7 +185,7 @@ impl Tap for HostTap {
 #[derive(Debug)]
 pub struct VirtualSocket {
     addr: SocketAddr,
-    host: Arc<Host>,
+    machine: Arc<Machine>,
 }
 
 impl Socket for VirtualSocket {
@@ -194,7 +195,7 @@ impl Socket for VirtualSocket {
 
     async fn readable(&self) -> io::Result<()> {
         let readable = poll_fn(|cx| {
-            let is_readable = lock(&self.host.state).is_readable(self.addr.port(), cx.waker());
+            let is_readable = lock(&self.machine.state).is_readable(self.addr.port(), cx.waker());
             if is_readable { Poll::Ready(()) } else { Poll::Pending }
         });
         readable.await;
@@ -206,13 +207,13 @@ impl Socket for VirtualSocket {
     }
 
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()> {
-        lock(&self.host.state).read(self.addr.port(), into)
+        lock(&self.machine.state).read(self.addr.port(), into)
     }
 
     fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
         let Datagrams { to, bytes, segment, .. } = *datagrams;
         for bytes in bytes.chunks(segment) {
-            self.host.output(Output::Send { from: self.addr, to, bytes: bytes.to_vec() });
+            self.machine.output(Output::Send { from: self.addr, to, bytes: bytes.to_vec() });
         }
         Ok(())
     }
@@ -224,6 +225,6 @@ impl Socket for VirtualSocket {
 
 impl Drop for VirtualSocket {
     fn drop(&mut self) {
-        lock(&self.host.state).close(self.addr.port());
+        lock(&self.machine.state).close(self.addr.port());
     }
 }

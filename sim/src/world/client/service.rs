@@ -1,9 +1,8 @@
 //! The application that the clients of a scenario run.
 
 use super::{
-    Service, Virtual,
-    host::{Host, Output},
-    load,
+    Service, Virtual, load,
+    machine::{Machine, Output, lock},
     process::ClientProcess,
 };
 use crate::world::{Publication, loads::Departure};
@@ -35,10 +34,10 @@ pub(in crate::world) fn service() -> Service {
 
 /// Starts a member that reports the messages that it receives, and responds to greetings.
 async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
-    let host = builder.runtime().host;
+    let machine = builder.runtime().machine;
     let handlers = Handlers::new()
         .on_message(move |context, body| {
-            notify(&host, Notification::Message { from: context.from, bytes: body[..].into() });
+            notify(&machine, Notification::Message { from: context.from, bytes: body[..].into() });
             async {}
         })
         .on_request(|context, body| async move {
@@ -50,7 +49,11 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
             }
             Ok(stream.finish().await?)
         });
-    load::add_handlers(builder.handlers(handlers)).start().await
+    let builder = load::add_handlers(builder.handlers(handlers));
+
+    // A member with a CA waits for the end of transient errors, as the agent does.
+    let has_ca = !lock(&builder.runtime().machine.shared.ca).machines.is_empty();
+    if has_ca { builder.retry_start(|_| {}).start().await } else { builder.start().await }
 }
 
 /// Returns the ids of the owners of some keys.
@@ -121,8 +124,8 @@ async fn exchange_broadcasts(
     Ok(())
 }
 
-fn notify(host: &Host, notification: Notification) {
-    host.output(Output::Notify(notification));
+fn notify(machine: &Machine, notification: Notification) {
+    machine.output(Output::Notify(notification));
 }
 
 /// What a scenario makes the application do.
@@ -134,7 +137,7 @@ impl ClientProcess {
         }
         self.unsent += 1;
 
-        let host = Arc::clone(&self.host);
+        let machine = Arc::clone(&self.machine);
         let bytes = bytes.to_vec();
         self.spawn(|client| async move {
             let result = match client.send(to, bytes).await {
@@ -143,7 +146,7 @@ impl ClientProcess {
                 // The member has stopped. Scenarios have no oversized messages.
                 Err(_) => return,
             };
-            notify(&host, Notification::Sent { to, token: 0, result });
+            notify(&machine, Notification::Sent { to, token: 0, result });
         });
         Ok(())
     }
@@ -151,7 +154,7 @@ impl ClientProcess {
     /// Greets a member, and reports the outcome with `token`. A thorough greeting also queries the view.
     pub(in crate::world) fn greet(&self, token: u64, to: MemberId, is_thorough: bool) {
         let has_value = self.node().is_some_and(|node| node.view().values(&to).next().is_some());
-        let host = Arc::clone(&self.host);
+        let machine = Arc::clone(&self.machine);
         self.spawn(|client| async move {
             let mut result = send_one_of_each(&client, to).await;
             if is_thorough && result.is_ok() {
@@ -159,34 +162,34 @@ impl ClientProcess {
                     try_join(check_queries(&client, to, has_value), compare_owners(&client, to));
                 result = checks.await.map(drop);
             }
-            host.output(Output::Greeted(token, result));
+            machine.output(Output::Greeted(token, result));
         });
     }
 
     /// Exchanges broadcasts with the `peers` that begin to do so at `round`, and reports the outcome
     /// with `token`.
     pub(in crate::world) fn exchange_broadcasts(&self, token: u64, round: Mono, peers: usize) {
-        let host = Arc::clone(&self.host);
+        let machine = Arc::clone(&self.machine);
         self.spawn(|client| {
             // All subscribe before anybody's task runs.
             let received = client.broadcasts();
             async move {
                 let body = Bytes::from(round.0.to_string());
                 let result = exchange_broadcasts(&client, received, body, peers).await;
-                host.output(Output::Greeted(token, result));
+                machine.output(Output::Greeted(token, result));
             }
         });
     }
 
     /// Begins to leave, and reports the outcome.
     pub(in crate::world) fn leave(&self) {
-        let host = Arc::clone(&self.host);
+        let machine = Arc::clone(&self.machine);
         self.spawn(|client| async move {
-            let began = host.shared.now();
+            let began = machine.shared.now();
             let result = client.leave().await.map_err(|error| error.to_string());
 
-            let took = host.shared.now().since(began);
-            host.output(Output::Left(Departure { member: host.member, began, took, result }));
+            let took = machine.shared.now().since(began);
+            machine.output(Output::Left(Departure { member: machine.member, began, took, result }));
         });
     }
 

@@ -2,6 +2,7 @@
 //! members, and their views.
 
 mod history;
+pub(crate) mod ledger;
 mod truth;
 mod views;
 

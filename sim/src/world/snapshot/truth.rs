@@ -1,7 +1,7 @@
 //! The ground truth about members, independent of any view: which are correct, running, reachable
 //! or disturbed.
 
-use super::{Excuse, History};
+use super::{Excuse, History, ledger::Ledger};
 use core::time::Duration;
 use ifrit_core::{Mono, Wall, params::Params};
 use std::collections::BTreeMap;
@@ -144,6 +144,8 @@ pub struct GroundTruth {
     pub slow_until: Mono,
     /// The highest slowdown (R34) so far among members with limited CPU time, or 1.
     pub slowdown: u32,
+    /// What the operator of the real CA is owed.
+    pub(crate) ledger: Ledger,
 }
 
 impl GroundTruth {
@@ -192,6 +194,7 @@ impl GroundTruth {
             oneway: false,
             slow_until: Mono(0),
             slowdown: 1,
+            ledger: Ledger::default(),
         }
     }
 

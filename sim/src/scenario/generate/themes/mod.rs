@@ -1,6 +1,7 @@
 //! Themed random scenarios. Unless a theme sets the number of rings, there are 23. Some small
 //! clusters, in which rings cost little, have the CA's default of 35.
 
+mod identity;
 mod load;
 mod recovery;
 
@@ -29,10 +30,12 @@ pub(super) type Theme = fn(&mut Draft);
 
 /// All themes, by name.
 pub(super) const THEMES: &[(&str, Theme)] = &[
+    ("ca-steps", identity::ca_steps),
     ("churn", churn),
     ("colluders", colluders),
     ("cpu", cpu),
     ("expiry", expiry),
+    ("identity", identity::history),
     ("lifecycle", lifecycle),
     ("load", load::clients),
     ("node", node),
@@ -83,6 +86,7 @@ pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
     let theme = given.unwrap_or(theme);
 
     let mut draft = Draft {
+        seed,
         rng,
         members: 0,
         preset,
@@ -107,6 +111,7 @@ pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
 }
 
 pub(super) struct Draft {
+    pub(super) seed: u64,
     pub(super) rng: ScenarioRng,
     pub(super) members: u64,
     pub(super) preset: Preset,

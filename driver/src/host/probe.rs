@@ -2,27 +2,21 @@
 //!
 //! The CA sends the same probe as a member (R27), so an answer proves who is at the address. This also reveals
 //! problems that the member cannot see itself, such as an address behind a NAT or a firewall.
+#![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 
-use ifrit_core::{MemberId, crypto::PublicKey, internals::ExternalProbe, params::NetworkParams};
+use super::Target;
+use ifrit_core::{internals::ExternalProbe, params::NetworkParams};
 use ifrit_node::pki::random;
 use std::{
     collections::BTreeMap,
     io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::{Duration, Instant},
 };
 
 /// Number of probes to each address, to allow for packet loss.
 const ATTEMPTS: u32 = 3;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// One address of a member.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Target {
-    pub(super) member: MemberId,
-    pub(super) key: PublicKey,
-    pub(super) addr: SocketAddr,
-}
 
 /// Returns `true` if any of the `targets` answers. Blocks for about a second per address family. The first
 /// target gets a head start, so the others are usually spared.
@@ -70,13 +64,7 @@ struct Prober {
 
 impl Prober {
     fn bind(peer: SocketAddr, network: NetworkParams) -> io::Result<Self> {
-        let any = if peer.is_ipv4() {
-            Ipv4Addr::UNSPECIFIED.into()
-        } else {
-            Ipv6Addr::UNSPECIFIED.into()
-        };
-        let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
-        Ok(Self { socket, network, pending: BTreeMap::new() })
+        Ok(Self { socket: bind_towards(peer)?, network, pending: BTreeMap::new() })
     }
 
     fn send(&mut self, target: &Target) -> io::Result<()> {
@@ -87,7 +75,6 @@ impl Prober {
     }
 
     /// Waits for [`ATTEMPT_TIMEOUT`], however many wrong answers arrive.
-    #[expect(clippy::disallowed_methods, reason = "the clock is read only for a socket deadline")]
     fn await_answer(&mut self) -> io::Result<bool> {
         let deadline = Instant::now() + ATTEMPT_TIMEOUT;
         let mut buffer = [0; ifrit_core::DATAGRAM_MAX];
@@ -112,11 +99,21 @@ impl Prober {
     }
 }
 
+/// Binds a UDP socket of the same address family as `peer`.
+pub(super) fn bind_towards(peer: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr =
+        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    UdpSocket::bind((any, 0))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ifrit_core::crypto::{P256Signer, Signer};
-    use ifrit_driver::{Clock, enrol};
+    use crate::{Clock, enrol};
+    use ifrit_core::{
+        MemberId,
+        crypto::{P256Signer, Signer},
+    };
     use ifrit_node::{Input, Node, NodeConfig, Output};
     use std::thread;
 

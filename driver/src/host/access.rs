@@ -1,4 +1,5 @@
 //! Checks that no other local user controls a directory or key, as ssh does.
+#![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 
 use std::{
     fs::{File, Metadata},

@@ -1,0 +1,119 @@
+//! The keys and actions of scenarios that run the real CA.
+
+use super::{Selector, is_default, value};
+use crate::world::{Admission, CaSetup};
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// The table `[ca]`, with which members enrol with the real CA.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CaTable {
+    /// How members obtain their certificates.
+    pub admission: Admission,
+    /// The lifetime of certificates, or `None` for the CA's default.
+    #[serde(with = "value::duration")]
+    pub lifetime: Option<Duration>,
+    /// The time after its expiry in which a certificate can be renewed, or `None` for the CA's default.
+    #[serde(with = "value::duration")]
+    pub grace: Option<Duration>,
+    /// The roles that members get when they enrol.
+    #[serde(skip_serializing_if = "is_default")]
+    pub roles: Vec<String>,
+}
+
+impl CaTable {
+    pub(super) fn setup(&self) -> CaSetup {
+        let Self { admission, lifetime, grace, roles } = self.clone();
+        CaSetup { admission, lifetime, grace, roles }
+    }
+}
+
+/// A fault of the CA, or a command of its operator.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum CaAction {
+    /// Stops the service in an orderly way.
+    Stop,
+    /// Cuts the power of its machine.
+    Crash,
+    /// Starts the service.
+    Start,
+    /// Copies the database.
+    Backup,
+    /// Replaces the database with the last backup, and starts the service.
+    Restore,
+    /// Fills the disk, after a few more writes.
+    FillDisk,
+    /// Gives the disk room again.
+    FreeDisk,
+    /// Lets requests take effect, but loses their responses, until `heal`.
+    LoseResponses,
+    /// Cuts members off from the CA, until `heal`.
+    Cut(Selector),
+    /// Sets the offset of the wall clock in milliseconds, positive if it is ahead.
+    Skew(#[serde(with = "value::signed_ms")] i64),
+    /// Replaces the key.
+    Rotate {
+        /// The time for which certificates of both keys are accepted.
+        #[serde(with = "value::duration")]
+        overlap: Duration,
+    },
+    /// Changes the network's patience.
+    Timing {
+        /// The new patience.
+        #[serde(with = "value::duration")]
+        patience: Duration,
+    },
+    /// Grants and withdraws roles.
+    Roles {
+        /// The members whose roles change.
+        members: Selector,
+        /// The roles to grant.
+        #[serde(default, skip_serializing_if = "is_default")]
+        add: Vec<String>,
+        /// The roles to withdraw.
+        #[serde(default, skip_serializing_if = "is_default")]
+        remove: Vec<String>,
+    },
+}
+
+impl CaAction {
+    /// Returns the action's selector, with its key.
+    pub(super) fn selector(&self) -> Option<(&'static str, &Selector)> {
+        match self {
+            Self::Cut(members) => Some((".cut", members)),
+            Self::Roles { members, .. } => Some((".roles.members", members)),
+            _ => None,
+        }
+    }
+}
+
+/// Something that happens to the disks of members.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum DiskAction {
+    /// Fills the disks, after a few more writes.
+    Fill(Selector),
+    /// Gives them room again.
+    Free(Selector),
+    /// Crashes the members, and loses some of what they have not synced.
+    PowerLoss(Selector),
+    /// Copies their data directories.
+    Backup(Selector),
+    /// Crashes the members, and replaces their data directories with the last backup.
+    Restore(Selector),
+}
+
+impl DiskAction {
+    /// Returns the action's selector, with its key.
+    pub(crate) fn selector(&self) -> (&'static str, &Selector) {
+        match self {
+            Self::Fill(members) => (".fill", members),
+            Self::Free(members) => (".free", members),
+            Self::PowerLoss(members) => (".power-loss", members),
+            Self::Backup(members) => (".backup", members),
+            Self::Restore(members) => (".restore", members),
+        }
+    }
+}

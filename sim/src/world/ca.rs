@@ -1,0 +1,324 @@
+//! The real CA, with its database on a simulated disk. Worlds without one get their certificates from
+//! [`Pki`](super::Pki), which is far cheaper, but has no policy.
+
+use super::{
+    client::{Backup, CA_IP, CA_NAME, CaService, Disk, Machine, Shared, VirtualHost, lock, token},
+    quic::tls::TlsRng,
+};
+use crate::rng::{CounterRng, Decision, Rng};
+use core::time::Duration;
+use ifrit_ca::{Ca, CaError, HttpApi, internals::Acceptor};
+use ifrit_core::{
+    Wall,
+    certificate::{Grant, Root},
+    crypto::Hash,
+    params::NetworkSpec,
+};
+use ifrit_driver::{Builder, Runtime, host::Host};
+use ifrit_node::pki::PlatformToken;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, net::IpAddr, path::Path, sync::Arc};
+
+/// The CA's directory on its disk.
+const DIR: &str = "/ca";
+/// Index that identifies the CA in random decisions. Members have small indices.
+const INDEX: usize = usize::MAX;
+/// Lifetime of an invite for one member.
+const INVITE_LIFETIME: Duration = Duration::from_secs(3600);
+/// Lifetime of the invite that ephemeral members share, and the number of its uses.
+const SHARED_INVITE: (Duration, u32) = (Duration::from_secs(20 * 365 * 86_400), 1_000_000);
+
+/// How members obtain their certificates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Admission {
+    /// Each member has an invite of its own, with a name. It stays in the member's configuration.
+    #[default]
+    Invite,
+    /// The same, but the member is given its invite only until it has enrolled.
+    InviteOnce,
+    /// All members share a reusable invite for short-lived certificates.
+    Ephemeral,
+    /// Each member has a platform's token, and gets a name and long-lived certificates.
+    Token,
+    /// The same with short-lived certificates.
+    EphemeralToken,
+}
+
+impl Admission {
+    /// Returns `true` if a member has its own invite, and so depends on renewal.
+    pub(crate) fn is_single_use(self) -> bool {
+        matches!(self, Self::Invite | Self::InviteOnce)
+    }
+
+    pub(crate) fn is_ephemeral(self) -> bool {
+        matches!(self, Self::Ephemeral | Self::EphemeralToken)
+    }
+}
+
+/// The settings of a [`SimulatedCa`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CaSetup {
+    /// How members obtain their certificates.
+    pub admission: Admission,
+    /// The lifetime of certificates, or `None` for the CA's default.
+    pub lifetime: Option<Duration>,
+    /// The time after its expiry in which a certificate can be renewed, or `None` for the CA's default.
+    pub grace: Option<Duration>,
+    /// The roles that members get when they enrol.
+    pub roles: Vec<String>,
+}
+
+/// The real CA on a simulated machine. Members reach it unless they are [cut off](Self::cut) or in a partition's
+/// group. Its requests take no virtual time, and never overlap.
+#[derive(Debug)]
+pub struct SimulatedCa {
+    setup: CaSetup,
+    shared: Arc<Shared>,
+    host: Arc<dyn Host>,
+    disk: Disk,
+    service: Option<Arc<CaService>>,
+    tls_rng: TlsRng,
+    rng: Rng,
+    /// The root as of the last command or start.
+    root: Root,
+    /// The fingerprint with which workloads are configured.
+    first_fingerprint: Hash,
+    shared_invite: Option<String>,
+    invites: BTreeMap<usize, String>,
+}
+
+impl SimulatedCa {
+    /// Creates a network, and starts its CA.
+    pub(super) fn new(
+        setup: CaSetup,
+        spec: &NetworkSpec,
+        shared: Arc<Shared>,
+        rng: CounterRng,
+    ) -> Result<Self, CaError> {
+        let disk = Disk::default();
+        let host: Arc<dyn Host> = Arc::new(VirtualHost {
+            shared: Arc::clone(&shared),
+            member: None,
+            ip: CA_IP,
+            disk: disk.clone(),
+        });
+
+        let configure = |ca: &Ca| {
+            setup.lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime))?;
+            setup.grace.map_or(Ok(()), |grace| ca.set_grace(grace))
+        };
+        let mut tls_rng = TlsRng::new(rng.bytes(Decision::Tls, INDEX, 0));
+        let init =
+            || Ca::init_on(Arc::clone(&host), Path::new(DIR), spec, shared.wall(), configure);
+        let root = tls_rng.scope(init)?.root();
+
+        let mut ca = Self {
+            setup,
+            shared,
+            host,
+            disk,
+            service: None,
+            tls_rng,
+            rng: Rng(rng.bits(Decision::Run, INDEX, 0, 0)),
+            first_fingerprint: root.fingerprint,
+            root,
+            shared_invite: None,
+            invites: BTreeMap::new(),
+        };
+        ca.start()?;
+
+        if ca.setup.admission == Admission::Ephemeral {
+            let (lifetime, uses) = SHARED_INVITE;
+            let grant = ca.default_grant().ephemeral();
+            let invite =
+                ca.command(|ca, now| ca.invite_with(CA_NAME, uses, lifetime, &grant, now))?;
+            ca.shared_invite = Some(invite.to_string());
+        }
+        Ok(ca)
+    }
+
+    /// Starts the CA's service, unless it is running.
+    ///
+    /// # Errors
+    /// Fails if the database cannot be opened, for example because the disk is full.
+    pub fn start(&mut self) -> Result<(), CaError> {
+        if self.service.is_some() {
+            return Ok(());
+        }
+
+        let ca = self.tls_rng.scope(|| Ca::open_on(Arc::clone(&self.host), Path::new(DIR)))?;
+        self.root = ca.root();
+        let api = HttpApi::new(Arc::new(ca)).with_probing();
+        api.set_trust(token::trust(&self.setup.roles, self.setup.admission.is_ephemeral()));
+
+        let service = CaService { api, tls: Acceptor::default(), started_at: self.shared.now() };
+        let service = self.service.insert(Arc::new(service));
+        lock(&self.shared.ca).service = Arc::downgrade(service);
+        self.tick();
+        Ok(())
+    }
+
+    /// Stops the service in an orderly way.
+    pub fn stop(&mut self) {
+        self.tick();
+        self.service = None;
+    }
+
+    /// Cuts the power of the CA's machine.
+    pub fn crash(&mut self) {
+        self.tick();
+        self.disk.lose_power(&mut self.rng);
+        self.service = None;
+    }
+
+    /// Returns `true` if the service is running.
+    pub fn is_running(&self) -> bool {
+        self.service.is_some()
+    }
+
+    /// Runs a command of the operator, given the time on the CA's clock. Like `ifrit ca`, it opens the database
+    /// itself if the service is stopped.
+    ///
+    /// # Errors
+    /// Returns the command's error, or the reason why the database cannot be opened.
+    pub fn command<T>(
+        &mut self,
+        command: impl FnOnce(&Ca, Wall) -> Result<T, CaError>,
+    ) -> Result<T, CaError> {
+        self.tick();
+        self.tls_rng.scope(|| {
+            let ca = match &self.service {
+                Some(service) => Arc::clone(service.api.ca()),
+                None => Arc::new(Ca::open_on(Arc::clone(&self.host), Path::new(DIR))?),
+            };
+
+            let result = command(&ca, self.shared.ca_wall());
+            self.root = ca.root();
+            result
+        })
+    }
+
+    /// Stops the service for a moment, and copies its files.
+    ///
+    /// # Errors
+    /// Fails if the service does not start again.
+    pub fn backup(&mut self) -> Result<Backup, CaError> {
+        let was_running = self.is_running();
+        self.stop();
+        let backup = self.disk.backup();
+
+        if was_running {
+            self.start()?;
+        }
+        Ok(backup)
+    }
+
+    /// Stops the service, and replaces its files. It stays stopped, so that commands can precede the first request.
+    pub fn restore(&mut self, backup: &Backup) {
+        self.stop();
+        self.disk.free();
+        self.disk.restore(backup);
+    }
+
+    /// Returns the CA's disk.
+    pub fn disk(&self) -> &Disk {
+        &self.disk
+    }
+
+    /// Sets the CA's wall clock ahead by `millis`, or behind if that is negative.
+    pub fn skew(&mut self, millis: i64) {
+        self.tick();
+        lock(&self.shared.ca).ahead_ms = millis;
+    }
+
+    /// Cuts `members` off from the CA, until [`SimulatedCa::heal`].
+    pub fn cut(&mut self, members: &[usize]) {
+        lock(&self.shared.ca).cut.extend(members);
+    }
+
+    /// Lets requests take effect, but loses their responses, until [`SimulatedCa::heal`].
+    pub fn lose_responses(&mut self) {
+        lock(&self.shared.ca).loses_responses = true;
+    }
+
+    /// Ends all cuts, and the loss of responses. Returns `false` if there were none.
+    pub fn heal(&mut self) -> bool {
+        let mut route = lock(&self.shared.ca);
+        let had_cuts = !core::mem::take(&mut route.cut).is_empty();
+        core::mem::take(&mut route.loses_responses) || had_cuts
+    }
+
+    /// Returns the network's current root.
+    pub fn root(&self) -> Root {
+        self.service.as_ref().map_or_else(|| self.root.clone(), |service| service.api.ca().root())
+    }
+
+    pub(crate) fn setup(&self) -> &CaSetup {
+        &self.setup
+    }
+
+    /// Returns `true` if the CA is stopped, cut off from anybody, or has a wrong clock or a full disk.
+    pub(crate) fn has_fault(&self) -> bool {
+        let route = lock(&self.shared.ca);
+        let is_impaired = route.ahead_ms != 0 || !route.cut.is_empty() || route.loses_responses;
+        is_impaired || !self.is_running() || self.disk.is_filled()
+    }
+
+    /// Does what the real server does every second, but only before something could tell the difference.
+    fn tick(&self) {
+        if let Some(service) = &self.service {
+            service.api.ca().tick(service.now(&self.shared));
+        }
+    }
+
+    fn default_grant(&self) -> Grant {
+        self.setup.roles.iter().fold(Grant::default(), Grant::with_role)
+    }
+
+    /// Creates a member's invite, if it needs one of its own. Without a `grant`, it gets a name and the roles of
+    /// the setup.
+    pub(crate) fn admit(&mut self, member: usize, grant: Option<&Grant>) -> Result<(), CaError> {
+        if !self.setup.admission.is_single_use() {
+            return Ok(());
+        }
+
+        let named = || self.default_grant().with_name(format!("member-{member}"));
+        let grant = grant.cloned().unwrap_or_else(named);
+        let invite =
+            self.command(|ca, now| ca.invite_with(CA_NAME, 1, INVITE_LIFETIME, &grant, now))?;
+        self.invites.insert(member, invite.to_string());
+        Ok(())
+    }
+
+    /// Gives a member that is about to start its invite or token, and lets the CA probe it.
+    pub(super) fn configure<R: Runtime>(
+        &self,
+        builder: Builder<R>,
+        (machine, ip): (&Arc<Machine>, IpAddr),
+        is_enrolled: bool,
+    ) -> Builder<R> {
+        lock(&self.shared.ca).machines.insert(ip, Arc::downgrade(machine));
+
+        let invite = match self.setup.admission {
+            Admission::InviteOnce if is_enrolled => None,
+            Admission::Invite | Admission::InviteOnce => self.invites.get(&machine.member),
+            Admission::Ephemeral => self.shared_invite.as_ref(),
+            Admission::Token | Admission::EphemeralToken => {
+                let fingerprint = self.first_fingerprint;
+                return builder.token(PlatformToken {
+                    ca: CA_NAME.into(),
+                    fingerprint,
+                    file: token::FILE.into(),
+                });
+            }
+        };
+        invite.into_iter().fold(builder, Builder::invite)
+    }
+
+    /// Separates the members in a partition's groups from the CA, which is among the rest.
+    pub(super) fn partition(&self, groups: &[Vec<usize>]) {
+        lock(&self.shared.ca).partitioned = groups.iter().flatten().copied().collect();
+    }
+}
