@@ -1,8 +1,8 @@
 //! Tests with incorrect wall clocks, using libfaketime (Debian package `libfaketime`). The
-//! monotonic clock is unaffected, as on a real machine.
+//! monotonic clock is unaffected, as on a real machine. The simulator covers the rest, in the scenarios `ca-…`.
 
 use super::site::Site;
-use crate::common::{ifrit, wait_with_context};
+use crate::common::ifrit;
 use std::{fs, path::PathBuf, process::Command};
 
 /// Looks for libfaketime in the usual library directories.
@@ -40,25 +40,6 @@ fn with_clock(site: &Site, host: usize) -> Command {
 /// Returns a command that runs an agent on `host` with that host's fake clock.
 fn agent(site: &Site, host: usize) -> Command {
     site.lab.on(host, &with_clock(site, host))
-}
-
-/// Returns a site with two agents. The CA and the first agent have the clock of host 0.
-fn sharing_a_clock() -> Site {
-    let mut site = Site::new(3);
-    set(&site, 0, "+0");
-    site.ca.process.take().unwrap().kill();
-    site.serve_with(with_clock(&site, 0));
-
-    site.join_with(agent(&site, 0), &[]);
-    site.join(1, &[]);
-    site.wait_all_live();
-    site
-}
-
-/// Sets the clock of host 0 ahead, and waits until its agent has renewed its certificate.
-fn renew_in_the_future(site: &Site) {
-    set(site, 0, "+300d");
-    site.agents[0].wait_for_log("the certificate is renewed");
 }
 
 #[test]
@@ -110,61 +91,21 @@ fn host_booted_in_1970_rejoins_once_clock_is_set() {
 
 #[test]
 #[ignore = "needs root, ip, nft and libfaketime"]
-fn running_agent_replaces_a_certificate_from_the_future() {
-    let mut site = sharing_a_clock();
-    renew_in_the_future(&site);
+fn wrong_clock_of_the_ca_is_named_by_the_ca_and_its_members() {
+    let mut site = Site::new(3);
     set(&site, 0, "+0");
-
-    wait_with_context(
-        "a second renewal",
-        || {
-            let [_, log] = site.agents[0].process.output();
-            (log.matches("the certificate is renewed").count() >= 2).then_some(())
-        },
-        || site.agents[0].process.output().concat(),
-    );
-
-    // The restart needs a new link, for which the certificate is checked.
-    site.stop(1);
-    site.start(1, 1, &[]);
+    site.ca.process.take().unwrap().kill();
+    site.serve_with(with_clock(&site, 0));
+    (0..2).for_each(|host| site.join(host, &[]));
     site.wait_all_live();
-}
 
-#[test]
-#[ignore = "needs root, ip, nft and libfaketime"]
-fn starting_agent_replaces_a_certificate_from_the_future() {
-    let mut site = sharing_a_clock();
-    renew_in_the_future(&site);
-    site.stop(0);
+    set(&site, 0, "+730d");
+    site.agents[0].wait_for_log("which its peers have not disputed: synchronise the CA's");
+    let [_, log] = site.ca.process.as_ref().unwrap().output();
+    assert!(log.contains("clock has jumped forward"), "{log}");
+
     set(&site, 0, "+0");
-
-    site.start(0, 0, &[]);
-    site.wait_all_live();
-}
-
-#[test]
-#[ignore = "needs root, ip, nft and libfaketime"]
-fn ca_enrols_members_after_its_root_was_issued_in_the_future() {
-    for change in [["--patience", "5s"], ["--overlap", "1d"]] {
-        let mut site = sharing_a_clock();
-        set(&site, 0, "+1d");
-        site.world.ok(&[&["ca", "rotate", "--dir", &site.ca.dir], &change[..]].concat());
-        set(&site, 0, "+0");
-
-        site.join(2, &[]);
-        site.wait_all_live();
-    }
-}
-
-#[test]
-#[ignore = "needs root, ip, nft and libfaketime"]
-fn failed_renewal_is_resolved_once_the_clock_is_corrected() {
-    let mut site = Site::new(1);
-    set(&site, 0, "+0");
-    site.join_with(agent(&site, 0), &[]);
-
-    set(&site, 0, "+400d");
-    site.agents[0].wait_for_log("renewal-failed");
-    set(&site, 0, "+0");
-    site.agents[0].wait_for_log("the certificate no longer needs to be renewed");
+    site.agents[0].wait_for_log("the CA's clock is no longer suspected");
+    let [_, log] = site.agents[0].process.output();
+    assert!(!log.contains("new invite"), "{log}");
 }

@@ -10,7 +10,7 @@ mod with_ca;
 
 use ifrit_sim::{
     Options, run, run_command,
-    scenario::{Scenario, generated_name},
+    scenario::{BUNDLED, Scenario, generated_name},
 };
 use std::ops::Range;
 
@@ -50,15 +50,32 @@ fn applications_recover() {
     assert_recovery("recovery-of-clients", 0..2);
 }
 
-/// `SEEDS=0..100` checks other histories.
-#[tokio::test]
-#[ignore = "slow; run by .ci/run"]
-async fn clusters_with_a_ca_recover() {
-    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..8".into());
-    let (start, end) = seeds.split_once("..").expect("SEEDS has the form 0..100");
-    let seeds = start.parse().unwrap()..end.parse().unwrap();
-
-    let results = futures_util::future::join_all(seeds.map(with_ca::check)).await;
-    let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+#[test]
+fn clusters_with_a_ca_recover() {
+    let failures = Vec::from_iter((0..16).filter_map(|seed| with_ca::check(seed).err()));
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// Runs a scenario with the real CA, whose invariants must all hold.
+fn assert_identity(name: &str, seed: u64) {
+    let scenario = Scenario::read(name.as_ref(), None).unwrap();
+    let outcome = run(&scenario, seed, Options::default()).unwrap();
+
+    let command = run_command(name, seed, scenario.settings());
+    assert!(!outcome.not_exercised.contains(&"no-lockout".to_owned()), "{command}");
+    assert!(outcome.passed(), "{command}: {:#?}", outcome.violations);
+}
+
+#[test]
+fn r14_identities_survive_random_histories() {
+    for seed in 0..10 {
+        assert_identity(&generated_name(Some("identity"), seed), seed);
+    }
+}
+
+#[test]
+fn r14_identities_survive_known_incidents() {
+    for (name, _) in BUNDLED.iter().filter(|(_, text)| text.contains("\n[ca]\n")) {
+        assert_identity(name, 1);
+    }
 }

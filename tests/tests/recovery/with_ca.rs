@@ -1,17 +1,16 @@
-//! Real members and a real CA, because the simulator has no model of check-ins.
-//!
-//! Real time is too noisy for the bound of 10 s. The limit is the application's instead: `joined()`
-//! must not give up.
+//! Full and partial stops of a cluster with the real CA, through the API with which users test their services.
 
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use ifrit_core::{Rng, RngSeed};
-use ifrit_tokio::{Client, ca};
-use std::{path::PathBuf, time::Duration};
+use ifrit_driver::Client;
+use ifrit_sim::app::{CaSetup, Network};
+use std::time::Duration;
 
-const ANY: &str = "127.0.0.1:0";
 const EPISODES: usize = 2;
-/// Time after which a condition is assumed never to be met.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time within which the first member is ready after a full stop (docs/OPERATING.md, "Readiness").
+const READY_BOUND: Duration = Duration::from_secs(22);
+/// The bound of the recovery guarantee.
+const RECOVERY_BOUND: Duration = Duration::from_secs(10);
 
 /// The random choices of one history.
 struct Dice(Rng);
@@ -27,73 +26,65 @@ impl Dice {
 }
 
 /// Stops some or all members, and perhaps the CA, and starts some members again. Does so repeatedly.
-pub(crate) async fn check(seed: u64) -> Result<(), String> {
+pub(crate) fn check(seed: u64) -> Result<(), String> {
     let mut dice = Dice::new(seed);
-    let root = tempfile::tempdir().unwrap();
-    let mut server = ca::serve(root.path().join("ca"), ANY).await.unwrap();
-    let mut dirs = (0..).map(|index| root.path().join(format!("member-{index}")));
+    let mut net = Network::with_ca(seed, CaSetup::default());
+    let mut numbers = 0..;
+    let mut enrol = |net: &mut Network| {
+        let client = net.start(1, |builder| builder.start()).remove(0);
+        (client, numbers.next().unwrap())
+    };
 
-    let mut running = Vec::new();
-    for dir in dirs.by_ref().take(dice.pick(&[2, 3, 5])) {
-        running.push(start(&server, dir).await);
-    }
+    let mut running = Vec::from_iter((0..dice.pick(&[2, 3, 5])).map(|_| enrol(&mut net)));
     let mut story = format!("seed {seed}: {} members start", running.len());
-    await_recovery(&running).await.map_err(|error| format!("{story}: {error}"))?;
+    await_recovery(&mut net, &running).map_err(|error| format!("{story}: {error}"))?;
 
     for _ in 0..EPISODES {
         let survivors = dice.pick(&[0, 0, 1]).min(running.len() - 1);
         let is_crash = dice.pick(&[false, true]);
         let stopped = running.split_off(survivors);
         story += &format!("; {} stop (crash: {is_crash})", stopped.len());
-        for (client, _) in &stopped {
-            if is_crash { client.abort().await.unwrap() } else { client.stop().await.unwrap() }
+        for (client, member) in &stopped {
+            if is_crash {
+                net.crash(*member)
+            } else {
+                net.run(async { client.stop().await }).unwrap()
+            }
         }
 
         if dice.pick(&[false, false, true]) {
             story += ", the CA restarts";
-            let addr = server.local_addr();
-            server.stop().await;
-            server = ca::serve(root.path().join("ca"), &addr.to_string()).await.unwrap();
+            net.ca().stop();
+            net.ca().start().unwrap();
         }
 
-        for (_, old_dir) in stopped.into_iter().take(dice.pick(&[1, 1, 2, 3])) {
+        for (_, member) in stopped.into_iter().take(dice.pick(&[1, 1, 2, 3])) {
             let is_replaced = dice.pick(&[false, true]);
             story += if is_replaced { ", one is replaced" } else { ", one restarts" };
-            let dir = if is_replaced { dirs.next().unwrap() } else { old_dir };
-            running.push(start(&server, dir).await);
+            running.push(if is_replaced { enrol(&mut net) } else { (net.restart(member), member) });
         }
-        await_recovery(&running).await.map_err(|error| format!("{story}: {error}"))?;
+        await_recovery(&mut net, &running).map_err(|error| format!("{story}: {error}"))?;
     }
-
-    for (client, _) in running {
-        client.abort().await.unwrap();
-    }
-    server.stop().await;
     Ok(())
 }
 
-async fn start(server: &ca::Server, dir: PathBuf) -> (Client, PathBuf) {
-    let builder = ifrit_tokio::builder().bind(ANY.parse().unwrap()).data_dir(&dir);
-    let builder =
-        if dir.exists() { builder } else { builder.invite(server.invite().await.unwrap()) };
-    (builder.start().await.unwrap(), dir)
-}
+fn await_recovery(net: &mut Network, running: &[(Client, usize)]) -> Result<(), String> {
+    let began = net.now();
+    let joins = try_join_all(running.iter().map(|(client, _)| client.joined()));
+    net.run(joins).map_err(|error| error.to_string())?;
 
-async fn await_recovery(running: &[(Client, PathBuf)]) -> Result<(), String> {
-    let mut ids: Vec<_> = running.iter().map(|(client, _)| client.id()).collect();
-    ids.sort_unstable();
+    let waited = net.now() - began;
+    if waited > READY_BOUND {
+        return Err(format!("the members are ready after {waited:?}"));
+    }
 
-    let recover = async |(client, _): &(Client, PathBuf)| {
-        client.joined().await.map_err(|error| error.to_string())?;
-
-        let ids = ids.clone();
-        let lists_all = client.wait_for(move |view| {
-            view.live() == ids.len() && view.live_members().all(|id| ids.contains(&id))
-        });
-        match tokio::time::timeout(TIMEOUT, lists_all).await {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("{} does not list exactly the running members", client.id())),
+    net.run_for(RECOVERY_BOUND);
+    for (client, member) in running {
+        let peers = net.run(client.peers()).map_err(|error| error.to_string())?;
+        let is_running = |id| running.iter().any(|(other, _)| other.id() == id);
+        if peers.len() + 1 != running.len() || !peers.iter().all(|peer| is_running(peer.id)) {
+            return Err(format!("member {member} does not list exactly the running members"));
         }
-    };
-    join_all(running.iter().map(recover)).await.into_iter().collect()
+    }
+    Ok(())
 }
