@@ -10,7 +10,7 @@ use crate::{
     hosts::{Faults, HUB, Lab, addr},
     machine::{Disk, ifrit_with_clock, shell, succeed},
 };
-use ifrit_driver::store::write_atomic;
+use ifrit_driver::host;
 use serde_json::json;
 use std::{
     collections::BTreeSet,
@@ -52,10 +52,13 @@ enum Incident {
     CaOutageWhileRenewing,
     CaDiskFull,
     InvalidTrustRules,
+    CopiedDirectory,
+    CaClockAhead,
+    OldRoot,
 }
 
 /// Each incident, its alert, and a text that the alert's summary must contain.
-const CASES: [(Incident, &str, &str); 16] = [
+const CASES: [(Incident, &str, &str); 19] = [
     (Incident::Crash, "IfritMemberDown", VICTIM_NAME),
     (Incident::Partition, "IfritPartition", VICTIM_NAME),
     (Incident::LossyHost, "IfritPacketLoss", VICTIM_NAME),
@@ -72,6 +75,9 @@ const CASES: [(Incident, &str, &str); 16] = [
     (Incident::CaOutageWhileRenewing, "IfritRenewalFailing", VICTIM_INSTANCE),
     (Incident::CaDiskFull, "IfritCaDatabaseFailing", "10.77.0.254:8390"),
     (Incident::InvalidTrustRules, "IfritCaTrustFailing", "10.77.0.254:8390"),
+    (Incident::CopiedDirectory, "IfritDuplicateIdentity", "10.77.0.6:8390"),
+    (Incident::CaClockAhead, "IfritCaClockWrong", "clock"),
+    (Incident::OldRoot, "IfritRootExpiring", "10.77.0.254:8390"),
 ];
 
 /// Runs the incidents whose name contains one of the comma-separated texts in `filter`.
@@ -111,8 +117,7 @@ fn report(name: &str, outcome: Result<String, String>) -> bool {
 }
 
 fn stage(incident: Incident, alert: &str, subject: &str) -> Result<String, String> {
-    let needs_renewals = matches!(incident, Incident::DiskFull | Incident::CaOutageWhileRenewing);
-    let mut site = Site::new(needs_renewals);
+    let mut site = Site::new(Some(incident));
     println!("{incident:?}: begins in {}", site.path(""));
 
     let began = Instant::now();
@@ -136,7 +141,7 @@ fn stage(incident: Incident, alert: &str, subject: &str) -> Result<String, Strin
 /// Restarts the CA and each agent in turn, with the gap of a slow deployment.
 fn restart_everything() -> Result<String, String> {
     const GAP: Duration = Duration::from_secs(15);
-    let mut site = Site::new(false);
+    let mut site = Site::new(None);
 
     site.stop_ca();
     site.expect_silence(GAP)?;
@@ -172,7 +177,7 @@ struct Site {
 }
 
 impl Site {
-    fn new(has_short_certificates: bool) -> Self {
+    fn new(incident: Option<Incident>) -> Self {
         let (lab, world) = (Lab::new(AGENTS + 1), World::new());
         let dir = world.path("ca").display().to_string();
         let mut site = Self {
@@ -189,10 +194,15 @@ impl Site {
         site.write("trust.toml", "");
 
         let mut init = vec!["ca", "init", "--dir", &site.ca.dir, "--members", "8"];
-        if has_short_certificates {
+        if matches!(incident, Some(Incident::DiskFull | Incident::CaOutageWhileRenewing)) {
             init.extend(["--lease", "128s", "--cert-lifetime", "40s"]);
         }
-        site.world.ok(&init);
+        site.write("ca-clock", if incident == Some(Incident::OldRoot) { "-3600d" } else { "+0" });
+        let mut command = ifrit_with_clock(&site.world.path("ca-clock"));
+        command.args(init);
+        succeed(command);
+
+        site.write("ca-clock", "+0");
         site.start_ca();
 
         for host in 0..AGENTS {
@@ -213,11 +223,13 @@ impl Site {
     }
 
     fn write(&self, name: &str, text: &str) {
-        write_atomic(&self.world.path(name), text.as_bytes()).expect("failed to write a file");
+        host::system()
+            .write_atomic(&self.world.path(name), text.as_bytes())
+            .expect("failed to write a file");
     }
 
     fn start_ca(&mut self) {
-        let mut serve = ifrit();
+        let mut serve = ifrit_with_clock(&self.world.path("ca-clock"));
         serve.args(["ca", "serve", "--dir", &self.ca.dir, "--trust", &self.path("trust.toml")]);
         serve.args([format!("--listen={HUB}:8300"), format!("--metrics={HUB}:8390")]);
         let serve = self.lab.in_hub(&serve);
@@ -374,6 +386,12 @@ impl Site {
             Incident::CaOutage | Incident::CaOutageWhileRenewing => self.stop_ca(),
             Incident::CaDiskFull => self.ca_disk.set_full(true),
             Incident::InvalidTrustRules => self.write("trust.toml", "[[rule"),
+            Incident::CopiedDirectory => {
+                succeed(shell(&format!("cp -a {} {}", self.path(VICTIM_NAME), self.path("web-5"))));
+                self.agents.push(self.start_agent(AGENTS, &[]));
+            }
+            Incident::CaClockAhead => self.write("ca-clock", "+2h"),
+            Incident::OldRoot => {}
         }
     }
 
@@ -415,6 +433,11 @@ impl Site {
                 self.agents[AGENTS] = self.start_agent(AGENTS, &seeds);
             }
             Incident::WrongClock => self.write("clock", "+0"),
+            Incident::CopiedDirectory => self.stop_agent(AGENTS),
+            Incident::CaClockAhead => self.write("ca-clock", "+0"),
+            Incident::OldRoot => {
+                _ = self.world.ok(&["ca", "rotate", "--dir", &self.ca.dir, "--overlap", "30d"])
+            }
             Incident::Starvation => {}
             Incident::DiskFull => self.victim_disk.set_full(false),
             Incident::FalseAccuser | Incident::MalformedFrames => {

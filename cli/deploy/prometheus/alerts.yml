@@ -75,6 +75,14 @@ groups:
           summary: "The clock of {{ $labels.instance }} is wrong"
           description: "Synchronise it (NTP). The agent recovers by itself."
 
+      - alert: IfritDuplicateIdentity
+        expr: max_over_time(ifrit_problem{kind="duplicate-identity"}[1m])
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Peers refuse the agent on {{ $labels.instance }} as a duplicate"
+          description: "If its machine or directory is a copy, stop it, empty its directory and enrol it anew."
+
       - alert: IfritOverloaded
         expr: max_over_time(ifrit_problem{kind="overloaded"}[1m])
         for: 3m
@@ -122,6 +130,21 @@ groups:
         annotations:
           summary: "The check-ins of {{ $value }} agents with the CA fail"
           description: "Members keep running, but cannot enrol or renew. `ifrit members` shows the error."
+
+      - alert: IfritCaClockWrong
+        expr: count(ifrit_problem{kind="ca-clock-wrong"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The CA's clock differs from that of {{ $value }} agents"
+          description: "Synchronise it (NTP). The CA and the agents recover by themselves."
+
+      - alert: IfritRootExpiring
+        expr: ifrit_ca_root_expiry_timestamp_seconds - time() < 90 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "The root of the CA on {{ $labels.instance }} expires within 90 days, and every certificate with it"
+          description: "Replace it with `ifrit ca rotate --overlap 30d`."
 
       - alert: IfritRenewalFailing
         expr: ifrit_problem{kind="renewal-failed"}

@@ -33,9 +33,15 @@ const PLATFORM_ERRORS: Definition = (
 );
 const REQUESTS: Definition =
     ("ifrit_ca_requests_total", "`path`, `status`", "Enrolments, renewals and check-ins");
+const ROOT_EXPIRY: Definition = (
+    "ifrit_ca_root_expiry_timestamp_seconds",
+    "",
+    "Time at which the network's root expires, in seconds since the Unix epoch",
+);
 
 #[cfg(test)]
-pub(crate) const METRICS: [Definition; 4] = [BUILD_INFO, HEALTHY, PLATFORM_ERRORS, REQUESTS];
+pub(crate) const METRICS: [Definition; 5] =
+    [BUILD_INFO, HEALTHY, PLATFORM_ERRORS, REQUESTS, ROOT_EXPIRY];
 
 /// The sources of the metrics.
 #[derive(Clone)]
@@ -81,13 +87,16 @@ async fn metrics(State(sources): State<Sources>) -> Response {
 
     let mut registry = Registry::default();
     register(&mut registry, BUILD_INFO, build_info);
-    register(&mut registry, HEALTHY, gauge(sources.is_healthy().await.into()));
+    register(&mut registry, HEALTHY, gauge(sources.is_healthy().await));
     register(
         &mut registry,
         PLATFORM_ERRORS,
         gauge(sources.platform_errors.load(Ordering::Relaxed)),
     );
     register(&mut registry, REQUESTS, requests);
+    if let Some(server) = sources.server.upgrade() {
+        register(&mut registry, ROOT_EXPIRY, gauge(server.ca().root().not_after.0 / 1000));
+    }
 
     let mut body = String::new();
     match encode(&mut body, &registry) {
@@ -101,8 +110,8 @@ fn register(registry: &mut Registry, (name, _, help): Definition, metric: impl M
     registry.register(name.trim_end_matches("_total"), help, metric);
 }
 
-fn gauge(value: usize) -> Gauge {
+fn gauge(value: impl TryInto<i64>) -> Gauge {
     let gauge = Gauge::default();
-    gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+    gauge.set(value.try_into().unwrap_or(i64::MAX));
     gauge
 }
