@@ -280,7 +280,7 @@ impl Server {
     }
 
     /// Returns `true` if the database can be read, and has had no fault in the last 30 s. Blocks on
-    /// disk I/O for a few milliseconds.
+    /// disk I/O, and once a minute for as long as it takes to verify the whole file.
     pub fn is_healthy(&self) -> bool {
         self.shared.guarded(|| self.ca().is_healthy()).unwrap_or(false)
     }

@@ -61,10 +61,10 @@ const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
 /// Check-in interval of a member without a valid certificate, which needs the CA to return to service.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
-/// Average delay before a failed request is repeated. With jitter, a problem ends within 30 s of its cause.
+/// Average delay before a failed request is repeated. Up to 200 members, the next attempt follows within 30 s.
 const FAILED_INTERVAL: Duration = Duration::from_secs(15);
 /// The same delay per live member, which applies in a large cluster. It limits the load on a CA
-/// that has just returned to ten check-ins and ten renewals per second.
+/// that has just returned to ten check-ins per second, and as many renewals of long-lived certificates.
 const FAILED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 /// Number of attempts to renew that fit into the lifetime of a short-lived certificate.
 const ATTEMPTS_PER_LIFETIME: u32 = 32;

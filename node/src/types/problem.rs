@@ -73,9 +73,8 @@ pub enum Problem {
     },
     /// A live member misses many of this member's pings. If it is the local member, most peers do.
     ///
-    /// Ends when at most one of the latest pings was missed, which takes less than 30 s with the preset `lan`, or when
-    /// there will be no more pings:
-    /// other members have taken over the monitoring, or no peer is left.
+    /// Ends when the latest pings show no more loss, or when there will be no more pings: other members have taken
+    /// over the monitoring, or no peer is left. With the default parameters, the former takes about 30 s at most.
     Lossy {
         /// The member.
         member: Member,

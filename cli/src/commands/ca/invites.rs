@@ -88,7 +88,7 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
         if !args.grant.grant().ephemeral {
             eprintln!(
                 "hint: if these machines are replaced often, add --ephemeral; otherwise every member remembers each one \
-                 until its certificate expires"
+                 until its lease ends"
             );
         }
     }
