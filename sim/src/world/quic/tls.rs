@@ -1,13 +1,11 @@
-//! Deterministic TLS: a seeded RNG, RFC 6979 signatures, and P-256 key exchange.
+//! Deterministic TLS: a seeded RNG, RFC 6979 signatures, and a stand-in for the key exchange.
 //!
 //! Everything else comes from the provider of rustls, as in production. Never use this on a real
-//! network: anyone who knows the seed can decrypt all traffic.
+//! network: anyone who sees the handshake can decrypt all traffic.
 
 use crate::rng::mix;
 use p256::{
-    NonZeroScalar, ProjectivePoint, PublicKey,
     ecdsa::{DerSignature, SigningKey as P256Key, signature::Signer as _},
-    elliptic_curve::{point::AffineCoordinates, sec1::ToSec1Point},
     pkcs8::DecodePrivateKey,
 };
 #[cfg(all(feature = "rustls-aws-lc-rs", not(feature = "rustls-ring")))]
@@ -86,17 +84,9 @@ impl SecureRandom for Deterministic {
 
 impl SupportedKxGroup for Deterministic {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
-        let mut scalar = [0; 32];
-        fill_random(&mut scalar);
-        // Keep the scalar non-zero and below the group order.
-        scalar[0] &= 0x7f;
-        scalar[31] |= 1;
-
-        let secret = NonZeroScalar::try_from(&scalar[..])
-            .map_err(|_| Error::General("invalid scalar".into()))?;
-        let public =
-            PublicKey::from_secret_scalar(&secret).to_sec1_point(false).as_bytes().to_vec();
-        Ok(Box::new(Exchange { secret, public }))
+        let mut share = [0; KEY_SHARE_LEN];
+        fill_random(&mut share);
+        Ok(Box::new(Exchange(share)))
     }
 
     fn name(&self) -> NamedGroup {
@@ -104,21 +94,25 @@ impl SupportedKxGroup for Deterministic {
     }
 }
 
-/// An in-progress key exchange.
-struct Exchange {
-    secret: NonZeroScalar,
-    public: Vec<u8>,
-}
+/// Length of a key share for P-256, so that handshakes have their real size.
+const KEY_SHARE_LEN: usize = 65;
+
+/// A key exchange whose secret is the XOR of both shares. No simulated attacker reads handshakes, and real
+/// arithmetic would take a third of a run in which members contact the CA.
+struct Exchange([u8; KEY_SHARE_LEN]);
 
 impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
-        let peer = PublicKey::from_sec1_bytes(peer).map_err(|_| PeerMisbehaved::InvalidKeyShare)?;
-        let shared = ProjectivePoint::from(*peer.as_affine()) * *self.secret;
-        Ok(SharedSecret::from(&shared.to_affine().x()[..]))
+        if peer.len() != KEY_SHARE_LEN {
+            return Err(PeerMisbehaved::InvalidKeyShare.into());
+        }
+
+        let secret = self.0.iter().zip(peer).map(|(ours, theirs)| ours ^ theirs);
+        Ok(SharedSecret::from(Vec::from_iter(secret)))
     }
 
     fn pub_key(&self) -> &[u8] {
-        &self.public
+        &self.0
     }
 
     fn group(&self) -> NamedGroup {
