@@ -390,8 +390,11 @@ impl Ca {
                 && now < certificate.not_after
         };
 
-        let interval_min = self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME;
-        Ok(now.since(Wall(last.at_ms)) < interval_min
+        // A member renews by the lifetime of its own certificate, whatever the setting has become since.
+        let issued = Wall(last.at_ms);
+        let lifetime = self.lifetime(&last.grant)?.min(last.not_after()?.since(issued));
+
+        Ok(now.since(issued) < lifetime / RENEWALS_PER_LIFETIME
             && !self.is_postdated(last, now)
             && last.postdated_ms.is_none_or(|start| !self.can_supersede(Wall(start), now))
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))

@@ -344,6 +344,18 @@ fn r14_renewal_never_shortens_expiry() {
 }
 
 #[test]
+fn r14_short_lived_certificate_is_renewed_after_the_lifetime_is_raised() {
+    let (_dir, ca) = temp_ca();
+    ca.set_lifetime(HOUR).expect("write succeeds");
+    let key = generate_key();
+    let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
+
+    ca.set_lifetime(MEMBER_VALIDITY).expect("write succeeds");
+    let renewed = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + HOUR / 2);
+    assert!(!renewed.expect("renewal succeeds").is_duplicate);
+}
+
+#[test]
 fn r14_renewal_keeps_id_and_key() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();

@@ -65,6 +65,8 @@ pub enum CaAction {
         #[serde(with = "value::duration")]
         patience: Duration,
     },
+    /// Sets the lifetime of the certificates that are issued from now on.
+    Lifetime(#[serde(with = "value::duration")] Duration),
     /// Grants and withdraws roles.
     Roles {
         /// The members whose roles change.

@@ -104,6 +104,9 @@ fn describe_ca(action: &CaAction, who: &str) -> String {
             format!("root rotation with an overlap of {}", format_duration(*overlap))
         }
         CaAction::Timing { patience } => format!("patience of {}", format_duration(*patience)),
+        CaAction::Lifetime(lifetime) => {
+            format!("certificate lifetime of {}", format_duration(*lifetime))
+        }
         CaAction::Roles { add, remove, .. } => {
             format!("{who} gains [{}] and loses [{}]", add.join(", "), remove.join(", "))
         }

@@ -71,6 +71,10 @@ impl Drop for Program {
         // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
+
+        if thread::panicking() {
+            self.lines.iter().for_each(|line| eprintln!("example: {line}"));
+        }
     }
 }
 

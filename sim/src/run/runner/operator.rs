@@ -169,6 +169,7 @@ impl Runner<'_> {
             error,
             CaError::Rotating(_)
                 | CaError::ShortOverlap
+                | CaError::ShortLifetime(_)
                 | CaError::RevokedKey
                 | CaError::NoMember(_)
                 | CaError::Authority(_)
@@ -249,6 +250,9 @@ impl Runner<'_> {
             }
             CaAction::Rotate { overlap } => self.rotate(*overlap),
             CaAction::Timing { patience } => self.change_patience(*patience),
+            CaAction::Lifetime(lifetime) => {
+                self.command(|ca, _| ca.set_lifetime(*lifetime)).is_some()
+            }
             CaAction::Cut(selector) => {
                 let members = self.choose_any(selector, occurrence)?;
                 self.ca().cut(&members);

@@ -22,6 +22,7 @@ struct Scale {
     /// The lease and the certificates' lifetime, or `None` for the defaults.
     periods: Option<(u64, u64)>,
     clock_errors: &'static [i64],
+    lifetimes: &'static [i64],
     overlaps: &'static [i64],
     sleeps: &'static [i64],
 }
@@ -30,12 +31,14 @@ struct Scale {
 const FAST: Scale = Scale {
     periods: Some((160, 120)),
     clock_errors: &[4, 30, 300, 2 * HOUR],
+    lifetimes: &[60, 120, DAY],
     overlaps: &[20, 60, 600],
     sleeps: &[1, 60, 600, DAY],
 };
 const DEFAULT: Scale = Scale {
     periods: None,
     clock_errors: &[240, HOUR / 2, 2 * HOUR, 31 * DAY, 300 * DAY, 730 * DAY],
+    lifetimes: &[HOUR, 30 * DAY, 3650 * DAY],
     overlaps: &[60, HOUR, 30 * DAY],
     sleeps: &[1, HOUR, 40 * DAY, 200 * DAY],
 };
@@ -54,12 +57,13 @@ enum Kind {
     MemberRestore,
     Revoke,
     Timing,
+    Lifetime,
     Disk,
     Join,
 }
 
 /// The kinds whose combinations have had the most faults come first.
-const KINDS: [Kind; 14] = [
+const KINDS: [Kind; 15] = [
     Kind::CaClock,
     Kind::Restore,
     Kind::Rotate,
@@ -72,6 +76,7 @@ const KINDS: [Kind; 14] = [
     Kind::MemberRestore,
     Kind::Revoke,
     Kind::Timing,
+    Kind::Lifetime,
     Kind::Disk,
     Kind::Join,
 ];
@@ -150,6 +155,7 @@ struct History<'a> {
     scale: Scale,
     now_ms: u64,
     members: u64,
+    has_restored: bool,
     /// For each fault in progress, the actions that end it.
     endings: Vec<Vec<String>>,
 }
@@ -169,8 +175,14 @@ impl<'a> History<'a> {
         );
         draft.tables.extend(lifetime.map(|lifetime| format!("lifetime = \"{lifetime}s\"\n")));
 
-        let mut history =
-            Self { draft, scale, now_ms: 3_000, members: INITIAL_MEMBERS, endings: Vec::new() };
+        let mut history = Self {
+            draft,
+            scale,
+            now_ms: 3_000,
+            members: INITIAL_MEMBERS,
+            has_restored: false,
+            endings: Vec::new(),
+        };
         history.add_all(&[
             "ca = \"backup\"",
             &format!("disk = {{ backup = {} }}", history.everybody()),
@@ -179,6 +191,8 @@ impl<'a> History<'a> {
     }
 
     fn add(&mut self, action: &str) {
+        self.has_restored |= action == "ca = \"restore\"";
+
         let entry = format_args!("t = \"{}ms\"\noptional = true\ndo = {{ {action} }}", self.now_ms);
         line(&mut self.draft.tables, format_args!("\n[[at]]\n{entry}"));
     }
@@ -267,6 +281,10 @@ impl<'a> History<'a> {
                 let patience = rng.pick(&[2_500, 3_000, 4_000]);
                 self.add(&format!("ca = {{ timing = {{ patience = \"{patience}ms\" }} }}"));
             }
+            Kind::Lifetime => {
+                let lifetime = rng.pick(self.scale.lifetimes);
+                self.add(&format!("ca = {{ lifetime = \"{lifetime}s\" }}"));
+            }
             Kind::Disk => {
                 let free = format!("disk = {{ free = {who} }}");
                 let power_loss = format!("disk = {{ power-loss = {who} }}");
@@ -329,8 +347,8 @@ impl<'a> History<'a> {
     }
 
     fn wait_for_calm(&mut self) {
-        // A restored CA waits for 30 s.
-        self.now_ms += BOUND.as_millis() as u64 + 32_000;
+        let restore_wait_ms = if self.has_restored { 30_000 } else { 0 };
+        self.now_ms += restore_wait_ms + BOUND.as_millis() as u64 + 2_000;
         self.draft.until_s = self.now_ms.div_ceil(1000);
     }
 
