@@ -62,6 +62,8 @@ const FORMAT: u8 = 3;
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 /// Interval between verifications of the open database. Each reads the whole file.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between attempts to open a damaged database. Each reads the whole file, and anybody's request asks for one.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
 /// Least time before the root's end at which the warnings begin. They begin earlier if it shortens certificates.
 const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
 /// Interval between those warnings.
@@ -114,6 +116,8 @@ struct Health {
     /// Whether the current fault has been logged.
     is_logged: bool,
     verified_at: Mono,
+    /// When the last attempt to reopen the database found it damaged, and how.
+    damage: Option<(Mono, String)>,
     /// Earliest time of the next warning about the root's end.
     next_root_warning: Mono,
 }
@@ -320,7 +324,7 @@ impl Ca {
 
         // The file may have been changed by a commit that seemed to fail, by another process or by
         // a restore, so the signer is loaded again too.
-        let reopened = Self::open_on(Arc::clone(&self.host), &self.dir)?;
+        let reopened = self.reopen()?;
         let storage = reopened.storage()?;
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
         *self.uptime() = Uptime::default();
@@ -330,6 +334,22 @@ impl Ca {
             "opened the database again, because its I/O had failed or its file was replaced"
         );
         Ok(current.insert(storage).clone())
+    }
+
+    /// Opens the file again, unless it has just been found damaged.
+    fn reopen(&self) -> Result<Self, CaError> {
+        let now = self.health().now;
+        if let Some((found_at, reason)) = &self.health().damage
+            && now.since(*found_at) < REOPEN_INTERVAL
+        {
+            return Err(CaError::Corrupt { path: self.path.clone(), reason: reason.clone() });
+        }
+
+        let result = Self::open_on(Arc::clone(&self.host), &self.dir);
+        if let Err(CaError::Corrupt { reason, .. }) = &result {
+            self.health().damage = Some((now, reason.clone()));
+        }
+        result
     }
 
     /// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
