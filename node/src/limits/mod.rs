@@ -222,6 +222,11 @@ pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Minimum congestion window. At 40 % packet loss, this floor halves gossip latency.
 pub(crate) const WINDOW_FLOOR: u64 = 16 * 1024;
+/// Bytes by which packets with an overdue acknowledgement may exceed the congestion window. Two packets allow for
+/// one that is still in flight, and keep the link responsive to congestion.
+pub(crate) const ACK_RESERVE: u64 = 2 * 1200;
+/// Number of received packets after which an acknowledgement is overdue (RFC 9000, section 13.2.2).
+pub(crate) const ACK_THRESHOLD: u8 = 2;
 /// QUIC receive window of each stream; all streams of a link use the same value. It is 25 % larger
 /// than [`STREAM_WINDOW_MAX`], because quinn only sends a window update once an eighth of the
 /// window has been freed.

@@ -1,10 +1,13 @@
-//! Congestion control that exempts pings. The controller also tracks the newest acknowledged
-//! packet, which quinn-proto does not otherwise expose.
+//! Congestion control that lets single packets exceed the window. The controller also tracks the newest
+//! acknowledged packet, which quinn-proto does not otherwise expose.
 //!
-//! Before sending any packet, even a 60-byte ping, quinn-proto checks `in_flight + 1200 < window`.
-//! Losses shrink the window to two packets, so a lossy link would block its own pings (44 % of them
-//! at a loss rate of 40 %). The check is therefore disabled for the packet that carries a ping, and
-//! the window has a lower bound.
+//! While it has anything but acknowledgements to send, quinn-proto checks `in_flight + 1200 < window` before each
+//! packet. Two kinds of packet must not wait for that:
+//!
+//! - **Pings.** Losses shrink the window to two packets, so a lossy link would block its own pings (44 % of them at
+//!   a loss rate of 40 %). For the same reason, the window has a lower bound.
+//! - **Acknowledgements.** If both ends fill their windows at once, each withholds the acknowledgement that the
+//!   other needs, and the link stalls until a probe timeout.
 
 use crate::limits::WINDOW_FLOOR;
 use quinn_proto::{
@@ -15,37 +18,37 @@ use std::{
     any::Any,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Instant,
 };
 
-/// Factory for congestion controllers that pings can bypass.
+/// Factory for congestion controllers that have a [`Bypass`].
 #[derive(Debug, Default)]
 pub(super) struct BypassFactory(Arc<CubicConfig>);
 
 impl ControllerFactory for BypassFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         let inner = Box::new(Cubic::new(self.0.clone(), now, current_mtu));
-        Box::new(BypassController { inner, bypass: PingBypass::default(), acked: None })
+        Box::new(BypassController { inner, bypass: Bypass::default(), acked: None })
     }
 }
 
-/// Switch that disables the congestion window check for one connection.
+/// The number of bytes by which one connection may currently exceed its congestion window.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PingBypass(Arc<AtomicBool>);
+pub(super) struct Bypass(Arc<AtomicU64>);
 
-impl PingBypass {
-    /// Returns the bypass switch of `connection`'s controller.
+impl Bypass {
+    /// Returns the bypass of `connection`'s controller.
     pub(super) fn of(connection: &Connection) -> Option<Self> {
         Some(BypassController::of(connection)?.bypass)
     }
 
-    /// Runs `send` with the congestion window check disabled.
-    pub(super) fn open<R>(&self, send: impl FnOnce() -> R) -> R {
-        self.0.store(true, Ordering::Relaxed);
+    /// Runs `send` with a congestion window that is `excess` bytes larger.
+    pub(super) fn open<R>(&self, excess: u64, send: impl FnOnce() -> R) -> R {
+        self.0.store(excess, Ordering::Relaxed);
         let result = send();
-        self.0.store(false, Ordering::Relaxed);
+        self.0.store(0, Ordering::Relaxed);
         result
     }
 }
@@ -57,7 +60,7 @@ pub(super) fn last_acked(connection: &Connection) -> Option<Instant> {
 
 struct BypassController {
     inner: Box<dyn Controller>,
-    bypass: PingBypass,
+    bypass: Bypass,
     /// Send time of the newest acknowledged packet.
     acked: Option<Instant>,
 }
@@ -111,10 +114,8 @@ impl Controller for BypassController {
     }
 
     fn window(&self) -> u64 {
-        if self.bypass.0.load(Ordering::Relaxed) {
-            return u64::MAX;
-        }
-        self.inner.window().max(WINDOW_FLOOR)
+        let excess = self.bypass.0.load(Ordering::Relaxed);
+        self.inner.window().max(WINDOW_FLOOR).saturating_add(excess)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

@@ -1,7 +1,7 @@
 //! A single link: a QUIC connection and its state.
 
 use super::{
-    congestion::{PingBypass, last_acked},
+    congestion::{Bypass, last_acked},
     event::{CloseReason, DialToken},
     lane::{FramingError, LaneIn, LaneOut, lane_of, read},
     send_queue::SendQueue,
@@ -79,6 +79,8 @@ pub(super) struct Link {
     /// Time at which the last ping was sent. Cleared once it is acknowledged.
     pinged: Option<Instant>,
     last_received: Instant,
+    /// Number of packets received since the last one was sent.
+    unanswered: u8,
     /// Whether something has arrived in this turn that is normally not followed by data in either
     /// direction: a ping, a pong, or a change of values.
     needs_prompt_ack: bool,
@@ -116,6 +118,7 @@ impl Link {
             checked: started,
             pinged: None,
             last_received: started,
+            unanswered: 0,
             needs_prompt_ack: false,
             pings: TokenBucket::default(),
             migrations: TokenBucket::default(),
@@ -247,6 +250,7 @@ impl Link {
         }
 
         self.last_received = now;
+        self.unanswered = self.unanswered.saturating_add(1);
         self.conn.handle_event(event);
 
         // Only an authentic packet moves the link, so others cannot use up the limit.
@@ -318,19 +322,29 @@ impl Link {
     pub(super) fn transmit(&mut self, now: Instant, buf: &mut Vec<u8>) -> Option<Transmit> {
         #[cfg(test)]
         assert!(!std::mem::take(&mut self.panic_next), "injected panic");
-        self.conn.poll_transmit(now, BATCH_SEGMENTS, buf)
+
+        let mut batch = self.conn.poll_transmit(now, BATCH_SEGMENTS, buf);
+        if batch.is_none() && self.unanswered >= ACK_THRESHOLD {
+            let bypass = Bypass::of(&self.conn)?;
+            batch = bypass.open(ACK_RESERVE, || self.conn.poll_transmit(now, 1, buf));
+        }
+
+        if batch.is_some() {
+            self.unanswered = 0;
+        }
+        batch
     }
 
     /// Sends a ping or pong regardless of congestion control.
     pub(super) fn ping(&mut self, now: Instant, bytes: &[u8], buf: &mut Vec<u8>) -> PingOutcome {
         let sent_before = self.conn.stats().frame_tx.datagram;
-        let Some(bypass) = PingBypass::of(&self.conn) else { return PingOutcome::default() };
+        let Some(bypass) = Bypass::of(&self.conn) else { return PingOutcome::default() };
         if self.conn.datagrams().send(Bytes::copy_from_slice(bytes), true).is_err() {
             return PingOutcome::default();
         }
 
         self.pinged = Some(now);
-        let packet = bypass.open(|| self.conn.poll_transmit(now, 1, buf));
+        let packet = bypass.open(u64::MAX, || self.conn.poll_transmit(now, 1, buf));
         let is_sent = self.conn.stats().frame_tx.datagram > sent_before;
         PingOutcome { packet, is_sent }
     }

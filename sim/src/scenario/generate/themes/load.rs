@@ -81,6 +81,7 @@ fn load(rng: &mut ScenarioRng, members: u64) -> String {
         0 => (vec![1], vec![0]),
         1 => (others(1), vec![1]),
         2 => (vec![0], others(0)),
+        3 => (vec![0, 1], vec![0, 1]),
         _ => (vec![0], vec![1]),
     };
     let pairs = (from.len() * to.len()) as u64;
