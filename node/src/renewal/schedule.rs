@@ -244,7 +244,11 @@ impl CaSchedule {
     /// Returns `true` if the certificate is not valid yet. Only a renewal shows whether the CA's clock
     /// was ahead, or the local one is behind.
     fn is_postdated(&self, now: Wall) -> bool {
-        self.identity.certificate.not_before > now + self.identity.root.params.max_clock_skew()
+        self.identity.certificate.not_before > now + self.max_clock_skew()
+    }
+
+    fn max_clock_skew(&self) -> Duration {
+        self.identity.root.params.max_clock_skew()
     }
 
     /// Returns `true` if the certificate should be renewed now, unless an attempt has just failed.
@@ -420,8 +424,8 @@ impl CaSchedule {
     pub(crate) fn on_renewed(&mut self, now: Now, certificate: &Certificate) -> bool {
         let was_early = std::mem::take(&mut self.role_change.needs_renewal);
 
-        let max_clock_skew = self.identity.root.params.max_clock_skew();
-        let is_newer = certificate.replaces(&self.identity.certificate, now.wall, max_clock_skew);
+        let is_newer =
+            certificate.replaces(&self.identity.certificate, now.wall, self.max_clock_skew());
         if is_newer {
             return true;
         }
@@ -458,9 +462,10 @@ impl CaSchedule {
     pub(crate) fn on_renewal_failed(&mut self, now: Now, reason: &str) {
         ifrit_core::mark!(RenewalRetried);
 
-        // A short-lived certificate needs several attempts before it expires.
+        // A short-lived certificate needs several attempts before it expires. Its lifetime is unknown while the
+        // rotation that shortens it is dated in the future.
         let mut interval = failed_interval(self.live);
-        if !self.is_invalid(now.wall) {
+        if !self.is_invalid(now.wall) && self.lifetime_start() <= now.wall + self.max_clock_skew() {
             interval =
                 interval.min(self.lifetime() / ATTEMPTS_PER_LIFETIME).max(CHECK_INTERVAL_MIN);
         }

@@ -158,6 +158,19 @@ fn r14_certificate_is_renewed_at_once_after_a_rotation_that_is_dated_in_the_futu
 }
 
 #[test]
+fn r14_retries_are_steady_after_a_rotation_that_is_dated_past_the_certificate() {
+    let ca = authority();
+    let identity = identity(&ca, DAY);
+    let der = identity.certificate.der().to_vec();
+    let next = successor(&ca, ROTATED, DAY);
+    let mut schedule = schedule_for(identity, 1);
+    schedule.update_identity(next.root(), &Certificate::parse(&der, next.root()).unwrap());
+
+    let attempts = failed_renewals(schedule, Duration::ZERO, Duration::from_secs(60));
+    assert!(attempts.len() <= 10, "{} attempts in a minute", attempts.len());
+}
+
+#[test]
 fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
     let overlap = DAY * 7;
     let due: Vec<_> = (0..20)
