@@ -22,6 +22,9 @@ const VOTERS_MIN: usize = 3;
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between votes while the local clock is found wrong, so that the problem ends soon after its cause.
 const WRONG_VOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for which a vote's verdict stands. A member that has lost its voters cannot learn that their clocks were
+/// the wrong ones, so the verdict must expire. This allows for one inconclusive vote.
+const VERDICT_LIFETIME: Duration = Duration::from_secs(25);
 /// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
 /// respond, or there are too few voters.
 const ATTEMPTS: u8 = 3;
@@ -45,8 +48,8 @@ pub(crate) struct ClockCheck {
     has_jumped: bool,
     /// Earliest time at which a peer can trigger another vote.
     next: Mono,
-    /// Whether the application has been notified that the local clock is wrong.
-    is_reported: bool,
+    /// Time until which the local clock counts as wrong. The application has been notified.
+    wrong_until: Option<Mono>,
 }
 
 /// The result of a vote.
@@ -73,12 +76,12 @@ impl ClockCheck {
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
-        self.until
+        self.until.or(self.wrong_until)
     }
 
-    /// Returns `true` if the last conclusive vote found the local clock to be wrong.
+    /// Returns `true` if a recent vote has found the local clock to be wrong, and no later one has cleared it.
     pub(crate) fn is_wrong(&self) -> bool {
-        self.is_reported
+        self.wrong_until.is_some()
     }
 
     /// Records a jump of the local clock. The caller must then start a vote.
@@ -140,9 +143,12 @@ impl ClockCheck {
         }
     }
 
-    /// Ends a vote that is complete or has timed out.
+    /// Ends a vote that is complete or has timed out. Between votes, ends a verdict that has expired.
     pub(crate) fn poll(&mut self, max_clock_skew: Duration, now: Mono) -> Option<ClockStep> {
-        let until = self.until?;
+        let Some(until) = self.until else {
+            self.wrong_until.take_if(|until| *until <= now);
+            return None;
+        };
         let is_complete =
             self.pending.is_empty() && (self.has_enough_voters || self.attempts >= ATTEMPTS);
         if now < until && !is_complete {
@@ -160,12 +166,12 @@ impl ClockCheck {
         let ahead =
             if has_quorum { majority_offset(&mut self.offsets, max_clock_skew) } else { None };
         let is_wrong = ahead.is_some();
-        let report = if self.is_reported { None } else { ahead };
+        let report = if self.is_wrong() { None } else { ahead };
         if has_quorum {
-            self.is_reported = is_wrong;
+            self.wrong_until = is_wrong.then(|| now + VERDICT_LIFETIME);
         }
 
-        self.next = now + if self.is_reported { WRONG_VOTE_INTERVAL } else { VOTE_INTERVAL };
+        self.next = now + if self.is_wrong() { WRONG_VOTE_INTERVAL } else { VOTE_INTERVAL };
 
         let renew = self.has_jumped && !is_wrong;
         self.has_jumped = false;

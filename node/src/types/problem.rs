@@ -331,7 +331,7 @@ impl ProblemKind {
     /// Describes the end of the problem. If it concerns a member, the text follows that member's name.
     pub(super) fn resolution(self) -> &'static str {
         match self {
-            Self::ClockWrong => "this machine's clock agrees with its peers again",
+            Self::ClockWrong => "the peers no longer report this machine's clock as wrong",
             Self::DuplicateIdentity => "peers no longer refuse this member as a duplicate",
             Self::CaClockWrong => "the CA's clock is no longer suspected",
             Self::SendFailed => "datagrams no longer fail to be sent",
