@@ -7,7 +7,7 @@
 //! autoscaler are removed quickly. CA downtime does not count against a member.
 //!
 //! A member notifies the CA when it leaves. Otherwise, new members would wait for it and count it
-//! when computing the majority that must respond (R16).
+//! when computing the majority that must respond (R9).
 
 use super::{
     database::{CHECK_INS, Ca},

@@ -68,7 +68,7 @@ pub fn invite_id(invite: &Invite) -> String {
 impl Ca {
     /// Creates an invite for up to `uses` members that is valid until `now + expires`. It includes
     /// the addresses of recently active members, up to the number of contacts that confirm a join
-    /// (R16).
+    /// (R9).
     ///
     /// # Errors
     /// Returns [`CaError::TooManyInvites`] or a database error. The database is left unchanged.

@@ -192,7 +192,7 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Renews a member's certificate, keeping its ID, key and grant (R14).
+    /// Renews a member's certificate, keeping its ID, key and grant (R18).
     ///
     /// # Errors
     /// Returns [`Refusal::NotRenewable`] unless `csr` proves possession of the key, and the
@@ -437,7 +437,7 @@ impl Ca {
         let root = authority.root();
 
         // A renewed certificate never expires before the old one. Otherwise, its owner could
-        // control which peers see it expire first (R14).
+        // control which peers see it expire first (R18).
         let last = last_issued(write, key)?;
         let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
         let last_expiry = match &last {
@@ -452,7 +452,7 @@ impl Ca {
         remove_withdrawn(&write.open_table(REVOKED)?, &id, &mut grant)?;
 
         // New roles must supersede the old ones, even within the same second. Peers prefer the
-        // certificate with the later start time (R14).
+        // certificate with the later start time (R18).
         let mut not_before = backdated(now, root.params.max_clock_skew_s);
         let previous = last_der.and_then(|der| Certificate::parse(&der, root).ok());
         if let Some(previous) = previous.as_ref().filter(|previous| previous.grant() != grant) {

@@ -1,4 +1,4 @@
-//! Decides whether the cluster has stopped, so that a member may start it again (R16).
+//! Decides whether the cluster has stopped, so that a member may start it again (R9).
 //!
 //! The deadlines of check-ins are too distant for that: up to two hours in a large cluster. The CA
 //! concludes that no joined member is left if none of them answers a probe, and either

@@ -1,4 +1,4 @@
-//! Revocation records, and the signed revocation lists that are distributed to members (R14).
+//! Revocation records, and the signed revocation lists that are distributed to members (R18).
 
 use super::{
     bindings::rule_of,

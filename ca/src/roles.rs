@@ -1,4 +1,4 @@
-//! Changes to a member's roles. Revocation lists announce them (R14).
+//! Changes to a member's roles. Revocation lists announce them (R18).
 
 use super::{
     database::{Ca, ISSUED, OPERATOR, REVOKED, log},
@@ -125,7 +125,7 @@ impl Ca {
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
         drop(revoked);
 
-        // A withdrawn role is valid again only if it is marked as regranted (R14). All roles added
+        // A withdrawn role is valid again only if it is marked as regranted (R18). All roles added
         // to a workload are marked, because its other roles come from its rule, which may change.
         // So are those added after a restore, which may have lost their withdrawal.
         let marks_all = grant.scope.is_some() || above > 0 || is_recovering(write)?;

@@ -63,7 +63,7 @@ pub(super) struct CertificateRecord {
     /// What the member's next certificate grants. A role change precedes that certificate.
     pub(super) grant: Grant,
     /// Start of an earlier certificate that was issued while the clock was ahead, if no certificate with
-    /// a later start has followed. Once that is valid, it supersedes this one (R14).
+    /// a later start has followed. Once that is valid, it supersedes this one (R18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) postdated_ms: Option<u64>,
     der: String,

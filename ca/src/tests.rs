@@ -226,7 +226,7 @@ fn partial_key_from_interrupted_enrolment_is_regenerated() {
 }
 
 #[test]
-fn r14_revoked_member_gets_revocations_but_cannot_renew() {
+fn r18_revoked_member_gets_revocations_but_cannot_renew() {
     let host = TestCa::start();
     let ca = host.server.ca();
     let identity =
@@ -261,7 +261,7 @@ fn r14_revoked_member_gets_revocations_but_cannot_renew() {
 }
 
 #[test]
-fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
+fn r18_renewal_and_enrolment_work_with_former_root_pinned() {
     let host = TestCa::start();
     let ca = host.server.ca();
     let old_invite = host.invite(3);
@@ -327,7 +327,7 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
 }
 
 #[test]
-fn r14_rotated_foreign_ca_is_not_accepted_as_successor() {
+fn r18_rotated_foreign_ca_is_not_accepted_as_successor() {
     let host = TestCa::start();
     let impostor = TestCa::start();
     let identity =

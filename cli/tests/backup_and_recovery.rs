@@ -112,7 +112,7 @@ fn member_is_restored_from_backup() {
 }
 
 #[test]
-fn r14_expired_or_damaged_member_enrols_again() {
+fn r18_expired_or_damaged_member_enrols_again() {
     let title = "Enrol an expired or damaged member again";
     let (mut site, member) = Site::new(Ca::with_short_certificates);
     site.ca.stop();
@@ -136,7 +136,7 @@ fn r14_expired_or_damaged_member_enrols_again() {
 }
 
 #[test]
-fn r14_revoked_member_stops_and_returns_only_as_a_new_member() {
+fn r18_revoked_member_stops_and_returns_only_as_a_new_member() {
     let (site, mut member) = Site::new(Ca::init);
     site.run("Revoke a member", &[("ID", &member.id)]);
     member.process.expect_failure(2, &["revoked"]);
@@ -149,7 +149,7 @@ fn r14_revoked_member_stops_and_returns_only_as_a_new_member() {
 }
 
 #[test]
-fn r14_offline_member_learns_of_its_revocation_without_the_ca() {
+fn r18_offline_member_learns_of_its_revocation_without_the_ca() {
     let (mut site, member) = Site::new(Ca::init);
     site.ca.stop();
     let id = stop(member);
@@ -173,7 +173,7 @@ fn stolen_invite_is_withdrawn() {
 }
 
 #[test]
-fn r14_agent_renews_at_a_ca_that_has_moved() {
+fn r18_agent_renews_at_a_ca_that_has_moved() {
     let (mut site, member) = Site::new(Ca::with_short_certificates);
     site.ca.stop();
     site.ca.port = free_port();
@@ -187,7 +187,7 @@ fn r14_agent_renews_at_a_ca_that_has_moved() {
 }
 
 #[test]
-fn r14_restored_ca_renews_later_members_and_readmits_nobody() {
+fn r18_restored_ca_renews_later_members_and_readmits_nobody() {
     let (mut site, member) = Site::new(Ca::init);
     site.ca.stop();
     site.run("Back up the CA", &[]);
@@ -209,7 +209,7 @@ fn r14_restored_ca_renews_later_members_and_readmits_nobody() {
 }
 
 #[test]
-fn r14_lost_revocation_is_repeated() {
+fn r18_lost_revocation_is_repeated() {
     let (mut site, _member) = Site::new(Ca::init);
     site.ca.stop();
     site.run("Back up the CA", &[]);
@@ -223,7 +223,7 @@ fn r14_lost_revocation_is_repeated() {
 }
 
 #[test]
-fn r14_timing_changes_and_key_is_replaced_while_a_member_is_offline() {
+fn r18_timing_changes_and_key_is_replaced_while_a_member_is_offline() {
     let (site, member) = Site::new(Ca::init);
     let id = stop(member);
     site.run("Change the patience or the preset", &[]);

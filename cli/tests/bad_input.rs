@@ -183,7 +183,7 @@ fn truncated_state_file_is_ignored() {
     let [_, log] = restarted.process.output();
     assert!(log.contains("epoch") && log.contains("WARN"), "{log}");
     restarted.wait_for_live(&world, 1);
-    assert!(restarted.epoch_of(&world, &restarted.id) > epoch, "epochs must never be reused (R15)");
+    assert!(restarted.epoch_of(&world, &restarted.id) > epoch, "epochs must never be reused (R19)");
 }
 
 #[test]

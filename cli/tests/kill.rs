@@ -62,7 +62,7 @@ fn start_and_kill(world: &World, name: &str, args: &[&str], rng: &mut Rng) -> Ag
 }
 
 #[test]
-fn r15_killed_agent_restarts_with_same_id_and_new_epoch() {
+fn r19_killed_agent_restarts_with_same_id_and_new_epoch() {
     let (world, mut rng, kills) = (World::new(), seeded_rng("run"), env_or("KILLS", 12));
     let ca = Ca::init(&world, "ca");
     for name in ["a", "b", "victim"] {

@@ -21,7 +21,7 @@ fn start_agents(world: &World, ca: &Ca, names: &[&str]) -> Vec<Agent> {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r14_revocation_spreads_from_one_agent_to_all() {
+fn r18_revocation_spreads_from_one_agent_to_all() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);
     let mut agents = start_agents(&world, &ca, &["a", "b", "c"]);
@@ -82,7 +82,7 @@ fn r14_revocation_spreads_from_one_agent_to_all() {
 }
 
 #[test]
-fn r14_revocations_can_be_imported_from_file() {
+fn r18_revocations_can_be_imported_from_file() {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca").serve(&world);
     let agents = start_agents(&world, &ca, &["a", "b", "c"]);
@@ -147,7 +147,7 @@ fn revoke_warns_if_invite_is_still_valid() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r14_agents_fetch_revocations_from_ca() {
+fn r18_agents_fetch_revocations_from_ca() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);
     let agents = start_agents(&world, &ca, &["a", "b"]);
@@ -169,7 +169,7 @@ fn serials(world: &World, ca: &Ca, id: &str) -> Vec<u64> {
 }
 
 #[test]
-fn r14_agents_renew_their_certificates() {
+fn r18_agents_renew_their_certificates() {
     let world = World::new();
     let mut ca = Ca::with_short_certificates(&world, "ca").serve(&world);
     let agents = start_agents(&world, &ca, &["a", "b"]);

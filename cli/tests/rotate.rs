@@ -16,7 +16,7 @@ fn pending_renewals(world: &World, ca: &Ca) -> usize {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r14_root_can_be_rotated_without_downtime() {
+fn r18_root_can_be_rotated_without_downtime() {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca").serve(&world);
     let invite = ca.invite(&world, &["--uses", "9"]);
@@ -118,7 +118,7 @@ fn r14_root_can_be_rotated_without_downtime() {
 }
 
 #[test]
-fn r14_open_network_cannot_be_rotated() {
+fn r18_open_network_cannot_be_rotated() {
     let world = World::new();
     let dir = world.path("net");
     let dir = dir.to_str().unwrap();

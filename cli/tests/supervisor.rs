@@ -1,4 +1,4 @@
-//! Tests of the supervisor: peers learn immediately how an agent exited (R25), and scripts see a
+//! Tests of the supervisor: peers learn immediately how an agent exited (R21), and scripts see a
 //! single process.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
@@ -54,7 +54,7 @@ fn assert_down_with_cause(world: &World, observer: &Agent, id: &str, cause: &str
 }
 
 #[test]
-fn r25_supervisor_reports_cause_and_forwards_exit_code() {
+fn r21_supervisor_reports_cause_and_forwards_exit_code() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     for name in ["a", "b", "victim"] {

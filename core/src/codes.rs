@@ -18,11 +18,11 @@ pub(crate) const BODY_APPLICATION: u8 = 5;
 
 /// Domain of [a member's values](crate::Command::SetValues).
 pub const BODY_VALUES: u8 = 6;
-/// Domain of a probe, which is not signed (R27).
+/// Domain of a probe, which is not signed (R10).
 pub const BODY_PROBE: u8 = 7;
 /// Domain of the answer to a probe.
 pub const BODY_ANSWER: u8 = 8;
-/// Domain of the signature from which a member reseeds its generator. It is never sent (R27).
+/// Domain of the signature from which a member reseeds its generator. It is never sent (R10).
 pub const BODY_RESEED: u8 = 9;
 
 /// Frame tag (the first byte) of the hello, which is the first frame on a link.

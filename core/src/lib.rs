@@ -76,7 +76,7 @@
 //! | [`Input::DialFailed`] | tries the next address at once, and tells senders the reason |
 //! | [`Input::PeerAlive`] | saves the pongs, if the transport has acknowledgements of its own |
 //! | [`Input::NeedLink`] | opens and keeps a link for traffic that does not pass through the core |
-//! | [`Input::RunQueueDelay`] | notices an overloaded host earlier, so that the member waits longer for its peers (R34) |
+//! | [`Input::RunQueueDelay`] | notices an overloaded host earlier, so that the member waits longer for its peers (R25) |
 //! | [`Config::has_packets`] | runs without UDP. A member is then dialled in order to be probed, so a slow handshake can look like a crash |
 //! | a second UDP socket for [probes](params::NetworkParams::is_probe) | keeps probes to dead hosts, which wait for ARP at about 25 kB per host, from filling the send buffer |
 //! | a limit on each link's pings | bounds the pongs that a peer can provoke; ours is 64 per second |

@@ -34,7 +34,7 @@ pub const REVOKED_MAX: usize = 1024;
 pub const LISTS_ADVERTISED_MAX: usize = 1024;
 
 /// Time for which the link to a revoked member stays open, in multiples of Δ, so that the list that
-/// revokes it arrives despite packet loss (R14).
+/// revokes it arrives despite packet loss (R18).
 pub(crate) const CLOSING_DELTAS: u32 = 2;
 
 /// Maximum number of links to revoked members that are kept open at a time. Other revoked members
@@ -57,12 +57,12 @@ pub const ANNOUNCE_MAX: usize = 256;
 /// of all members are skippable, one push in 65,000 finds none and falls back to random members.
 pub(crate) const RING_SEARCH_MAX: usize = 16;
 /// Size from which a burst of new members counts as bulk: announcements are batched for longer
-/// (R7), and new ring neighbours are dialled only after the burst ends (R16).
+/// (R7), and new ring neighbours are dialled only after the burst ends (R9).
 pub(crate) const BULK: usize = 16;
 /// Maximum number of requests in a `Want` frame.
 pub const WANT_MAX: usize = 256;
 /// Number of notes in excess of one per [`FLOOD_NOTE_EVERY`] at which a member is reported for a
-/// note flood (R12). This is about two rebuttals on each ring of a default network.
+/// note flood (R24). This is about two rebuttals on each ring of a default network.
 pub(crate) const FLOOD_NOTES: u64 = 64;
 /// Sustained note interval allowed by [`FLOOD_NOTES`]. One note per 10 s adds about a tenth to each
 /// member's idle traffic.
@@ -100,195 +100,195 @@ pub const INBOX_BYTES_MAX: usize = 256 * 1024;
 /// Number of (payload, signature) pairs cached as invalid. If an evicted pair is received again,
 /// the link is charged for another verification.
 pub(crate) const FAILED_MEMORY: usize = 1024;
-/// Maximum number of recent dials in progress at which further links to ring neighbours wait (R5). The
+/// Maximum number of recent dials in progress at which further links to ring neighbours wait (R1). The
 /// neighbours change with each new member while a network starts, so more would mostly be wasted.
 pub(crate) const MAINTENANCE_DIALS_MAX: usize = 4;
-/// Time for the accusation backoff to decay from its maximum to zero (R5). On a machine that stalls
+/// Time for the accusation backoff to decay from its maximum to zero (R1). On a machine that stalls
 /// constantly, this allows about one false accusation per minute.
 pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
-/// Number of other members (witnesses) that a monitor pings before making an accusation (R5). If
+/// Number of other members (witnesses) that a monitor pings before making an accusation (R1). If
 /// half of all members pause, nine in ten monitors find [`WITNESSES_SILENT`] witnesses
 /// unresponsive; if 1 % crash, one in 700 does.
 pub(crate) const WITNESSES: usize = 6;
-/// Number of other unresponsive monitored members that indicates a common cause (R5).
+/// Number of other unresponsive monitored members that indicates a common cause (R1).
 pub(crate) const WITNESSES_SILENT: usize = 2;
-/// The round of a monitor's volley in which it pings the witnesses (R5). At 20 % packet loss in each direction,
+/// The round of a monitor's volley in which it pings the witnesses (R1). At 20 % packet loss in each direction,
 /// one volley in a thousand gets that far.
 pub(crate) const WITNESS_ROUND: usize = VOLLEY / 2;
-/// Suspicion threshold that indicates a common cause (R5): one in this many non-skippable members is
+/// Suspicion threshold that indicates a common cause (R1): one in this many non-skippable members is
 /// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
 /// below it.
 pub(crate) const SUSPECTS_SHARE: usize = 32;
-/// Number of round-trip samples needed to report a member as too distant for the preset (R5). A
+/// Number of round-trip samples needed to report a member as too distant for the preset (R1). A
 /// single slow sample may be a stall.
 pub(crate) const DISTANT_SAMPLES: u64 = 3;
-/// Number of rounds of probes in each of a test's two volleys (R28). At 20 % packet loss in each
+/// Number of rounds of probes in each of a test's two volleys (R11). At 20 % packet loss in each
 /// direction, all of them go unanswered less than once in a million times. It is fixed, so that no
 /// peer can lower it.
 pub const VOLLEY: usize = 14;
 
-/// Maximum number of tests started per second (R28). Their answers take about 40 % of a core to
+/// Maximum number of tests started per second (R11). Their answers take about 40 % of a core to
 /// verify.
 pub(crate) const TESTS_PER_SECOND: u64 = 5_000;
 
-/// Maximum number of probes answered with one signature (R27). A signature then adds about as much
+/// Maximum number of probes answered with one signature (R10). A signature then adds about as much
 /// to each answer as the system call that sends it.
 pub(crate) const ANSWER_BATCH_MAX: usize = 64;
 
-/// Minimum interval between signatures for batches that are not full (R27): 4 % of a core.
+/// Minimum interval between signatures for batches that are not full (R10): 4 % of a core.
 pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 
-/// Interval at which the generator of nonces is reseeded (R27): the time for which a copy of a recording predicts
+/// Interval at which the generator of nonces is reseeded (R10): the time for which a copy of a recording predicts
 /// them. Each reseed costs one signature.
 pub(crate) const RESEED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Age up to which a run that began after the observer's is listed without a test (R30).
+/// Age up to which a run that began after the observer's is listed without a test (R13).
 pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 
-/// Number of consecutive answers with which a member returns in the same run (R31). At 80 % packet
+/// Number of consecutive answers with which a member returns in the same run (R14). At 80 % packet
 /// loss, this happens in one test in 400,000.
 pub(crate) const RETURN_STREAK: u8 = 5;
 
-/// Number of answers in one test with which a member returns even without a streak (R31). At 20 %
+/// Number of answers in one test with which a member returns even without a streak (R14). At 20 %
 /// packet loss in each direction, 30 % of tests with 28 rounds have no streak, but 99 % have this
 /// many answers. At 80 % in each direction, fewer than one in 10⁹ do.
 pub(crate) const RETURN_ANSWERS: u32 = 12;
 
-/// Interval between the retests of an unlisted member that is not skippable (R30). Each is one probe per
+/// Interval between the retests of an unlisted member that is not skippable (R13). Each is one probe per
 /// route, about 100 B/s in all.
 pub(crate) const RETEST_DELAY: Duration = Duration::from_secs(5);
 
-/// Interval between the direct probes of a listed member that only a relay reaches (R37). A host that only
+/// Interval between the direct probes of a listed member that only a relay reaches (R17). A host that only
 /// connects outwards gets them from every other member, so they are rare: 3.4 kB/s among 1,000.
 pub(crate) const DIRECT_RETEST_DELAY: Duration = Duration::from_secs(60);
 
-/// Number of ping periods between an observer's audits (R35). They then add a ninth to its idle traffic.
+/// Number of ping periods between an observer's audits (R15). They then add a ninth to its idle traffic.
 pub(crate) const AUDIT_PING_PERIODS: u32 = 23;
-/// Factor by which a transport without packets audits less often (R35). Each audit costs it a handshake.
+/// Factor by which a transport without packets audits less often (R15). Each audit costs it a handshake.
 pub(crate) const AUDIT_DIAL_FACTOR: u32 = 10;
-/// Maximum number of checks that alarms cause per audit period, once each member has had one (R36).
+/// Maximum number of checks that alarms cause per audit period, once each member has had one (R16).
 /// Naming everybody in false alarms then costs an observer 25 probes per second on a LAN.
 pub(crate) const ALARM_CHECKS_PER_PERIOD: u32 = 250;
-/// Maximum number of members in one alarm frame (R36).
+/// Maximum number of members in one alarm frame (R16).
 pub const ALARM_MAX: usize = 256;
 
-/// Maximum number of relays in a search (R37): eight in each round of a volley.
+/// Maximum number of relays in a search (R17): eight in each round of a volley.
 pub(crate) const SEARCH_RELAYS_MAX: usize = 8 * VOLLEY;
-/// Maximum number of searches that an observer runs at a time (R37). Together they send up to 190 kB/s.
+/// Maximum number of searches that an observer runs at a time (R17). Together they send up to 190 kB/s.
 pub(crate) const SEARCHES_MAX: usize = 8;
-/// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R37):
+/// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R17):
 /// a volley of all that observer's searches.
 pub const RELAYED_BURST: usize = VOLLEY * SEARCHES_MAX + 16;
-/// Number of probes per second that a relay forwards for one observer (R37): about twice what its searches send.
+/// Number of probes per second that a relay forwards for one observer (R17): about twice what its searches send.
 pub(crate) const RELAYED_PER_SECOND: u64 = 100;
 
-/// Time after a member's return during which going down again is reported as flapping (R31).
+/// Time after a member's return during which going down again is reported as flapping (R14).
 pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);
 
-/// Initial backoff between the rounds of dials that maintain a link (R12). Doubles up to [`DIAL_BACKOFF_MAX`].
+/// Initial backoff between the rounds of dials that maintain a link (R24). Doubles up to [`DIAL_BACKOFF_MAX`].
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
-/// Maximum backoff between those rounds (R12), and the penalty for misbehaviour (R10).
+/// Maximum backoff between those rounds (R24), and the penalty for misbehaviour (R22).
 pub(crate) const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Minimum interval between the rounds of dials to a member that something is waiting for (R12). A caller that
+/// Minimum interval between the rounds of dials to a member that something is waiting for (R24). A caller that
 /// retries in a loop then costs both ends a thousandth of a core.
 pub const DEMAND_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which the next address of a member is dialled too, as RFC 8305 recommends, unless the preset's round
 /// trip is longer.
 pub const DIAL_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// Number of consecutive rounds of dials that are replaced because the member has returned or moved (R12): one
+/// Number of consecutive rounds of dials that are replaced because the member has returned or moved (R24): one
 /// for its note, and one for its `Up`. Without a limit, a member that keeps moving would never let a round fail.
 pub(crate) const ROUND_REPLACEMENTS_MAX: u8 = 2;
 /// Time after which a round of dials fails. QUIC and TCP both retransmit after 1, 3 and 7 s, and a request with
 /// the usual timeout of 10 s still learns the reason.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
-/// Maximum backoff between unproductive syncs with a peer (R13).
+/// Maximum backoff between unproductive syncs with a peer (R8).
 pub(crate) const WALK_SPACING_MAX: Duration = Duration::from_secs(60);
-/// Number of unproductive syncs allowed before backoff starts (R13).
+/// Number of unproductive syncs allowed before backoff starts (R8).
 pub(crate) const WALKS_FREE: u8 = 3;
-/// Maximum number of peers with a differing digest queued for a sync (R13). Later pings rediscover
+/// Maximum number of peers with a differing digest queued for a sync (R8). Later pings rediscover
 /// the rest, one peer per 1/R.
 pub(crate) const WALKS_WAITING: usize = 3;
-/// Initial backoff after [`WALKS_FREE`] unproductive syncs (R13). Doubles up to
+/// Initial backoff after [`WALKS_FREE`] unproductive syncs (R8). Doubles up to
 /// [`WALK_SPACING_MAX`].
 pub(crate) const WALK_SPACING_MIN: Duration = Duration::from_secs(1);
 /// Minimum number of bytes per hour served to a newcomer, and to a member by each of its suppliers
-/// (R13); large networks use 1.5 KiB per member. Also the minimum size of the reserve shared by all
+/// (R8); large networks use 1.5 KiB per member. Also the minimum size of the reserve shared by all
 /// peers; large networks use 1 KiB per member.
 pub const SERVED_MIN: u64 = 512 * 1024;
-/// Refill rate of the shared reserve in bytes per second (R13): a view of 1000 members in about
+/// Refill rate of the shared reserve in bytes per second (R8): a view of 1000 members in about
 /// twenty minutes.
 pub const RESERVE_RATE: u64 = 500;
-/// Time for which a member counts as a newcomer (R13). Joining takes only seconds.
+/// Time for which a member counts as a newcomer (R8). Joining takes only seconds.
 pub(crate) const NEWCOMER_TIME: Duration = Duration::from_secs(60);
-/// Time for which a peer can fetch records announced to it, regardless of its other usage (R13).
+/// Time for which a peer can fetch records announced to it, regardless of its other usage (R8).
 /// Peers request them within 2Δ.
 pub(crate) const OFFER_TIME: Duration = Duration::from_secs(30);
-/// Burst size in bytes of each ring neighbour's quota (R13): enough to sync two views of 1000
+/// Burst size in bytes of each ring neighbour's quota (R8): enough to sync two views of 1000
 /// members that differ in every entry.
 pub const SERVED_BURST: u64 = 128 * 1024;
-/// Number of bytes of [`SERVED_BURST`] reserved for rebuttals and a revocation list (R13). A sync
+/// Number of bytes of [`SERVED_BURST`] reserved for rebuttals and a revocation list (R8). A sync
 /// starts only if twice this amount remains.
 pub(crate) const SERVED_URGENT: u64 = 48 * 1024;
-/// Refill rate of a ring neighbour's quota in bytes per second (R13): enough for a sync with a few
+/// Refill rate of a ring neighbour's quota in bytes per second (R8): enough for a sync with a few
 /// differences after each of its pings.
 pub const SERVED_RATE: u64 = 250;
-/// Burst size in bytes of each non-neighbour's quota (R13): enough for a sync with a few
+/// Burst size in bytes of each non-neighbour's quota (R8): enough for a sync with a few
 /// differences. In a large network, almost all Byzantine members are non-neighbours.
 pub const SERVED_BURST_NON_NEIGHBOUR: u64 = 4 * 1024;
-/// Refill rate of a non-neighbour's quota in bytes per second (R13): a full refill takes about 15
+/// Refill rate of a non-neighbour's quota in bytes per second (R8): a full refill takes about 15
 /// minutes.
 pub const SERVED_RATE_NON_NEIGHBOUR: u64 = 4;
 /// Number of bytes served per Δ to all peers combined, or twice the view size if that is larger.
-/// Above this limit, newcomers are referred to other members (R16).
+/// Above this limit, newcomers are referred to other members (R9).
 pub(crate) const BULK_MIN: u64 = 256 * 1024;
-/// Maximum number of members to which a busy contact refers a peer (R16).
+/// Maximum number of members to which a busy contact refers a peer (R9).
 pub(crate) const INTRODUCED_MAX: usize = 3;
-/// Maximum number of referrals that a newcomer keeps, across all contacts (R16).
+/// Maximum number of referrals that a newcomer keeps, across all contacts (R9).
 pub(crate) const INTRODUCED_ALL_MAX: usize = 16;
-/// Maximum number of notes accepted from one member in a burst (R12).
+/// Maximum number of notes accepted from one member in a burst (R24).
 pub const NOTE_BUCKET: u8 = 4;
-/// Number of [`NOTE_BUCKET`] tokens that the owner reserves for rebuttals (R12).
+/// Number of [`NOTE_BUCKET`] tokens that the owner reserves for rebuttals (R24).
 pub(crate) const NOTE_BUCKET_REBUTTALS: u8 = 2;
-/// Maximum number of wills from unknown senders verified in a burst (R25), since this many
+/// Maximum number of wills from unknown senders verified in a burst (R21), since this many
 /// processes may terminate together.
 pub const WILL_BURST: u32 = 64;
-/// Interval between will verifications after a burst (R25). Limits unknown senders to 2 ms of CPU
+/// Interval between will verifications after a burst (R21). Limits unknown senders to 2 ms of CPU
 /// time per second.
 pub const WILL_EVERY: Duration = Duration::from_millis(50);
-/// Interval at which one will per member bypasses the rate limit (R25). Further wills are limited
+/// Interval at which one will per member bypasses the rate limit (R21). Further wills are limited
 /// like any other note.
 pub(crate) const WILL_EXEMPT_EVERY: Duration = Duration::from_secs(600);
-/// Initial time for which a ring is disabled (R3). Doubles up to [`RING_DISABLE_MAX`].
+/// Initial time for which a ring is disabled (R4). Doubles up to [`RING_DISABLE_MAX`].
 pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
-/// Maximum time for which a ring is disabled (R3).
+/// Maximum time for which a ring is disabled (R4).
 pub(crate) const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of consecutive new notes that a peer can trigger by skipping this member
-/// (R3). The second note covers the loss of the first while a partition heals.
+/// (R4). The second note covers the loss of the first while a partition heals.
 pub(crate) const RENEWAL_BURST: u8 = 2;
-/// Interval at which a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R3).
+/// Interval at which a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R4).
 pub(crate) const RENEW_FOR_PEER: Duration = Duration::from_secs(600);
-/// Size of each block of epochs reserved on disk, in ms (R15). The disk is therefore written at
+/// Size of each block of epochs reserved on disk, in ms (R19). The disk is therefore written at
 /// most twice a minute, and the first note after a restart is dated at most a minute ahead.
 pub const EPOCH_BLOCK: u64 = 60_000;
 /// Maximum number of seeds per member.
 pub const SEEDS_MAX: usize = 64;
 /// Maximum number of links to members that are not ring neighbours.
 pub(crate) const NON_NEIGHBOUR_LINKS_MAX: usize = 256;
-/// Fixed work charged per frame in addition to its bytes: 2 µs to read and inspect it (R11). One
+/// Fixed work charged per frame in addition to its bytes: 2 µs to read and inspect it (R23). One
 /// unit of work is about 20 ns.
 pub const FRAME_WORK: u64 = 128;
 /// Number of bytes of an application message per unit of work. They are only copied, at more than
-/// 1.6 GB/s (R11).
+/// 1.6 GB/s (R23).
 pub(crate) const MESSAGE_BYTES_PER_WORK: u64 = 32;
 
 /// Work charged per signature verification: 80 µs, twice what a fast core needs.
 pub const CHECK_WORK: u64 = 4096;
 /// Work charged for locating or skipping a member on a ring: about 300 ns for a hash and a search
-/// (R11).
+/// (R23).
 pub(crate) const RING_STEP_WORK: u64 = 16;
-/// Work budget per second for all peers combined: about a quarter of a core (R11).
+/// Work budget per second for all peers combined: about a quarter of a core (R23).
 pub const WORK_PER_SECOND: u64 = 12 * 1024 * 1024;
-/// Maximum work that one peer may cause in a burst: 40 ms (R11). This is enough for correct peers
+/// Maximum work that one peer may cause in a burst: 40 ms (R23). This is enough for correct peers
 /// even when 100 members join concurrently and 40 of them crash together.
 pub const WORK_BURST: u64 = 2 * 1024 * 1024;
 /// Maximum number of in-flight record requests per peer, which is about two pages of records.
@@ -299,7 +299,7 @@ pub(crate) const WANTS_WAITING: usize = 8192;
 /// Maximum number of in-flight record requests across all peers. Each request also tracks the other
 /// neighbours that announced the record.
 pub(crate) const PULLS_MAX: usize = 16_384;
-/// Maximum number of notes deferred by their owner's rate limit (R12). This lets each of 46 ring
+/// Maximum number of notes deferred by their owner's rate limit (R24). This lets each of 46 ring
 /// neighbours queue notes from 267 rate-limited owners, which would generate more than 500 kB/s.
 pub(crate) const WAITING_NOTES_MAX: usize = 16_384;
 /// Queue length up to which non-neighbours may add deferred notes. The rest is reserved for ring
@@ -315,57 +315,57 @@ pub(crate) const SNAPSHOT_LIMIT: RateLimit = RateLimit::per_second(1024 * 1024, 
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
 pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
-/// Maximum number of lost members that one member probes per round of healing (R16). It covers a whole
+/// Maximum number of lost members that one member probes per round of healing (R9). It covers a whole
 /// cluster of this size, and limits the traffic of a member that has lost all others to 8 kB/s per address.
 pub(crate) const HEAL_BATCH_MAX: usize = 128;
 /// Number of members that keep dialling a seed that is unknown or skippable, on average and per retry
-/// interval (R16). It is unlikely that none of them does so within the recovery bound.
+/// interval (R9). It is unlikely that none of them does so within the recovery bound.
 pub(crate) const SEED_DIALERS: usize = 8;
-/// Maximum total size in bytes of one member's values, including keys (R18). Every member stores
+/// Maximum total size in bytes of one member's values, including keys (R26). Every member stores
 /// them, so serve larger data through requests and publish only its version.
 pub const VALUES_MAX: usize = 16 * 1024;
 /// Maximum size of a value's key in bytes: enough for a path with several components.
 pub const VALUE_KEY_MAX: usize = 128;
-/// Maximum total size in bytes of the removed keys that a set retains (R20). Above this limit, they
+/// Maximum total size in bytes of the removed keys that a set retains (R28). Above this limit, they
 /// are dropped and the next change is sent as a full set.
 pub(crate) const VALUES_REMOVED_MAX: usize = 1024;
 /// Default for the traffic in bytes per second that all Byzantine members combined can impose on a member
-/// by changing their values (R21). Each member has an equal share but uses only half of it, because
+/// by changing their values (R29). Each member has an equal share but uses only half of it, because
 /// views of different sizes yield different shares.
 pub const VALUES_RATE: u32 = 2_000;
-/// Maximum value budget of a network, in bytes per second (R21). Verifying that many small changes
-/// takes a tenth of a core, which leaves room within the budget for all work (R11).
+/// Maximum value budget of a network, in bytes per second (R29). Verifying that many small changes
+/// takes a tenth of a core, which leaves room within the budget for all work (R23).
 pub(crate) const VALUES_RATE_MAX: u32 = 1_000_000;
-/// Maximum size in bytes of a burst of value changes from one member (R21): two full sets, so that
+/// Maximum size in bytes of a burst of value changes from one member (R29): two full sets, so that
 /// the first set after a restart is not delayed.
 pub const VALUES_BURST: u64 = 32 * 1024;
 /// Fixed overhead in bytes charged per change, for announcements, requests, the signature and
-/// packet headers (R21).
+/// packet headers (R29).
 pub const VALUES_CHANGE: usize = 768;
-/// Maximum number of withdrawable keys per member (R21). Withdrawing all of them one by one fits in the
+/// Maximum number of withdrawable keys per member (R29). Withdrawing all of them one by one fits in the
 /// half of [`VALUES_BURST`] that other changes leave unused.
 pub const VALUES_WITHDRAWABLE_MAX: usize = 16;
-/// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R22). It then
+/// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R30). It then
 /// fits in one packet, and costs less than the announcements and the request that it replaces.
 pub(crate) const VALUES_PUSH_MAX: usize = 768;
-/// Maximum number of value sets in one announcement or request (R22).
+/// Maximum number of value sets in one announcement or request (R30).
 pub(crate) const VALUES_ASKED_MAX: usize = 16;
-/// Maximum number of sets requested from one peer at a time (R33). A new member fetches 1000 sets
+/// Maximum number of sets requested from one peer at a time (R31). A new member fetches 1000 sets
 /// from one peer in 125 round trips.
 pub const VALUES_ASKED_PER_PEER: usize = 8;
-/// Maximum number of bytes queued for a peer on the last lane when a value set is added (R22),
+/// Maximum number of bytes queued for a peer on the last lane when a value set is added (R30),
 /// which bounds the delay for records on that lane. Large enough for all the sets that a peer
 /// requests at a time, whatever their size.
 pub(crate) const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
-/// Budget in bytes per second for syncing values with each peer (R33): about one sync every 10 s.
+/// Budget in bytes per second for syncing values with each peer (R31): about one sync every 10 s.
 pub const VALUES_WALK_RATE: u64 = 300;
-/// Burst size of the value sync budget in bytes per known member (R33), which covers a newcomer.
+/// Burst size of the value sync budget in bytes per known member (R31), which covers a newcomer.
 pub const VALUES_WALK_BURST: u64 = 128;
 
-/// Maximum size of an application message in bytes (R26). A larger message would delay all others
+/// Maximum size of an application message in bytes (R34). A larger message would delay all others
 /// on its link; use a stream instead.
 pub const MESSAGE_MAX: usize = 64 * 1024;
-/// Number of unanswered message bytes per recipient at which further messages are rejected (R26).
+/// Number of unanswered message bytes per recipient at which further messages are rejected (R34).
 /// Allows 128 MB/s at a round-trip time of 1 ms, and fits in a lane together with one more message.
 pub(crate) const MESSAGE_WINDOW: usize = 128 * 1024;
 /// Bytes added to the size of each message, which limits a window to 512 messages.
@@ -379,12 +379,12 @@ pub(crate) const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
 pub(crate) const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
-/// Maximum slowdown (R34), reached when the event loop waits half of the time on a LAN. It bounds
+/// Maximum slowdown (R25), reached when the event loop waits half of the time on a LAN. It bounds
 /// what an attacker gains by keeping a member busy.
 pub const SLOWDOWN_MAX: u32 = 32;
-/// Maximum slowdown of timers that run one after another before a crash is reported (R34).
+/// Maximum slowdown of timers that run one after another before a crash is reported (R25).
 pub(crate) const DETECTION_SLOWDOWN_MAX: u32 = 8;
-/// Maximum slowdown of the time between a test's volleys (R34). The busiest member of a machine is
+/// Maximum slowdown of the time between a test's volleys (R25). The busiest member of a machine is
 /// unresponsive for seconds while the others are only a few times slower.
 pub(crate) const PAUSE_SLOWDOWN_MAX: u32 = 4;
 /// Recent waiting time, in hops, that adds 1 to the slowdown. With less, a single hiccup would delay

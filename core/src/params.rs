@@ -41,18 +41,18 @@ pub struct NetworkParams {
     /// Deployment environment.
     pub preset: Preset,
     /// Longest pause that a healthy member can survive without being reported down, in milliseconds
-    /// (R28).
+    /// (R11).
     pub patience_ms: u32,
-    /// Lease duration of a note, in seconds (R9).
+    /// Lease duration of a note, in seconds (R20).
     pub lease_s: u32,
     /// Maximum clock skew between correct members, in seconds.
     pub max_clock_skew_s: u32,
     /// Traffic in bytes per second that all tolerated attackers combined may cause at each member by
-    /// changing their values (R21). It determines how often every member may change its own.
+    /// changing their values (R29). It determines how often every member may change its own.
     pub values_rate: u32,
 }
 
-/// A change to the parameters of a running network (R14). `None` keeps the current value.
+/// A change to the parameters of a running network (R18). `None` keeps the current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParamsChange {
     /// The new preset. It brings its default patience, unless one is given.
@@ -142,13 +142,13 @@ impl Default for NetworkSpec {
     }
 }
 
-/// Maximum clock skew (R9), achievable even without NTP.
+/// Maximum clock skew (R20), achievable even without NTP.
 const MAX_CLOCK_SKEW_S: u32 = 600;
-/// Minimum ratio of the lease to the max clock skew (R9). Members renew their notes with a quarter
+/// Minimum ratio of the lease to the max clock skew (R20). Members renew their notes with a quarter
 /// of the lease remaining, which must be well before expiry on every clock.
 const LEASE_TO_SKEW_RATIO: u64 = 16;
 /// Lease duration for up to 10⁴ members. Beyond that it scales with N, which keeps renewals at
-/// about one every 9 s (R9).
+/// about one every 9 s (R20).
 const LEASE_S: u32 = 24 * 3600;
 
 impl NetworkParams {
@@ -210,7 +210,7 @@ impl NetworkParams {
         Ok(())
     }
 
-    /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only
+    /// Returns `true` if a running network can switch from `former` to these parameters (R18). Only
     /// the fields of [`ParamsChange`] may change: a note determines the rings on which its owner can
     /// be accused and when its lease expires, and members with different ring counts or leases
     /// would disagree on both.
@@ -236,7 +236,7 @@ impl NetworkParams {
     }
 
     /// Returns the longest pause that a healthy member can survive without being reported down
-    /// (R28).
+    /// (R11).
     pub fn patience(&self) -> Duration {
         Duration::from_millis(self.patience_ms.into())
     }
@@ -247,23 +247,23 @@ impl NetworkParams {
         matches!(bytes, [BODY_VERSION, _, rest @ ..] if rest.starts_with(&self.id.prefix()))
     }
 
-    /// Returns `true` if `bytes` start like a probe (R27) of this network.
+    /// Returns `true` if `bytes` start like a probe (R10) of this network.
     pub fn is_probe(&self, bytes: &[u8]) -> bool {
         self.is_packet(bytes) && bytes[1] == BODY_PROBE
     }
 
-    /// Returns the maximum difference between the clocks of correct members (R9).
+    /// Returns the maximum difference between the clocks of correct members (R20).
     pub fn max_clock_skew(&self) -> Duration {
         Duration::from_secs(self.max_clock_skew_s.into())
     }
 
-    /// Returns the shortest certificate lifetime (R9): four times the max clock skew, and at least two
+    /// Returns the shortest certificate lifetime (R20): four times the max clock skew, and at least two
     /// seconds. A renewal then reaches all members well before the old certificate expires on any clock.
     pub fn certificate_lifetime_min(&self) -> Duration {
         (self.max_clock_skew() * 4).max(Duration::from_secs(2))
     }
 
-    /// Returns the time that an accused member has to rebut (R4). A member that pauses for the full
+    /// Returns the time that an accused member has to rebut (R5). A member that pauses for the full
     /// patience after being accused still has one push time left to rebut.
     pub fn rebuttal_timeout(&self) -> Duration {
         self.patience() + push_time(self.members, self.preset)
@@ -284,7 +284,7 @@ impl NetworkParams {
     }
 
     /// Returns the largest number of Byzantine members among `members` that can hide a crash from the
-    /// rings with probability at most ε (R17). It is then found by an alarm or an audit.
+    /// rings with probability at most ε (R36). It is then found by an alarm or an audit.
     pub fn tolerated_byzantine(&self, members: u32) -> u32 {
         tolerated_byzantine(members, epsilon(self.epsilon_ppm), |attackers| {
             self.risk_with(members, attackers)
@@ -292,12 +292,12 @@ impl NetworkParams {
     }
 
     /// Returns an upper bound on the probability that `byzantine` out of `members` members can hide
-    /// the crash of some correct member from the rings (R17).
+    /// the crash of some correct member from the rings (R36).
     pub fn risk_with(&self, members: u32, byzantine: u32) -> f64 {
         risk(self.rings, self.tolerance(), members, byzantine.into(), 0)
     }
 
-    /// Returns how many of the expected members may be Byzantine without delaying a detection (R17): the
+    /// Returns how many of the expected members may be Byzantine without delaying a detection (R36): the
     /// fraction for which the rings were sized, capped at what the rings tolerate.
     pub fn byzantine_max(&self) -> u32 {
         let sized_for = byzantine_count(self.members, self.byzantine_ppm) as u32;
@@ -306,7 +306,7 @@ impl NetworkParams {
 
     /// Returns an upper bound on the probability that the tolerated Byzantine members precede some
     /// correct member on all its enabled rings, at any time before `replaced` members have been
-    /// replaced (R17).
+    /// replaced (R36).
     pub fn risk(&self, replaced: u32) -> f64 {
         let disabled = self.tolerance();
         risk(self.rings, disabled, self.members, self.byzantine_max().into(), replaced)
@@ -314,7 +314,7 @@ impl NetworkParams {
 }
 
 /// Minimum network size used to choose k. Four members would need 99 rings, and their audits find any
-/// crash within a minute anyway (R35).
+/// crash within a minute anyway (R15).
 const SIZED_FOR_MIN: u32 = 7;
 
 fn epsilon(ppm: u32) -> f64 {
@@ -429,7 +429,7 @@ fn default_patience(members: u32, preset: Preset) -> Duration {
 }
 
 /// Returns the minimum patience, at which the rebuttal timeout equals four push times: one each for
-/// the accusation and the rebuttal, and one for the delay before each is sent (R3, R12).
+/// the accusation and the rebuttal, and one for the delay before each is sent (R4, R24).
 fn min_patience(members: u32, preset: Preset) -> Duration {
     push_time(members, preset) * 3
 }
@@ -438,7 +438,7 @@ fn min_patience(members: u32, preset: Preset) -> Duration {
 /// rebut.
 pub(crate) const PATIENCE_MAX: Duration = Duration::from_secs(30);
 /// Minimum ratio of the patience to the ping timeout, so that the ping and the volley before an accusation take
-/// about a fifth of the patience (R5).
+/// about a fifth of the patience (R1).
 const PINGS_PER_PATIENCE: u32 = 20;
 
 /// Timing values defined directly by a preset.
@@ -504,18 +504,18 @@ impl Timings {
 /// the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Params {
-    /// Longest pause that a healthy member can survive without being reported down (R28).
+    /// Longest pause that a healthy member can survive without being reported down (R11).
     pub patience: Duration,
-    /// Time that an accused member has to rebut (R4). At least 2Δ.
+    /// Time that an accused member has to rebut (R5). At least 2Δ.
     pub rebuttal_timeout: Duration,
-    /// Time for a pushed record to reach all members, after which an accused member is tested (R29).
+    /// Time for a pushed record to reach all members, after which an accused member is tested (R12).
     pub push_time: Duration,
-    /// Interval between the rounds of probes in a volley (R28).
+    /// Interval between the rounds of probes in a volley (R11).
     pub probe_spacing: Duration,
     /// Time allowed for a message to reach all correct members (Δ).
     pub delta: Duration,
     /// Time for a note accepted by one correct member to reach all correct members, even if its
-    /// owner keeps their rate limits exhausted (R12). Each hop adds Δ/2.
+    /// owner keeps their rate limits exhausted (R24). Each hop adds Δ/2.
     pub note_spread: Duration,
     /// Number of rings (k).
     pub rings: u8,
@@ -523,20 +523,20 @@ pub struct Params {
     pub tolerance: u8,
     /// Byzantine fraction (p), in parts per million.
     pub byzantine_ppm: u32,
-    /// Lease duration of a note (R9).
+    /// Lease duration of a note (R20).
     pub lease: Duration,
-    /// The [value budget](NetworkParams::values_rate), in bytes per second (R21).
+    /// The [value budget](NetworkParams::values_rate), in bytes per second (R29).
     pub values_rate: u32,
-    /// Maximum clock skew between correct members (R9).
+    /// Maximum clock skew between correct members (R20).
     pub max_clock_skew: Duration,
-    /// Interval between pings to a member across all its monitors, 1/R (R5).
+    /// Interval between pings to a member across all its monitors, 1/R (R1).
     pub ping_period: Duration,
     /// Time after which an unanswered ping counts as a miss, unless the round-trip time to that
-    /// member is longer (R5).
+    /// member is longer (R1).
     pub ping_timeout: Duration,
     /// Ping timeout when round trips are short.
     pub ping_timeout_min: Duration,
-    /// Number of contacts with which a newcomer synchronises (R16).
+    /// Number of contacts with which a newcomer synchronises (R9).
     pub contacts: usize,
     /// Number of members to which a record is pushed (R7).
     pub fan_out: usize,
@@ -550,7 +550,7 @@ pub struct Params {
     pub batch_window: Duration,
     /// Time that one hop of a push is assumed to take.
     pub hop: Duration,
-    /// The factor by which a shortage of CPU time currently slows down timers (σ, R34): from 1 to
+    /// The factor by which a shortage of CPU time currently slows down timers (σ, R25): from 1 to
     /// [`SLOWDOWN_MAX`](crate::limits::SLOWDOWN_MAX). The other fields assume 1, and a crash takes at
     /// most σ times as long to detect.
     pub slowdown: u32,
@@ -605,51 +605,51 @@ impl Params {
     }
 
     /// Returns the number of rings whose links are opened at once, and along which records are pushed
-    /// (R7). One correct neighbour is enough for that, as is one correct contact among c (R16).
+    /// (R7). One correct neighbour is enough for that, as is one correct contact among c (R9).
     pub(crate) fn gossip_rings(&self) -> u8 {
         self.rings.min(self.contacts.div_ceil(2) as u8)
     }
 
-    /// Returns the detection bound at the current slowdown (R34).
+    /// Returns the detection bound at the current slowdown (R25).
     pub fn slow_detection(&self) -> Duration {
         self.detection * self.slowdown
     }
 
-    /// Slows down a timer that delays an accusation, or what follows from it (R34).
+    /// Slows down a timer that delays an accusation, or what follows from it (R25).
     pub(crate) fn stretch(&self, duration: Duration) -> Duration {
         duration * self.slowdown.min(DETECTION_SLOWDOWN_MAX)
     }
 
-    /// Returns the longest time from the first probe of a volley until its last answer (R28).
+    /// Returns the longest time from the first probe of a volley until its last answer (R11).
     pub fn volley_duration(&self) -> Duration {
         self.probe_spacing * VOLLEY as u32 + self.ping_timeout
     }
 
-    /// Returns the longest duration of a test at an observer that is not stalled (R28).
+    /// Returns the longest duration of a test at an observer that is not stalled (R11).
     pub fn test_duration(&self) -> Duration {
         self.patience.max(self.probe_spacing * VOLLEY as u32) + self.volley_duration()
     }
 
-    /// Returns the interval between pings from a single monitor when all rings are enabled (R5).
+    /// Returns the interval between pings from a single monitor when all rings are enabled (R1).
     pub fn ping_interval(&self) -> Duration {
         self.ping_period * u32::from(self.rings)
     }
 
-    /// Returns the time between two audits by one observer (R35): 10 s on a LAN, or 100 s without
+    /// Returns the time between two audits by one observer (R15): 10 s on a LAN, or 100 s without
     /// [packets](crate::Config::has_packets).
     pub fn audit_period(&self, has_packets: bool) -> Duration {
         let dial_factor = if has_packets { 1 } else { AUDIT_DIAL_FACTOR };
         self.ping_period * AUDIT_PING_PERIODS * dial_factor
     }
 
-    /// Returns the minimum interval between the checks of one member that alarms cause (R36).
+    /// Returns the minimum interval between the checks of one member that alarms cause (R16).
     pub fn alarm_rest(&self, members: usize, has_packets: bool) -> Duration {
         let members = u32::try_from(members).unwrap_or(u32::MAX).max(ALARM_CHECKS_PER_PERIOD);
         self.audit_period(has_packets) * members / ALARM_CHECKS_PER_PERIOD
     }
 
     /// Returns the longest time for which an observer that knows `members` can list a crashed one, whatever
-    /// the others do (R35). That is one lap of audits, and a check that a note restarts. Each time, it may
+    /// the others do (R15). That is one lap of audits, and a check that a note restarts. Each time, it may
     /// wait for one other test, and for the searches of all other members.
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
         let queue = Duration::from_secs(members.into()) / TESTS_PER_SECOND as u32;
@@ -660,7 +660,7 @@ impl Params {
         self.audit_period(has_packets) * members + check * 2
     }
 
-    /// Returns the longest time from a crash until a monitor accuses (R5). The worst case is a single
+    /// Returns the longest time from a crash until a monitor accuses (R1). The worst case is a single
     /// monitor that a last note reaches after Δ. It then waits for its turn, for a ping to time out, for the
     /// longest delay, and for one more timeout.
     pub fn accusation_time(&self) -> Duration {
@@ -669,31 +669,31 @@ impl Params {
         self.delta + turn + timeout * 2 + self.test_duration()
     }
 
-    /// Returns the interval between the rounds of a monitor's volley (R5), which lasts about two of the
+    /// Returns the interval between the rounds of a monitor's volley (R1), which lasts about two of the
     /// shortest ping timeouts.
     pub(crate) fn monitor_spacing(&self) -> Duration {
         (self.ping_timeout_min * 3).min(self.ping_timeout) / 20
     }
 
     /// Returns the time from an unanswered ping to the accusation, if round trips are short and nothing suggests
-    /// overload (R5).
+    /// overload (R1).
     pub fn quick_accusation_time(&self) -> Duration {
         self.ping_timeout_min * 2 + self.monitor_spacing() * (VOLLEY as u32 - 1)
     }
 
-    /// Returns the refill interval of the per-member note limit (R12). Correct members never sign
-    /// notes faster (R3).
+    /// Returns the refill interval of the per-member note limit (R24). Correct members never sign
+    /// notes faster (R4).
     pub fn note_refill(&self) -> Duration {
         self.delta / 2
     }
 
-    /// Returns the per-member rate limit for notes (R12).
+    /// Returns the per-member rate limit for notes (R24).
     pub(crate) fn note_limit(&self) -> RateLimit {
         RateLimit::every(NOTE_BUCKET.into(), self.note_refill())
     }
 
     /// Returns the round-trip time above which [`Notification::Slow`](crate::Notification::Slow) is
-    /// raised. A round trip above Δ/2 suggests that Δ is too short for the network (R4).
+    /// raised. A round trip above Δ/2 suggests that Δ is too short for the network (R5).
     pub fn slow_rtt(&self) -> Duration {
         self.delta / 2
     }
@@ -706,7 +706,7 @@ impl Params {
     }
 }
 
-/// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R16), so that ε bounds the risk
+/// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R9), so that ε bounds the risk
 /// across all N joins. In small networks, a majority of the other members suffices.
 fn contacts(network: &NetworkParams) -> usize {
     const CONTACTS_MAX: usize = 64;

@@ -7,7 +7,7 @@
 //! ifrit/passing/NAME/PORT   1 while the instance is healthy; otherwise empty or absent
 //! ```
 //!
-//! The second key is withdrawable (R21), so a failure never waits for the member's budget.
+//! The second key is withdrawable (R29), so a failure never waits for the member's budget.
 
 #[doc(inline)]
 pub use crate::internals::ROUTES_ROLE;

@@ -39,7 +39,7 @@
 //! A loop that performs every [`Output`] is a complete member: the node itself schedules
 //! certificate renewal, CA check-ins and revocation fetches. If the outcome of an output is never
 //! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`Input::Persisted`]
-//! only after the data is on disk, so that an epoch is never reused (R15).
+//! only after the data is on disk, so that an epoch is never reused (R19).
 //!
 //! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The example
 //! `embed` of `ifrit-driver` adds files, enrolment and renewal.

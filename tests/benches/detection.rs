@@ -1,5 +1,5 @@
 //! Measures crash detection when the rings fail, accuracy between members that cannot reach each other,
-//! and the traffic that both cost (R35 to R37).
+//! and the traffic that both cost (R15 to R17).
 //!
 //! `cargo bench --bench detection -- CASE MEMBERS SEED [NUMBER]`
 //!

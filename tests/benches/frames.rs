@@ -1,4 +1,4 @@
-//! Measures the CPU time that each kind of frame costs a member: per frame, per work unit (R11) and
+//! Measures the CPU time that each kind of frame costs a member: per frame, per work unit (R23) and
 //! per megabyte.
 //!
 //! Run with `cargo bench --bench frames [-- MEMBERS]`.

@@ -30,7 +30,7 @@ const BYTES_BUDGET: usize = 1_200;
 const JOIN_BUDGET: f64 = 1.5;
 /// Number of members per page of records.
 const PAGE: usize = 25;
-/// Virtual time between pages, in which the contact's work budget (R11) recovers.
+/// Virtual time between pages, in which the contact's work budget (R23) recovers.
 const PAGE_INTERVAL_MS: u64 = 25;
 /// Number of pages between clock readings. Interleaving the two measurements spreads background
 /// load evenly across them.

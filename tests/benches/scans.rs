@@ -122,7 +122,7 @@ impl Cluster {
         self.gossip(Bundle::of(self.ids[n]).note(&note))
     }
 
-    /// Has members return until the accusations against another one, which skip them, are invalid (R2).
+    /// Has members return until the accusations against another one, which skip them, are invalid (R3).
     /// Returns the longest time that one of their notes takes.
     fn withdraw_support(&mut self) -> Duration {
         let view = self.victim.member.view();
@@ -170,7 +170,7 @@ impl Cluster {
         }
         self.victim.read(sender);
         self.victim.notices.clear();
-        // This refills the sender's work budget (R11).
+        // This refills the sender's work budget (R23).
         self.victim.advance(Duration::from_millis(1));
 
         let frame = records(&[bundle]);
@@ -192,7 +192,7 @@ impl Cluster {
         let addr = ([192, 0, 2, 1], 7000).into();
         let mut config = NodeConfig::new(identity.expect("the identity is valid"));
         config.addrs = vec![addr];
-        // A member that is its own only seed joins alone (R16).
+        // A member that is its own only seed joins alone (R9).
         config.seeds = vec![addr.to_string()];
         config.stored = PersistedState { epoch_ceiling: 0, records };
 

@@ -1,7 +1,7 @@
 //! Golden transcripts: a line-by-line log of one small network per rule.
 //!
-//! R11 and R17 have no transcript: fairness between links (R11) only matters under loads that would
-//! make a transcript unreadable, and the guarantee (R17) is probabilistic. `tests/tests/worlds/rules` and
+//! R23 and R36 have no transcript: fairness between links (R23) only matters under loads that would
+//! make a transcript unreadable, and the guarantee (R36) is probabilistic. `tests/tests/worlds/rules` and
 //! the scenarios cover them.
 //!
 //! `UPDATE=1 cargo test --test repository golden::` regenerates the transcripts. Review the diff
@@ -44,18 +44,18 @@ fn golden(name: &str, text: &str) {
 /// Creates a converged network of five members on three rings.
 fn five_members(seed: u64) -> World {
     let mut world = World::bootstrapped(Setup::new(5, seed).rings(3));
-    // Run for longer than 4Δ, so that no member counts as recently unknown or non-live (R3).
+    // Run for longer than 4Δ, so that no member counts as recently unknown or non-live (R4).
     world.run_for(s(5));
     world
 }
 
 #[test]
-fn r16_join() {
+fn r9_join() {
     let mut world = World::new(Setup::new(5, 1).rings(3));
     world.set_seeds(3, vec![0, 1, 2]);
     let mut transcript = Transcript::new(
         &world,
-        "R16: joining",
+        "R9: joining",
         "A has no contacts, so it joins immediately. B and C know only A: they join with the contacts that respond, report this,
          and keep retrying. D has three contacts, at least one of which is correct except with probability ε: it joins once it
          has synchronised with each of them. E again knows only A.",
@@ -71,15 +71,15 @@ fn r16_join() {
     transcript.annotate(&world, "E starts with contact A");
     world.start(4);
     world.converge_within(s(20));
-    golden("r16-join", &transcript.finish(&world));
+    golden("r9-join", &transcript.finish(&world));
 }
 
 #[test]
-fn r4_silent_member_is_marked_down() {
+fn r5_silent_member_is_marked_down() {
     let mut world = five_members(1);
     let mut transcript = Transcript::new(
         &world,
-        "R4, R5: silence, accusation, down",
+        "R5, R1: silence, accusation, down",
         "A member that stops responding to pings is accused by its closest predecessor on each ring. No rebuttal arrives, so after
          2.1 s under one valid accusation it is marked down in every view, with the signed accusation as evidence.",
     );
@@ -88,34 +88,34 @@ fn r4_silent_member_is_marked_down() {
     let limit = world.params().detection * 2;
     assert!(world.run_until_condition(limit, |world| world.all_see(2, State::Down)).is_some());
     world.run_for(s(3));
-    golden("r4-silence", &transcript.finish(&world));
+    golden("r5-silence", &transcript.finish(&world));
 }
 
 #[test]
-fn r3_rebuttal() {
+fn r4_rebuttal() {
     let mut world = five_members(2);
     let (victim, attacker) = (3, world.along(1, 3, -1));
     let mut transcript = Transcript::new(
         &world,
-        "R3: false accusation and rebuttal",
-        "A predecessor makes a false accusation. It is valid under R1, so every member stores it and waits for a rebuttal. The
+        "R4: false accusation and rebuttal",
+        "A predecessor makes a false accusation. It is valid under R2, so every member stores it and waits for a rebuttal. The
          accused rebuts it with a newer note, which clears the accusation and disables the attacker's ring.",
     );
     transcript.annotate(&world, &format!("{} falsely accuses D on ring 1", letter(attacker)));
     world.accuse_to_all(attacker, victim, 1);
     world.run_for(s(5));
     assert_eq!(world.removals(Mono(0)), []);
-    golden("r3-rebuttal", &transcript.finish(&world));
+    golden("r4-rebuttal", &transcript.finish(&world));
 }
 
 #[test]
-fn r3_false_accusation_disables_ring() {
+fn r4_false_accusation_disables_ring() {
     let mut world = World::bootstrapped(Setup::new(7, 3).rings(5));
     world.run_for(s(2));
     let victim = 0;
     let mut transcript = Transcript::new(
         &world,
-        "R3: a false accusation costs the accuser its ring",
+        "R4: a false accusation costs the accuser its ring",
         "Each valid accusation that A rebuts disables the accuser's ring. At most t rings are disabled at a time, and at most t
          predecessors on the other t + 1 rings can be Byzantine. The same accusation on a disabled ring is invalid in every view.",
     );
@@ -127,18 +127,18 @@ fn r3_false_accusation_disables_ring() {
         world.run_for(s(3));
     }
     assert_eq!(world.removals(Mono(0)), []);
-    golden("r3-rings", &transcript.finish(&world));
+    golden("r4-rings", &transcript.finish(&world));
 }
 
 #[test]
-fn r1_only_closest_predecessor_may_accuse() {
+fn r2_only_closest_predecessor_may_accuse() {
     let mut world = five_members(4);
     let victim = 1;
     let attacker = world.along(0, victim, -2);
     let mut transcript = Transcript::new(
         &world,
-        "R1: only the closest live predecessor may accuse",
-        "An accusation against B skips a live member, so no member stores it. B applies a more lenient check (R3), but
+        "R2: only the closest live predecessor may accuse",
+        "An accusation against B skips a live member, so no member stores it. B applies a more lenient check (R4), but
          need not rebut it either: the member in between is live and not accused.",
     );
     transcript.annotate(
@@ -147,18 +147,18 @@ fn r1_only_closest_predecessor_may_accuse() {
     );
     world.accuse_to_all(attacker, victim, 0);
     world.run_for(s(5));
-    golden("r1-closest", &transcript.finish(&world));
+    golden("r2-closest", &transcript.finish(&world));
 }
 
 #[test]
-fn r2_parked_accusation() {
+fn r3_parked_accusation() {
     let mut world = World::converged(Setup::new(5, 11).rings(1));
     let (a, b) = (0, world.along(0, 0, 1));
     let attacker = world.along(0, 0, -1);
     let (x, y, l) = (letter(a), letter(b), letter(attacker));
     let mut transcript = Transcript::new(
         &world,
-        "R2: a parked accusation",
+        "R3: a parked accusation",
         "An accusation that skips accused but still live members is parked: nothing depends on it, and it does not age. It
          becomes valid when they go down, and only then does its rebuttal timeout start. An accusation that skips a member that is not
          accused is rejected, so two accusations can never come to depend on each other.",
@@ -182,15 +182,15 @@ fn r2_parked_accusation() {
     assert!(world.run_until_condition(s(10), |world| world.all_see(b, State::Down)).is_some());
     world.run_for(s(1));
     transcript.add_accusations(&world, b);
-    golden("r2-parked", &transcript.finish(&world));
+    golden("r3-parked", &transcript.finish(&world));
 }
 
 #[test]
-fn r5_missed_pings_lead_to_accusation() {
+fn r1_missed_pings_lead_to_accusation() {
     let mut world = five_members(9);
     let mut transcript = Transcript::new(
         &world,
-        "R5: misses escalate to an accusation",
+        "R1: misses escalate to an accusation",
         "C's monitors take turns pinging it. The first unanswered ping counts as a miss and triggers fast pings. C is accused
          once there are more consecutive misses than normal packet loss can plausibly explain.",
     );
@@ -203,7 +203,7 @@ fn r5_missed_pings_lead_to_accusation() {
     transcript.annotate(&world, "C crashes");
     world.crash(2);
     assert!(world.run_until_condition(s(10), |world| world.all_see(2, State::Accused)).is_some());
-    golden("r5-misses", &transcript.finish(&world));
+    golden("r1-misses", &transcript.finish(&world));
 }
 
 #[test]
@@ -303,13 +303,13 @@ fn r7_order() {
 }
 
 #[test]
-fn r9_lease() {
+fn r20_lease() {
     let mut setup = Setup::new(4, 15).rings(3);
     setup.spec.lease = Some(s(120));
     let mut world = World::converged(setup);
     let mut transcript = Transcript::new(
         &world,
-        "R9: a lease",
+        "R20: a lease",
         "A note is valid for the lease, here 120 s. A running member issues a new note some time after half of the lease. A member
          that does not is removed along with all records about it: there are no tombstones.",
     );
@@ -318,17 +318,17 @@ fn r9_lease() {
     transcript.annotate(&world, "D crashes");
     world.crash(3);
     world.run_for(s(130));
-    golden("r9-lease", &transcript.finish(&world));
+    golden("r20-lease", &transcript.finish(&world));
 }
 
 #[test]
-fn r10_forged_rebuttal_does_not_block_genuine_one() {
+fn r22_forged_rebuttal_does_not_block_genuine_one() {
     let mut world = five_members(16);
     let (victim, attacker) = (3, world.along(1, 3, -1));
     let l = letter(attacker);
     let mut transcript = Transcript::new(
         &world,
-        "R10: garbage ahead of the genuine rebuttal",
+        "R22: garbage ahead of the genuine rebuttal",
         "An attacker accuses D and is the first to spread D's rebuttal, but with an invalid signature. The failure is cached only
          for this body and signature, so the genuine rebuttal is accepted as soon as it arrives. The sender of the garbage is reported.",
     );
@@ -360,7 +360,7 @@ fn r10_forged_rebuttal_does_not_block_genuine_one() {
     world.heal();
     world.run_for(s(5));
     assert_eq!(world.removals(Mono(0)), []);
-    golden("r10-garbage", &transcript.finish(&world));
+    golden("r22-garbage", &transcript.finish(&world));
 }
 
 /// Interceptor that drops all incoming announcements.
@@ -374,12 +374,12 @@ impl Interceptor for DropAnnouncements {
 }
 
 #[test]
-fn r13_walk() {
+fn r8_walk() {
     let mut world = World::converged(Setup::new(5, 17).rings(3));
     world.corrupt(4, Box::new(DropAnnouncements));
     let mut transcript = Transcript::new(
         &world,
-        "R13: a walk finds what a push missed",
+        "R8: a walk finds what a push missed",
         "E misses all announcements. Pings and pongs carry the view digest, and the first mismatching pong starts a walk down the
          hash trie. The walk ends at the one member whose records differ, and only those records are requested.",
     );
@@ -395,15 +395,15 @@ fn r13_walk() {
     world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(3));
     assert_eq!(world.sees(4, 0).expect("E knows A").tags, b"new");
-    golden("r13-walk", &transcript.finish(&world));
+    golden("r8-walk", &transcript.finish(&world));
 }
 
 #[test]
-fn r14_certificate() {
+fn r18_certificate() {
     let mut world = World::converged(Setup::new(4, 18).rings(3));
     let mut transcript = Transcript::new(
         &world,
-        "R14: a renewed certificate",
+        "R18: a renewed certificate",
         "Of two certificates for the same member, the newer one wins regardless of arrival order. It must have the same key: a
          different key means a different member, whatever the certificate claims.",
     );
@@ -426,17 +426,17 @@ fn r14_certificate() {
     let forged = world.pki().renew(&world.scalar(1), world.id(0), wall, wall + s(3600));
     world.send_records_to_all(1, &[Bundle::of(world.id(0)).certificate(&forged)]);
     world.run_for(s(3));
-    golden("r14-certificate", &transcript.finish(&world));
+    golden("r18-certificate", &transcript.finish(&world));
 }
 
 #[test]
-fn r14_revoked() {
+fn r18_revoked() {
     let mut world = World::converged(Setup::new(5, 18).rings(3));
     world.crash(3);
     world.run_for(s(5));
     let mut transcript = Transcript::new(
         &world,
-        "R14: a revocation list",
+        "R18: a revocation list",
         "The first member to receive the CA's list pushes it in full to some peers and announces its number to the rest, which
          request it. E is on the list: it is removed everywhere immediately, its links are closed, and its messages are ignored.
          D was offline, and receives the list from the first member it dials.",
@@ -456,7 +456,7 @@ fn r14_revoked() {
     world.start(3);
     world.run_for(s(5));
     transcript.add_views(&world, "afterwards");
-    golden("r14-revoked", &transcript.finish(&world));
+    golden("r18-revoked", &transcript.finish(&world));
 }
 
 #[test]
@@ -474,11 +474,11 @@ fn graceful_leave() {
 }
 
 #[test]
-fn r15_restart() {
+fn r19_restart() {
     let mut world = five_members(6);
     let mut transcript = Transcript::new(
         &world,
-        "R15: restart",
+        "R19: restart",
         "A member restarts from disk with the same identity and the next epoch, which supersedes all accusations for the old epoch.",
     );
     transcript.annotate(&world, "B crashes");
@@ -487,18 +487,18 @@ fn r15_restart() {
     transcript.annotate(&world, "B restarts");
     world.restart(1);
     world.converge_within(s(20));
-    golden("r15-restart", &transcript.finish(&world));
+    golden("r19-restart", &transcript.finish(&world));
 }
 
 #[test]
-fn r12_equivocation() {
+fn r24_equivocation() {
     let mut world = five_members(7);
     let mut transcript = Transcript::new(
         &world,
-        "R12, R15: two notes with one epoch",
+        "R24, R19: two notes with one epoch",
         "Two notes signed by A have the same epoch, one with tag x and one with tag y. The note with the lower hash wins in every
          view. This raises an event but no penalty, because restoring a backup has the same effect. A's own process sees a note
-         that it did not issue, reports it, and moves to a higher epoch (R15).",
+         that it did not issue, reports it, and moves to a higher epoch (R19).",
     );
     transcript.annotate(&world, "A sends tag x to some peers and tag y to the rest");
     world.mark_byzantine(0);
@@ -508,16 +508,16 @@ fn r12_equivocation() {
         world.send_records(0, to, &[Bundle::of(id).note(&notes[n % 2])]);
     }
     world.run_for(s(8));
-    golden("r12-two-notes", &transcript.finish(&world));
+    golden("r24-two-notes", &transcript.finish(&world));
 }
 
 #[test]
-fn r31_flapping() {
+fn r14_flapping() {
     let mut world = World::converged(Setup::new(4, 14).rings(3));
     world.run_for(s(5));
     let mut transcript = Transcript::new(
         &world,
-        "R31: a flapping member",
+        "R14: a flapping member",
         "C pauses twice for longer than the patience. Each time, it is listed again as soon as it answers. The second
          time, each observer also reports that it is flapping.",
     );
@@ -528,7 +528,7 @@ fn r31_flapping() {
         assert!(world.run_until_condition(s(10), |world| world.all_see(2, State::Live)).is_some());
         world.run_for(s(5));
     }
-    golden("r31-flapping", &transcript.finish(&world));
+    golden("r14-flapping", &transcript.finish(&world));
 }
 
 #[test]

@@ -330,7 +330,7 @@ fn members_get_distinct_ids_and_full_validity() {
 
 /// A shorter expiry would let a member control which peers see its certificate expire first.
 #[test]
-fn r14_renewal_never_shortens_expiry() {
+fn r18_renewal_never_shortens_expiry() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
     let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
@@ -344,7 +344,7 @@ fn r14_renewal_never_shortens_expiry() {
 }
 
 #[test]
-fn r14_short_lived_certificate_is_renewed_after_the_lifetime_is_raised() {
+fn r18_short_lived_certificate_is_renewed_after_the_lifetime_is_raised() {
     let (_dir, ca) = temp_ca();
     ca.set_lifetime(HOUR).expect("write succeeds");
     let key = generate_key();
@@ -356,7 +356,7 @@ fn r14_short_lived_certificate_is_renewed_after_the_lifetime_is_raised() {
 }
 
 #[test]
-fn r14_renewal_keeps_id_and_key() {
+fn r18_renewal_keeps_id_and_key() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
     let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
@@ -532,7 +532,7 @@ fn departed_members_serve_only_as_fallback_contacts() {
 }
 
 #[test]
-fn r14_revoked_member_is_listed_until_certificates_expire() {
+fn r18_revoked_member_is_listed_until_certificates_expire() {
     let (dir, ca) = temp_ca();
     let invite = invite(&ca, 9);
     let key = generate_key();
@@ -586,7 +586,7 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
 }
 
 #[test]
-fn r14_restored_ca_can_revoke_unknown_member() {
+fn r18_restored_ca_can_revoke_unknown_member() {
     let (_dir, ca) = temp_ca();
     let unknown = MemberId([7; 32]);
     assert!(matches!(ca.revoke(&unknown, "", NOW), Err(CaError::NoMember(_))));
@@ -597,7 +597,7 @@ fn r14_restored_ca_can_revoke_unknown_member() {
 }
 
 #[test]
-fn r14_sequence_increases_when_clock_goes_backwards() {
+fn r18_sequence_increases_when_clock_goes_backwards() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 9);
     let member = || {
@@ -612,7 +612,7 @@ fn r14_sequence_increases_when_clock_goes_backwards() {
 }
 
 #[test]
-fn r14_rotations_do_not_overlap_and_survive_restart() {
+fn r18_rotations_do_not_overlap_and_survive_restart() {
     let (dir, ca) = temp_ca();
     let invite = invite(&ca, 9);
     let old = ca.root();
@@ -679,7 +679,7 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
 }
 
 #[test]
-fn r14_used_invite_is_rejected_after_the_grace_period() {
+fn r18_used_invite_is_rejected_after_the_grace_period() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 1);
     let key = generate_key();

@@ -1,5 +1,5 @@
 //! The supervisor: a small parent process of the agent. If the agent exits abnormally, the
-//! supervisor immediately notifies its peers of the cause (R25). It holds no key, only the wills
+//! supervisor immediately notifies its peers of the cause (R21). It holds no key, only the wills
 //! that the agent signed in advance.
 //!
 //! The supervisor forwards signals and systemd notifications and exits with the agent's exit code,

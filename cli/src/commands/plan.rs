@@ -61,7 +61,7 @@ const RING_BYTES: f64 = 6.5;
 /// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench
 /// --profile dist --bench discovery`.
 const PROCESS_BYTES: u64 = 16_000_000;
-/// Charge for a value change of 128 bytes (R21).
+/// Charge for a value change of 128 bytes (R29).
 const SMALL_CHANGE_BYTES: f64 = (VALUES_CHANGE + 128) as f64;
 /// Memory per link, as assumed by `LINKS_MAX`.
 const LINK_BYTES: u64 = 20_000;
@@ -136,13 +136,13 @@ impl Plan {
         self.params.audit_bound(self.members, true)
     }
 
-    /// Returns the number of shares into which the value budget is divided (R21).
+    /// Returns the number of shares into which the value budget is divided (R29).
     fn value_shares(&self) -> f64 {
         (f64::from(self.members) * f64::from(self.network.byzantine_ppm) / 1e6).floor().max(1.0)
     }
 
     /// Returns the sustained interval between small changes to one member's values. A correct member
-    /// uses half of its share of the budget (R21).
+    /// uses half of its share of the budget (R29).
     fn value_change_interval(&self) -> Duration {
         let share = f64::from(self.network.values_rate) / self.value_shares();
         Duration::from_millis((1e3 * SMALL_CHANGE_BYTES / (share / 2.0)).round() as u64)

@@ -171,7 +171,7 @@ pub struct StreamAdapter {
     connections: ConnectionTable,
     /// The seeds at which a member was found, until it has a link.
     seeds: BTreeMap<MemberId, BTreeSet<u16>>,
-    /// The epoch at which this run started, which no other run shares (R15).
+    /// The epoch at which this run started, which no other run shares (R19).
     run: u64,
 
     /// Inputs for the core. Each waits until the actions of the previous one have been performed.
@@ -415,7 +415,7 @@ impl StreamAdapter {
         self.connections.insert(origin, self.handshake_deadline(now))
     }
 
-    /// Allows a handshake as long as the core allows a round of dials (R34).
+    /// Allows a handshake as long as the core allows a round of dials (R25).
     fn handshake_deadline(&self, now: Mono) -> Mono {
         now + self.view().params().stretch(DIAL_TIMEOUT)
     }

@@ -21,7 +21,7 @@ pub enum Action {
         /// The datagram.
         bytes: Vec<u8>,
     },
-    /// Send a UDP packet that needs no link (R27). An answer must leave from the port that got the probe.
+    /// Send a UDP packet that needs no link (R10). An answer must leave from the port that got the probe.
     /// Errors can be ignored. Never requested if [`Config::has_packets`](crate::Config::has_packets)
     /// is `false`.
     Packet {
@@ -87,7 +87,7 @@ pub enum Action {
 /// State to write to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Persist {
-    /// The epoch ceiling. Epochs below it may be used once it has been persisted (R15).
+    /// The epoch ceiling. Epochs below it may be used once it has been persisted (R19).
     EpochCeiling(u64),
     /// The view has changed: save [`View::snapshot`](crate::protocol::view::View::snapshot).
     Records,
@@ -101,17 +101,17 @@ pub enum DisconnectReason {
     Idle,
     /// The peer misbehaved.
     Misbehaviour,
-    /// The peer's certificate expired or was revoked (R14).
+    /// The peer's certificate expired or was revoked (R18).
     Expired,
     /// There are too many links.
     Crowded,
     /// This member is leaving.
     Leaving,
-    /// Both sides have agreed to close the link, and all their messages have been answered (R26).
+    /// Both sides have agreed to close the link, and all their messages have been answered (R34).
     Drained,
-    /// The link has stopped delivering, its peer is down (R38), or the dials have timed out.
+    /// The link has stopped delivering, its peer is down (R35), or the dials have timed out.
     Unresponsive,
-    /// The link or dial is for an earlier run or address of the member (R38).
+    /// The link or dial is for an earlier run or address of the member (R35).
     Outdated,
 }
 
@@ -125,7 +125,7 @@ pub enum WaitReason {
     Backlog,
     /// The next ping or ping timeout.
     Monitor,
-    /// A rebuttal timeout (R4), or the next probe or answer (R27).
+    /// A rebuttal timeout (R5), or the next probe or answer (R10).
     Suspicion,
     /// The expiry of a lease or certificate.
     Lease,
@@ -161,7 +161,7 @@ pub enum Misbehaviour {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum Notification {
-    /// This member has joined (R16).
+    /// This member has joined (R9).
     Joined {
         /// Whether fewer contacts responded than the guarantees require. If so, the member keeps
         /// trying other contacts.
@@ -192,36 +192,36 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A member is down: it did not answer the local member's probes (R29).
+    /// A member is down: it did not answer the local member's probes (R12).
     Down {
         /// The member.
         member: MemberId,
         /// The epoch of the member's note.
         epoch: u64,
         /// The signed accusation that caused the test, or `None` if the member failed a check, which needs
-        /// none (R35, R36).
+        /// none (R15, R16).
         accusation: Option<Arc<Accusation>>,
     },
     /// The member that was just reported down had returned less than ten minutes earlier, without
-    /// a restart (R31). It is listed again as soon as it answers.
+    /// a restart (R14). It is listed again as soon as it answers.
     Flapping {
         /// The member.
         member: MemberId,
     },
-    /// A live member does not answer the local member's probes directly, but through a relay (R37). It is
+    /// A live member does not answer the local member's probes directly, but through a relay (R17). It is
     /// outside the accuracy guarantee, and messages to it may fail.
     Unreachable {
         /// The member.
         member: MemberId,
     },
-    /// The values that a live member has named did not arrive within the detection bound (R33). They are
+    /// The values that a live member has named did not arrive within the detection bound (R31). They are
     /// [overdue](crate::view::View::has_overdue_values) until the next [`Notification::ValuesChanged`].
     ValuesMissing {
         /// The member.
         member: MemberId,
     },
     /// A member is down: its host reports that the process terminated without leaving gracefully
-    /// (R25).
+    /// (R21).
     Died {
         /// The member.
         member: MemberId,
@@ -262,7 +262,7 @@ pub enum Notification {
         /// The epoch of the new note.
         epoch: u64,
     },
-    /// This member has been accused. It rebuts the accusation automatically (R3).
+    /// This member has been accused. It rebuts the accusation automatically (R4).
     AccusedMyself {
         /// The signed accusation.
         accusation: Arc<Accusation>,
@@ -275,7 +275,7 @@ pub enum Notification {
         /// The epoch.
         epoch: u64,
     },
-    /// Another process is using this member's key (R15).
+    /// Another process is using this member's key (R19).
     IdentityInUse {
         /// The epoch of that process's note.
         epoch: u64,
@@ -287,13 +287,13 @@ pub enum Notification {
         /// The kind of violation.
         kind: Misbehaviour,
     },
-    /// The local clock is wrong, according to a majority of the members queried (R9).
+    /// The local clock is wrong, according to a majority of the members queried (R20).
     ClockWrong {
         /// Median offset of the peers' clocks from the local clock, in milliseconds.
         ahead_ms: i64,
     },
-    /// A round trip took longer than Δ/2, so the network's Δ is too short for this peer (R4). Also
-    /// reported once per run if all round trips to a member exceed the preset's ping timeout (R5).
+    /// A round trip took longer than Δ/2, so the network's Δ is too short for this peer (R5). Also
+    /// reported once per run if all round trips to a member exceed the preset's ping timeout (R1).
     Slow {
         /// The peer.
         peer: MemberId,
@@ -302,7 +302,7 @@ pub enum Notification {
         /// Whether all round trips were too slow, so that the cause is distance rather than pauses or loss.
         is_distant: bool,
     },
-    /// A member is signing notes at a high rate, which generates traffic for all members (R12).
+    /// A member is signing notes at a high rate, which generates traffic for all members (R24).
     /// Reported at most once per [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each
     /// member.
     NoteFlood {
@@ -312,7 +312,7 @@ pub enum Notification {
         /// list is empty if the accusations were sent only to that member.
         accusers: Option<Box<[MemberId]>>,
     },
-    /// The reserved epochs ran out before the next block was persisted (R15).
+    /// The reserved epochs ran out before the next block was persisted (R19).
     EpochOverrun {
         /// The first epoch that was not reserved.
         epoch: u64,
@@ -326,7 +326,7 @@ pub enum Notification {
         member: MemberId,
     },
     /// A member signed two different value sets with the same sequence number; the set with the
-    /// lower hash wins (R19). Only members that stored the losing set detect this.
+    /// lower hash wins (R27). Only members that stored the losing set detect this.
     ValuesEquivocation {
         /// The member.
         member: MemberId,
@@ -345,13 +345,13 @@ pub enum Notification {
         /// The delay in milliseconds.
         late_ms: u64,
     },
-    /// The event loop has been late, or short of CPU time, for five seconds (R34). Repeated every
+    /// The event loop has been late, or short of CPU time, for five seconds (R25). Repeated every
     /// minute while that lasts.
     Overloaded {
         /// [`Params::slowdown`](crate::params::Params::slowdown).
         slowdown: u32,
     },
-    /// An application message has arrived (R26).
+    /// An application message has arrived (R34).
     Message {
         /// The authenticated sender.
         from: MemberId,

@@ -113,7 +113,7 @@ impl Config {
             return Err(ConfigError::TagsTooLong);
         }
 
-        // Epochs never repeat, and the highest one may already have been used (R15).
+        // Epochs never repeat, and the highest one may already have been used (R19).
         if stored.epoch_ceiling == u64::MAX {
             return Err(ConfigError::NoEpochLeft(certificate.id));
         }
@@ -140,7 +140,7 @@ pub struct LocalIdentity {
 /// State persisted by a previous run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PersistedState {
-    /// Exclusive upper bound on the epochs that may have been used (R15); 0 if nothing is stored.
+    /// Exclusive upper bound on the epochs that may have been used (R19); 0 if nothing is stored.
     pub epoch_ceiling: u64,
     /// The last [`View::snapshot`](crate::protocol::view::View::snapshot); empty if there is none.
     pub records: Vec<u8>,
@@ -203,10 +203,10 @@ pub enum ConfigError {
         /// The start of the certificate's validity period.
         from: Wall,
     },
-    /// The CA has revoked this member (R14).
+    /// The CA has revoked this member (R18).
     #[error("{0} has been revoked by the CA; enrol again in a new directory")]
     Revoked(MemberId),
-    /// The member may already have used the highest possible epoch (R15).
+    /// The member may already have used the highest possible epoch (R19).
     #[error(
         "{0} has exhausted its epochs: its key was used to sign the highest epoch, or its stored state is corrupt; \
          revoke it and enrol again in a new directory"

@@ -37,7 +37,7 @@ pub struct Counters {
     pub new_records: u64,
     /// Received records that were already stored.
     pub duplicates: u64,
-    /// Records rejected without penalising the sender (R10).
+    /// Records rejected without penalising the sender (R22).
     pub refusals: u64,
     /// Frames and datagrams skipped because their tag is unknown.
     pub unknown: u64,
@@ -51,7 +51,7 @@ pub struct Counters {
     pub ping_failures: u64,
     /// Accusations signed.
     pub accusations: u64,
-    /// Signatures created to answer probes (R27).
+    /// Signatures created to answer probes (R10).
     pub answer_batches: u64,
     /// Accusations received, by outcome.
     pub accusations_received: AccusationCounts,
@@ -59,7 +59,7 @@ pub struct Counters {
     pub notes: u64,
     /// Rebuttals signed.
     pub rebuttals: u64,
-    /// Synchronisations started (R13).
+    /// Synchronisations started (R8).
     pub syncs: u64,
     /// Inputs rejected because of back-pressure.
     pub refused: u64,
@@ -67,7 +67,7 @@ pub struct Counters {
     pub dropped: u64,
     /// Ping round-trip times.
     pub round_trips: RoundTrips,
-    /// Work spent on frames and signature verification, in units of about 20 ns (R11).
+    /// Work spent on frames and signature verification, in units of about 20 ns (R23).
     pub work: u64,
     /// Bytes sent in frames and pings, by category.
     pub sent: Traffic,
@@ -90,17 +90,17 @@ counts! {
         pub duplicate: u64,
         /// Accusations that were already rebutted: their epoch is older than that of the stored note.
         pub stale: u64,
-        /// Accusations superseded by a stored accusation from a closer accuser on the same ring (R2).
+        /// Accusations superseded by a stored accusation from a closer accuser on the same ring (R3).
         pub farther: u64,
         /// Accusations whose epoch is newer than that of the stored note. The newer note is requested.
         pub future: u64,
         /// Accusations from an unknown accuser. The accuser's records are requested.
         pub unknown_accuser: u64,
-        /// Accusations on a ring that the accused has disabled (R3).
+        /// Accusations on a ring that the accused has disabled (R4).
         pub ring_disabled: u64,
         /// Accusations against a member that is unknown or has left.
         pub not_accusable: u64,
-        /// Accusations with a live member between the accuser and the accused (R1).
+        /// Accusations with a live member between the accuser and the accused (R2).
         pub blocked: u64,
         /// Accusations from a newer protocol version or another network.
         pub foreign: u64,
@@ -162,19 +162,19 @@ counts! {
         pub announce: u64,
         /// Requests for records, and empty responses to them.
         pub want: u64,
-        /// Synchronisation (R13).
+        /// Synchronisation (R8).
         pub sync: u64,
-        /// Redirects to other members (R13, R16).
+        /// Redirects to other members (R8, R9).
         pub redirect: u64,
-        /// Wall-clock queries and responses (R9).
+        /// Wall-clock queries and responses (R20).
         pub clock: u64,
-        /// Revocation lists (R14).
+        /// Revocation lists (R18).
         pub revocations: u64,
-        /// Values published by members (R18).
+        /// Values published by members (R26).
         pub values: u64,
-        /// Application messages (R26).
+        /// Application messages (R34).
         pub messages: u64,
-        /// Alarms (R36).
+        /// Alarms (R16).
         pub alarms: u64,
         /// Unknown frames from a newer protocol version.
         pub unknown: u64,

@@ -18,9 +18,9 @@ pub enum Lane {
     Urgent,
     /// Announcements, requests and records.
     Records,
-    /// Synchronisation (R13).
+    /// Synchronisation (R8).
     Sync,
-    /// Application messages (R26).
+    /// Application messages (R34).
     App,
 }
 
@@ -113,7 +113,7 @@ pub enum Input<'a> {
     Wake,
     /// A command from the application or operator.
     Command(Command),
-    /// A UDP packet from any sender, which needs no link: a probe, an answer (R27) or a will (R25).
+    /// A UDP packet from any sender, which needs no link: a probe, an answer (R10) or a will (R21).
     /// Use [`NetworkParams::is_packet`](crate::params::NetworkParams::is_packet) if the socket also
     /// carries other traffic. A rejected packet can be dropped.
     ///
@@ -128,7 +128,7 @@ pub enum Input<'a> {
         /// The packet.
         bytes: &'a [u8],
     },
-    /// Sends a one-way message to any member, and dials it if there is no link (R26).
+    /// Sends a one-way message to any member, and dials it if there is no link (R34).
     ///
     /// A message is delivered **at most once**, as
     /// [`Notification::Message`](crate::Notification::Message). Messages to the same member are
@@ -148,12 +148,12 @@ pub enum Input<'a> {
     },
     /// Sets what happens to incoming messages. Never rejected.
     SetInbox(Inbox),
-    /// The event loop has just waited this long for a CPU (R34). Optional: without it, the member only
+    /// The event loop has just waited this long for a CPU (R25). Optional: without it, the member only
     /// notices that its timers are late. Send it before the input that woke the loop. On Linux, it
     /// is the increase of the second field of `/proc/thread-self/schedstat`. Never rejected.
     RunQueueDelay(Duration),
-    /// Asks for a working link, for traffic that does not pass through the core. The member is dialled (R12),
-    /// or its link is checked if it [is stale](crate::view::View::is_link_stale) (R38).
+    /// Asks for a working link, for traffic that does not pass through the core. The member is dialled (R24),
+    /// or its link is checked if it [is stale](crate::view::View::is_link_stale) (R35).
     /// [`Notification::Link`](crate::Notification::Link) reports the outcome.
     ///
     /// The link is then not idle for 16Δ. Repeat this about once per Δ while it is in use. Never rejected.
@@ -203,24 +203,24 @@ pub enum Command {
     SetTags(Vec<u8>),
     /// Replaces the advertised addresses; at most [`ADDRS_MAX`](crate::limits::ADDRS_MAX).
     SetAddrs(Vec<SocketAddr>),
-    /// Installs a renewed certificate for this member, which must have the same id and key (R14).
+    /// Installs a renewed certificate for this member, which must have the same id and key (R18).
     SetCertificate(Vec<u8>),
     /// Replaces the seeds.
     SetSeeds(Seeds),
-    /// Applies a [revocation list](crate::records) signed by the network's CA (R14). It adds to the
+    /// Applies a [revocation list](crate::records) signed by the network's CA (R18). It adds to the
     /// stored lists, and never readmits a member.
     SetRevocations(Vec<u8>),
     /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented
     /// during a handshake, or that the CA returned. Rejected with [`Refused::WrongCertificate`]
     /// unless it is a successor or a later issue of the current root.
     SetRoot(Vec<u8>),
-    /// Updates the values that this member publishes (R18). The changes are applied atomically, so
+    /// Updates the values that this member publishes (R26). The changes are applied atomically, so
     /// peers never see a partial update. The resulting set may be at most
     /// [`VALUES_MAX`](crate::limits::VALUES_MAX) bytes, including the keys and 11 bytes of overhead
     /// per key.
     ///
     /// Peers receive the values once this member has joined. Frequent updates are delayed and
-    /// coalesced, so peers may not see every intermediate state (R21).
+    /// coalesced, so peers may not see every intermediate state (R29).
     SetValues(Vec<SetValue>),
     /// Asks the neighbours whether they have this member's values. Before leaving, repeat it until
     /// [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is `false`.
@@ -249,7 +249,7 @@ pub struct SetValue {
     /// Time after which the value is removed unless it is set again. Setting the same value again
     /// causes no traffic.
     pub lifetime: Option<Duration>,
-    /// Whether a later removal of this key bypasses the rate limit (R21). If other changes are
+    /// Whether a later removal of this key bypasses the rate limit (R29). If other changes are
     /// delayed, peers then see an empty value until those arrive. Use it for non-empty claims that
     /// must not outlive their truth, such as "healthy". A member may have up to
     /// [`VALUES_WITHDRAWABLE_MAX`](crate::limits::VALUES_WITHDRAWABLE_MAX) such keys.
@@ -259,7 +259,7 @@ pub struct SetValue {
 /// The reason an input was rejected. The member's state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The input queue is full (R11). Keep the bytes, drain the actions, and pause reading from
+    /// The input queue is full (R23). Keep the bytes, drain the actions, and pause reading from
     /// this lane.
     #[error("input queue is full; try again later")]
     Backpressure,

@@ -24,7 +24,7 @@ pub enum LinkError {
     /// Another member is at the address, or one side rejected the other's certificate.
     #[error("another member responded, or a certificate was rejected")]
     Authentication,
-    /// The member has violated the protocol within the last minute, so it is not dialled (R10).
+    /// The member has violated the protocol within the last minute, so it is not dialled (R22).
     #[error("it has violated the protocol within the last minute")]
     Penalised,
     /// Too many dials are waiting to start.

@@ -1,4 +1,4 @@
-//! Finds lost members again, so that a partition heals (R16).
+//! Finds lost members again, so that a partition heals (R9).
 //!
 //! Each member is responsible for the skippable members that directly follow it on the first ring. On
 //! either side of a partition, every member of the other side is therefore probed once per round,

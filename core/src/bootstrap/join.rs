@@ -1,4 +1,4 @@
-//! Decides when a member has joined, and when it can rely on its view (R16).
+//! Decides when a member has joined, and when it can rely on its view (R9).
 //!
 //! A member has joined once it has synced its view with enough contacts, or with all contacts that
 //! respond. It joins alone only if the CA or the operator has stated that there are no other
@@ -72,7 +72,7 @@ pub(crate) enum Phase {
     Settling {
         since: Mono,
     },
-    /// The members of the view have this long to answer their first probes (R30).
+    /// The members of the view have this long to answer their first probes (R13).
     Probing {
         until: Mono,
     },
@@ -132,9 +132,9 @@ impl Bootstrap {
         self.poll_confirmation();
 
         match (is_first, self.is_confirmed) {
-            (true, _) => mark!(R16Alone),
-            (false, true) => mark!(R16Confirmed),
-            (false, false) => mark!(R16Unconfirmed),
+            (true, _) => mark!(R9Alone),
+            (false, true) => mark!(R9Confirmed),
+            (false, false) => mark!(R9Unconfirmed),
         }
 
         if self.is_confirmed {
@@ -264,7 +264,7 @@ impl Bootstrap {
             return Vec::new();
         }
 
-        mark!(R16More);
+        mark!(R9More);
         self.next_sample = now + exchange.members.delta() * 2;
         let is_early =
             self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_delta());

@@ -1,4 +1,4 @@
-//! Joining the network and healing partitions (R16).
+//! Joining the network and healing partitions (R9).
 //!
 //! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
 //! or the operator (seeds), or are known from a previous run. [`join`] decides when the member has
@@ -61,7 +61,7 @@ pub(crate) struct Bootstrap {
     is_confirmed: bool,
     /// Number of other members, if known from the CA, the operator or a previous run.
     others: Option<u32>,
-    /// Number of contacts required to confirm a join (R17).
+    /// Number of contacts required to confirm a join (R36).
     contacts: usize,
     /// Time of the next poll.
     next: Option<Mono>,
@@ -147,7 +147,7 @@ impl Bootstrap {
         self.next_sample = self.next_sample + members.delta() * 2;
         if is_confirmed {
             // Try the suppliers first. They are as random as any other members, and attackers
-            // cannot exhaust this member's quota with them (R13).
+            // cannot exhaust this member's quota with them (R8).
             let suppliers = BTreeSet::from_iter(members.suppliers(&self.me));
             self.known.extend(suppliers.iter().map(|ix| (members.id(*ix), Known::default())));
 

@@ -1,11 +1,11 @@
-//! Members referred by contacts (R16).
+//! Members referred by contacts (R9).
 //!
 //! A busy contact refers a newcomer to other members. Referred members never count towards the c
 //! contacts, so a newcomer that obtained its records from them joins as `unconfirmed` and keeps
 //! querying its contacts. By then its view matches theirs, and a sync is never refused if the
 //! digests are equal.
 //!
-//! Attackers can keep a member busy only until their quotas run out (R13), but they can exhaust its
+//! Attackers can keep a member busy only until their quotas run out (R8), but they can exhaust its
 //! reserve for longer. This affects a member that has lost its disk: it does not count as a
 //! newcomer, so it has to obtain the view from its suppliers.
 

@@ -1,4 +1,4 @@
-//! Seeds: addresses that the driver obtained from the CA or the operator (R16).
+//! Seeds: addresses that the driver obtained from the CA or the operator (R9).
 
 use super::DIAL_DELTAS;
 use crate::{MemberId, Mono, Rng, api::config, limits::SEEDS_MAX};
@@ -159,7 +159,7 @@ impl Seeds {
 
             if seed.next <= now {
                 if seed.was_tried {
-                    mark!(R16Seed);
+                    mark!(R9Seed);
                 }
                 seed.state = State::Dialing;
                 seed.dialed = now;

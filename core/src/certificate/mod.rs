@@ -244,7 +244,7 @@ impl Certificate {
         &self.der
     }
 
-    /// Returns the member's public key, which does not change on renewal (R14).
+    /// Returns the member's public key, which does not change on renewal (R18).
     pub fn key(&self) -> PublicKey {
         let mut key = [0; 65];
         key.copy_from_slice(&self.der[usize::from(self.key_at)..][..65]);
@@ -277,7 +277,7 @@ impl Certificate {
         is_valid_at(self.not_before, self.not_after, now, max_clock_skew)
     }
 
-    /// Returns `true` if `self` supersedes `other`, a certificate for the same member (R14).
+    /// Returns `true` if `self` supersedes `other`, a certificate for the same member (R18).
     /// Precedence goes to the current root, then the later `not_before`, then the lower hash. A
     /// stolen former root key therefore cannot displace a newer certificate, even if the CA's clock
     /// went backwards.
@@ -286,7 +286,7 @@ impl Certificate {
             > (!other.by_former, other.not_before, self.hash)
     }
 
-    /// Returns `true` if a member that holds `stored` at `now` should use `self` instead (R14):
+    /// Returns `true` if a member that holds `stored` at `now` should use `self` instead (R18):
     /// `self` [supersedes](Self::supersedes) it, or corrects a start time that is still in the future.
     ///
     /// A correction must not expire earlier. Otherwise an old certificate could be replayed to a member

@@ -6,7 +6,7 @@
 //!
 //! The contents of a certificate must be fully determined by its key. Otherwise an attacker could
 //! issue a certificate for another member's key that expires tomorrow and takes precedence under
-//! R14. Each key thus has exactly one TBS: the id is the hash of the key, the validity period is
+//! R18. Each key thus has exactly one TBS: the id is the hash of the key, the validity period is
 //! that of the root, and all other fields are fixed. An open network expires with its root and does
 //! not support revocation.
 

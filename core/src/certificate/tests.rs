@@ -362,7 +362,7 @@ fn bundle(root: &[u8], former: &[u8], cross: &[u8]) -> Result<Root, CertificateE
 }
 
 #[test]
-fn r14_root_requiring_newer_version_is_not_misbehaviour() {
+fn r18_root_requiring_newer_version_is_not_misbehaviour() {
     let bundle = |is_critical: bool, cross_by: u8| {
         let mut fields = successor_fields();
         fields.extensions.push(extension(&[0x2a, 3], is_critical, b"a later rule"));
@@ -391,7 +391,7 @@ fn successor_root() -> Root {
 }
 
 #[test]
-fn r14_former_root_is_trusted_until_cross_certificate_expires() {
+fn r18_former_root_is_trusted_until_cross_certificate_expires() {
     let root = successor_root();
     let until = Wall(1_782_864_000_000);
     let former = root.former().expect("has a former root");
@@ -442,7 +442,7 @@ fn r14_former_root_is_trusted_until_cross_certificate_expires() {
 }
 
 #[test]
-fn r14_successor_requires_matching_cross_certificate() {
+fn r18_successor_requires_matching_cross_certificate() {
     let root = successor_fields().signed(4);
     let former = root_fields().signed(1);
     let cross = cross_fields().signed(1);
@@ -499,7 +499,7 @@ fn r14_successor_requires_matching_cross_certificate() {
 }
 
 #[test]
-fn r14_trust_extends_only_to_cross_signed_successor() {
+fn r18_trust_extends_only_to_cross_signed_successor() {
     let old = root();
     let new = successor_root();
     let alone = Root::parse(&successor_fields().signed(4), &P256Verifier).expect("valid root");
@@ -550,7 +550,7 @@ impl Verifier for CountingVerifier {
 }
 
 #[test]
-fn r14_forged_succession_costs_one_signature_check() {
+fn r18_forged_succession_costs_one_signature_check() {
     let count = |root_by: u8, cross_by: u8| {
         let counting = CountingVerifier::default();
         let bundle = [
@@ -568,7 +568,7 @@ fn r14_forged_succession_costs_one_signature_check() {
 }
 
 #[test]
-fn r14_current_root_takes_precedence_over_former_root() {
+fn r18_current_root_takes_precedence_over_former_root() {
     let root = successor_root();
     let new = Fields { issuer: SUCCESSOR_NAME, ..member() }.signed(4);
     let new = Certificate::parse(&new, &root).expect("issued by the current root");
@@ -583,7 +583,7 @@ fn r14_current_root_takes_precedence_over_former_root() {
 }
 
 #[test]
-fn r14_certificates_are_ordered_by_start_date_then_hash() {
+fn r18_certificates_are_ordered_by_start_date_then_hash() {
     let old = parse(&member()).expect("valid certificate");
     let later = Fields { from: tlv(0x17, b"260102000000Z"), ..member() };
     let new = parse(&later).expect("valid certificate");

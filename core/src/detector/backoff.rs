@@ -1,4 +1,4 @@
-//! Delays accusations while the cluster appears overloaded (R5). Based on Lifeguard (Dadgar,
+//! Delays accusations while the cluster appears overloaded (R1). Based on Lifeguard (Dadgar,
 //! Phillips, Currey, 2018).
 //!
 //! Both a false accusation and its rebuttal are flooded. Under overload, this extra work causes
@@ -40,7 +40,7 @@ mod tests {
     use crate::membership::fixture::{RINGS, network};
 
     #[test]
-    fn r5_backoff_is_capped_at_patience_and_decays() {
+    fn r1_backoff_is_capped_at_patience_and_decays() {
         let params = Params::derive(&network(RINGS));
         let mut backoff = Backoff::default();
         for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! Maintains links to ring neighbours (R5, R12).
+//! Maintains links to ring neighbours (R1, R24).
 
 use super::Detector;
 use crate::{
@@ -88,8 +88,8 @@ impl Detector {
         wanted.iter().chain(&self.schedule.unlinked).filter(move |id| !out.is_connected(id))
     }
 
-    /// Dials the neighbours that have no link (R5). During a burst of new members, dialling is
-    /// deferred for up to 4Δ (R16): few successors in a partial view remain successors in the full
+    /// Dials the neighbours that have no link (R1). During a burst of new members, dialling is
+    /// deferred for up to 4Δ (R9): few successors in a partial view remain successors in the full
     /// view, and a handshake costs as much as the records of eight members.
     pub(crate) fn connect(
         &mut self,

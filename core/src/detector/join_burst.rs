@@ -1,4 +1,4 @@
-//! Detects bursts of newly discovered members (R16). The ring neighbours are not final until the
+//! Detects bursts of newly discovered members (R9). The ring neighbours are not final until the
 //! burst ends.
 
 use crate::Mono;
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn r16_burst_ends_after_pause_or_four_delta() {
+    fn r9_burst_ends_after_pause_or_four_delta() {
         let mut burst = JoinBurst::default();
         assert_eq!(burst.ends(DELTA), Mono(0), "no burst has started");
 

@@ -1,5 +1,5 @@
 //! The failure detector: decides which members to monitor and when to accuse an unresponsive member
-//! (R5, R6).
+//! (R1, R6).
 //!
 //! [`survey`] selects the members to monitor, and [`turns`] schedules each monitor's pings. The verdict
 //! rests on a volley of probes, which needs no link and no estimate of the loss:
@@ -230,7 +230,7 @@ impl Detector {
             match self.update_target(&id, |target| target.poll(delay, params, now))? {
                 Due::Nothing => {}
                 Due::Miss => {
-                    mark!(R5Miss);
+                    mark!(R1Miss);
                     self.missed += 1;
                 }
                 Due::Ping => return Some(Step::Ping(id)),
@@ -268,7 +268,7 @@ impl Detector {
     }
 
     /// Returns the delay that signs of overload put between the first miss and an accusation, at most the
-    /// patience (R5).
+    /// patience (R1).
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
         planted!(NoBackoff => return Duration::ZERO);
         if !self.is_silent(accused) {
@@ -289,7 +289,7 @@ impl Detector {
         silent >= WITNESSES_SILENT || self.has_many_suspects
     }
 
-    /// Raises the backoff, because a rebuttal has shown an accusation to be false (R5).
+    /// Raises the backoff, because a rebuttal has shown an accusation to be false (R1).
     pub(crate) fn on_rebuttal(&mut self, params: &Params, now: Mono) {
         self.backoff.raise(params.patience / 2, params, now);
     }
@@ -341,7 +341,7 @@ impl Detector {
             return false;
         }
 
-        mark!(R5AckedOnly);
+        mark!(R1AckedOnly);
         self.update_target(id, |target| target.on_acked(rtt));
         self.on_response(id, now, params);
         true
@@ -361,7 +361,7 @@ impl Detector {
     }
 
     /// Pings the successors of `accused`, which may have crashed and missed its turn to ping them
-    /// (R5). Only the monitor whose turn is next does so. If all of their monitors did, too many
+    /// (R1). Only the monitor whose turn is next does so. If all of their monitors did, too many
     /// would accuse them at the same time, and no accusation would reach every member.
     pub(crate) fn on_accused(&mut self, accused: &MemberId, members: &Membership, now: Now) {
         let params = members.params();
@@ -372,7 +372,7 @@ impl Detector {
             let Some(id) = monitored.map(|ix| members.id(ix)) else { continue };
             self.update_target(&id, |target| {
                 if target.next_turn(params, now) < next_turns {
-                    mark!(R5MissedTurn);
+                    mark!(R1MissedTurn);
                     target.ping_by(now.mono);
                 }
             });
@@ -401,7 +401,7 @@ impl Detector {
     // ---- accusations ----
 
     /// Returns the rings on which to accuse an unresponsive member: those on which this member is
-    /// its closest predecessor that is not skippable (R5).
+    /// its closest predecessor that is not skippable (R1).
     pub(crate) fn rings_to_accuse(&self, silent: &MemberId, members: &Membership) -> Vec<(Ix, u8)> {
         let Some(ix) = members.ix(silent) else { return Vec::new() };
         let is_mine = |ring: &u8| {

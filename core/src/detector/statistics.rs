@@ -116,7 +116,7 @@ impl Detector {
     }
 
     /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first
-    /// member whose round trips are all too slow for the preset. A slow member allows for its own delay (R34).
+    /// member whose round trips are all too slow for the preset. A slow member allows for its own delay (R25).
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
         if rtt > params.slow_rtt() * params.slowdown {
             return true;

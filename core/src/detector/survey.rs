@@ -1,4 +1,4 @@
-//! Determines a member's monitoring targets, gossip peers and pending accusations (R5, R6).
+//! Determines a member's monitoring targets, gossip peers and pending accusations (R1, R6).
 
 use crate::{
     MemberId,
@@ -81,11 +81,11 @@ impl Survey {
                 assignment.follows_suspect |= follows_suspect;
             }
 
-            // If a member is accused, the next one is also pinged immediately (R5).
+            // If a member is accused, the next one is also pinged immediately (R1).
             if !members.is_suspected(ix) {
                 return;
             }
-            mark!(R5Past);
+            mark!(R1Past);
             follows_suspect = true;
             is_closest = false;
         }
@@ -138,7 +138,7 @@ mod tests {
     use crate::membership::fixture::{RINGS, accuse, id, network, now, world};
 
     #[test]
-    fn r5_successor_of_accused_member_is_also_monitored() {
+    fn r1_successor_of_accused_member_is_also_monitored() {
         let network = network(RINGS);
         let me = id(0);
         let mut members = world(&network);

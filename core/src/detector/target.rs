@@ -1,4 +1,4 @@
-//! The pings and volleys of one monitored member (R5).
+//! The pings and volleys of one monitored member (R1).
 
 use super::{
     statistics::{Monitored, RecentPings, RoundTrip},
@@ -201,7 +201,7 @@ impl Target {
             return Due::Accusation;
         }
 
-        mark!(R5Delayed);
+        mark!(R1Delayed);
         let retry_at = now.mono + now.mono.since(silence.since).min(retry_max);
         self.deadline = retry_at.min(if silence.is_probed { last_ping_at } else { volley_at });
         Due::Nothing
@@ -280,7 +280,7 @@ impl Target {
     }
 
     /// Returns `true` if the current turn is skipped. A slow monitor takes only one turn in 2, 4 or
-    /// 8 (R34). Once the member has responded, it skips at most every other turn, and only if the
+    /// 8 (R25). Once the member has responded, it skips at most every other turn, and only if the
     /// link stays open for that long.
     fn skips_turn(&self, params: &Params) -> bool {
         let max_stride = if !self.is_measured() {

@@ -69,7 +69,7 @@ impl Monitor {
 }
 
 #[test]
-fn r5_missed_ping_starts_one_volley() {
+fn r1_missed_ping_starts_one_volley() {
     let mut monitor = Monitor::new();
     let (time, pings, rounds) = monitor.accuse();
     assert_eq!((pings, rounds), (1, VOLLEY));
@@ -80,7 +80,7 @@ fn r5_missed_ping_starts_one_volley() {
 }
 
 #[test]
-fn r5_answer_ends_the_volley_and_the_next_miss_starts_another() {
+fn r1_answer_ends_the_volley_and_the_next_miss_starts_another() {
     let mut monitor = Monitor::new();
     monitor.run_until(|_, steps| steps.len() == VOLLEY);
     let params = monitor.members.params();
@@ -91,7 +91,7 @@ fn r5_answer_ends_the_volley_and_the_next_miss_starts_another() {
 }
 
 #[test]
-fn r5_overload_defers_the_volley() {
+fn r1_overload_defers_the_volley() {
     let mut monitor = Monitor::new();
     let params = *monitor.members.params();
     for _ in 0..2 {
@@ -103,7 +103,7 @@ fn r5_overload_defers_the_volley() {
 }
 
 #[test]
-fn r5_monitor_that_cannot_probe_waits_for_a_whole_test() {
+fn r1_monitor_that_cannot_probe_waits_for_a_whole_test() {
     let mut monitor = Monitor::new();
     monitor.can_probe = false;
     let params = *monitor.members.params();
@@ -114,7 +114,7 @@ fn r5_monitor_that_cannot_probe_waits_for_a_whole_test() {
 }
 
 #[test]
-fn r5_withheld_pong_does_not_prove_liveness() {
+fn r1_withheld_pong_does_not_prove_liveness() {
     for (delay, is_alive) in [(1_000, true), (5_000, false)] {
         let mut monitor = Monitor::new();
         let sent = monitor.run_until(|_, steps| steps.len() == 2)[0].0;

@@ -1,4 +1,4 @@
-//! Ping scheduling across the monitors of a member (R5).
+//! Ping scheduling across the monitors of a member (R1).
 //!
 //! The monitors of a member take turns based on the wall clock. A cycle has one turn, lasting one
 //! ping period, for each of the member's enabled rings, and the monitor on that ring pings during
@@ -53,7 +53,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn r5_monitors_take_turns(id in any::<[u8; 32]>(), wall in 0..1u64 << 50, off in 0..12u8) {
+        fn r1_monitors_take_turns(id in any::<[u8; 32]>(), wall in 0..1u64 << 50, off in 0..12u8) {
             let spec = NetworkSpec { rings: Some(23), ..NetworkSpec::default() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid network parameters");
             let params = Params::derive(&network);

@@ -136,7 +136,7 @@ impl Announcements {
 
         for peer in to {
             let for_peer = updates.iter().filter(|update| update.from != Some(peer));
-            // A peer may fetch what was announced to it, whatever else it has used (R13).
+            // A peer may fetch what was announced to it, whatever else it has used (R8).
             out.quota().offer(peer, for_peer.clone().map(|update| update.len).sum(), now);
 
             let summaries: Vec<Summary> = for_peer.map(|update| update.summary).collect();

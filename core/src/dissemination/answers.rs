@@ -1,4 +1,4 @@
-//! Responds to requests for records, within each peer's quota (R13).
+//! Responds to requests for records, within each peer's quota (R8).
 
 use super::frames;
 use crate::{

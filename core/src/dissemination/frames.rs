@@ -77,7 +77,7 @@ pub(crate) fn accusation(
             || now.since(members.peer(ix).note_since) < members.params().rebuttal_timeout
     };
 
-    // The accusation is valid only if the members that it skips are skippable (R1).
+    // The accusation is valid only if the members that it skips are skippable (R2).
     let mut bundles = Vec::new();
     for ix in members.between(accusation).filter(|ix| !members.is_accusation_propagated(*ix, now)) {
         let suspicion = members.suspicion(ix);
@@ -118,7 +118,7 @@ pub(crate) fn summaries<'a>(
 }
 
 /// Creates a request for all records of a member that are newer than the stored ones. Queued notes
-/// (R12) are ignored because they are unverified, and a forged note could otherwise suppress the
+/// (R24) are ignored because they are unverified, and a forged note could otherwise suppress the
 /// request.
 pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     let peer = members.peer(ix);
@@ -181,7 +181,7 @@ fn requested_bundle<'a>(members: &'a Membership, want: &Want, now: Mono) -> Opti
         return None;
     }
 
-    // A peer that already has the note and accusations may lack a renewed certificate (R14). This
+    // A peer that already has the note and accusations may lack a renewed certificate (R18). This
     // member cannot tell if the renewal predates its own start, but if nothing else differs, the
     // certificate must be the reason for the request.
     let is_rest_equal = want.epoch == note.epoch()

@@ -1,5 +1,5 @@
 //! State that two members exchange when a link is established, and when one of them considers the
-//! other skippable (R3).
+//! other skippable (R4).
 
 use crate::{
     MemberId, Mono, Now,
@@ -21,7 +21,7 @@ use core::time::Duration;
 /// upgrades.
 const MINOR: u16 = 1;
 
-/// Maximum number of clock queries per Δ that are answered for each peer (R9). Correct members
+/// Maximum number of clock queries per Δ that are answered for each peer (R20). Correct members
 /// query once; the headroom is for queries that were delayed by the network and arrive together.
 const CLOCKS_PER_DELTA: u32 = 8;
 
@@ -100,7 +100,7 @@ impl Handshakes {
     }
 
     /// Sends the local member's records after the hello, followed by any accusations against the
-    /// peer, which it could not receive while it was disconnected (R3). A peer that is already
+    /// peer, which it could not receive while it was disconnected (R4). A peer that is already
     /// skippable needs no accusations, because it reacts to the hello.
     pub(crate) fn send_records(
         &mut self,
@@ -125,7 +125,7 @@ impl Handshakes {
     }
 
     /// Sends a peer all accusations against it, unless the same set was already sent on this link
-    /// (R3). Links are reliable and the peer stores the accusations, so once is enough. Without
+    /// (R4). Links are reliable and the peer stores the accusations, so once is enough. Without
     /// this check, a peer whose rebuttal is never accepted, for example because of a wrong clock,
     /// would receive them every Δ.
     fn send_accusations(
@@ -150,7 +150,7 @@ impl Handshakes {
 
         for accusation in stored {
             // The quota keeps a skippable peer from downloading all accusations again on every new
-            // link (R13).
+            // link (R8).
             if out.is_quota_exhausted(&peer, now) {
                 return;
             }
@@ -161,7 +161,7 @@ impl Handshakes {
     }
 
     /// Notifies a peer that is skippable in the local view but still sends pings or pongs, at most
-    /// once per Δ (R3). This heals partitions, because the peer's next note supersedes all
+    /// once per Δ (R4). This heals partitions, because the peer's next note supersedes all
     /// accusations against it. The accusations themselves, up to a page per ring, are sent only if
     /// no such note arrives. Returns `true` if the peer was notified.
     pub(crate) fn notify_skippable(
@@ -221,7 +221,7 @@ impl Handshakes {
 
     /// Sends the new note directly to all peers that consider this member skippable at `epoch`.
     /// Those peers may be skippable in the local view too, in which case pushes pass over them. The
-    /// note counts against their quotas (R13).
+    /// note counts against their quotas (R8).
     pub(crate) fn send_note_to_all(
         &self,
         epoch: u64,
@@ -237,7 +237,7 @@ impl Handshakes {
     }
 
     /// Echoes a peer's newest note back to it. The peer sent an older note, so it does not know its
-    /// latest epoch (R15).
+    /// latest epoch (R19).
     pub(crate) fn echo_note(
         &mut self,
         peer: MemberId,
@@ -252,7 +252,7 @@ impl Handshakes {
         }
     }
 
-    /// Responds to a clock query with the local wall-clock time (R9). The limit is independent of
+    /// Responds to a clock query with the local wall-clock time (R20). The limit is independent of
     /// other messages to the peer, because a vote needs every response.
     pub(crate) fn reply_with_clock(
         &mut self,
@@ -268,7 +268,7 @@ impl Handshakes {
         }
     }
 
-    /// Sends the local wall-clock time to a peer whose clock differs (R9).
+    /// Sends the local wall-clock time to a peer whose clock differs (R20).
     pub(crate) fn send_clock(
         &mut self,
         peer: MemberId,
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn r3_accused_peer_receives_accusations_on_link_up() {
+    fn r4_accused_peer_receives_accusations_on_link_up() {
         let (members, mut handshakes, mut out) = link_to_accused();
         let mut greet = |ms| {
             handshakes.send_records(id(PEER), ix(&members, ME), &members, &mut out, now(ms).mono);
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn r3_skippable_peer_is_notified_before_accusations_are_sent() {
+    fn r4_skippable_peer_is_notified_before_accusations_are_sent() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
         let delta = members.delta();
         let timeout = members.next_timer().expect("peer should be accused");
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn r3_new_note_is_sent_to_peers_that_skip_the_member() {
+    fn r4_new_note_is_sent_to_peers_that_skip_the_member() {
         let (members, mut handshakes, mut out) = link_to_accused();
         let me = ix(&members, ME);
         let mut notes = |skippable_at| {

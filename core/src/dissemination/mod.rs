@@ -1,4 +1,4 @@
-//! Record dissemination (R7, R13).
+//! Record dissemination (R7, R8).
 //!
 //! Three mechanisms complement each other. Urgent records are pushed in full to a few members,
 //! which forward them ([`push`]). All other changes are announced, and members that lack the

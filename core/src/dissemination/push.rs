@@ -85,7 +85,7 @@ impl Push<'_> {
         let frame = frames::accusation(self.members, accusation, false, now);
         let to = self.targets(accusation.hash(), None);
 
-        // The accused must hear of the accusation to rebut it (R3). The accuser may have no link to
+        // The accused must hear of the accusation to rebut it (R4). The accuser may have no link to
         // it, so some of the members that have one forward the accusation.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
@@ -102,8 +102,8 @@ impl Push<'_> {
     }
 
     /// Sends an accusation to the accused. Certificates that the accused may lack make up most of
-    /// the frame and count against its quota (R13). The accusation itself is never withheld, since
-    /// R12 limits it to one per note of the accused.
+    /// the frame and count against its quota (R8). The accusation itself is never withheld, since
+    /// R24 limits it to one per note of the accused.
     pub(crate) fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
         let to = accusation.accused;
         let has_quota = self.out.quota().remaining(&to, Purpose::NewSync, now) > PAGE as u64;

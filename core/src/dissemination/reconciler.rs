@@ -1,4 +1,4 @@
-//! Finds and fetches the records that the local view lacks (R7, R13): view syncs find differences,
+//! Finds and fetches the records that the local view lacks (R7, R8): view syncs find differences,
 //! and requests resolve them.
 
 use super::{

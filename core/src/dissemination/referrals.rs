@@ -1,4 +1,4 @@
-//! Refers peers to other members (R13, R16).
+//! Refers peers to other members (R8, R9).
 //!
 //! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that
 //! requests a sync when this member has exhausted its upload budget for the current Δ receives a
@@ -46,7 +46,7 @@ impl Referrals {
         true
     }
 
-    /// Refers a peer that is not a ring neighbour to its actual ring neighbours (R13).
+    /// Refers a peer that is not a ring neighbour to its actual ring neighbours (R8).
     pub(crate) fn refer(
         &mut self,
         peer: MemberId,
@@ -55,14 +55,14 @@ impl Referrals {
         now: Mono,
     ) {
         if self.may_refer(peer, members, out, now) {
-            mark!(R13Redirect);
+            mark!(R8Redirect);
             let neighbours = members.all_predecessors(&peer);
             let frame = Frame::Redirect(summaries(members, &neighbours)).encode();
             out.upload(peer, Lane::Records, frame, now);
         }
     }
 
-    /// Refers a peer to suppliers that it can sync with instead of this member (R16).
+    /// Refers a peer to suppliers that it can sync with instead of this member (R9).
     pub(crate) fn refer_to_suppliers(
         &mut self,
         peer: MemberId,

@@ -107,7 +107,7 @@ impl Requests {
         advertised: Option<IdPrefix>,
         members: &Membership,
     ) {
-        // The peer may not know about the revocation yet (R14).
+        // The peer may not know about the revocation yet (R18).
         if members.revocations().contains_prefix(&want.id) {
             return;
         }
@@ -195,7 +195,7 @@ impl Requests {
         {
             if let Some(pending) = self.pending.get_mut(&want.id) {
                 // A sync is not complete until the records of the unknown members that it found
-                // have arrived (R16).
+                // have arrived (R9).
                 if want.certificate && advertised.is_none() && pending.from != peer {
                     pending.fallbacks.insert(peer, None);
                 }
@@ -361,7 +361,7 @@ mod tests {
     };
 
     #[test]
-    fn r11_giving_up_on_peer_does_not_trigger_full_scan() {
+    fn r23_giving_up_on_peer_does_not_trigger_full_scan() {
         let members = world(&network(RINGS));
         let mut out = Outbox::default();
         let mut rng = RngSeed([0; 32]).rng();

@@ -1,4 +1,4 @@
-//! Dissemination of the CA's revocation lists (R14).
+//! Dissemination of the CA's revocation lists (R18).
 //!
 //! A member that receives a new list pushes it in full, with the same fan-out as a note, and
 //! advertises the versions of its lists to all other peers. A peer that lacks one replies with its

@@ -1,4 +1,4 @@
-//! Anti-entropy: syncs the whole view with a peer whose digest differs (R13).
+//! Anti-entropy: syncs the whole view with a peer whose digest differs (R8).
 //!
 //! The hash tree over all members is compared node by node, from the root down to the members that
 //! differ, whose records are then requested.
@@ -173,7 +173,7 @@ impl Sync {
         peer.new_records_before = Some(new_records);
 
         if peer.unproductive > WALKS_FREE {
-            mark!(R13Charged);
+            mark!(R8Charged);
             let doublings = u32::from(peer.unproductive - WALKS_FREE - 1).min(16);
             peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
         }
@@ -183,7 +183,7 @@ impl Sync {
         self.running.insert(id);
         self.started = now;
         self.new_records_at_start = new_records;
-        mark!(R13Walk);
+        mark!(R8Walk);
         true
     }
 
@@ -232,7 +232,7 @@ impl Sync {
     }
 
     /// Marks a sync as incomplete because the peer did not send the records it listed and may have
-    /// crashed (R16).
+    /// crashed (R9).
     pub(crate) fn on_unanswered(&mut self, from: &MemberId) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.is_complete = false;
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_syncs_run_one_at_a_time_and_skip_stalled_peer() {
+    fn r8_syncs_run_one_at_a_time_and_skip_stalled_peer() {
         let mut sync = sync();
         let mine = ShortHash([1; 16]);
         for n in 0..4 {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_unproductive_syncs_back_off_per_peer() {
+    fn r8_unproductive_syncs_back_off_per_peer() {
         let mut sync = sync();
         let mut started = 0;
         for ms in (0..600_000).step_by(100) {

@@ -1,4 +1,4 @@
-//! Decides which peers may sync with the local member, and which may download its whole view (R13).
+//! Decides which peers may sync with the local member, and which may download its whole view (R8).
 
 use crate::{
     MemberId, Mono, Now,
@@ -28,7 +28,7 @@ pub(crate) struct Uploads<'a> {
 
 impl Uploads<'_> {
     /// Responds to one step of a peer's sync. An established ring neighbour (`is_settled`) is
-    /// served even while the local member is busy (R16).
+    /// served even while the local member is busy (R9).
     pub(crate) fn respond_to_sync(
         &mut self,
         from: MemberId,
@@ -69,7 +69,7 @@ impl Uploads<'_> {
             return;
         }
 
-        // The peer pays for the search for its suppliers (R11), which visits every ring and passes
+        // The peer pays for the search for its suppliers (R23), which visits every ring and passes
         // over skippable members.
         let skipped = members.len().div_ceil(members.non_skippable().max(1));
         let steps = u64::from(members.params().rings) * skipped as u64;

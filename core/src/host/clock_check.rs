@@ -1,4 +1,4 @@
-//! Determines whether the local wall clock is wrong (R9). Randomly chosen members vote, so that no
+//! Determines whether the local wall clock is wrong (R20). Randomly chosen members vote, so that no
 //! single faulty clock or Byzantine member decides the outcome.
 //!
 //! A vote starts when the local clock jumps or a peer's clock disagrees with it. A jump does not
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn r9_majority_vote_reports_wrong_clock_once() {
+    fn r20_majority_vote_reports_wrong_clock_once() {
         let mut right = vote(7, 9, &[0, 0, 0, 0, HOUR, HOUR, HOUR]);
         assert_eq!(
             right.poll(MAX_CLOCK_SKEW, Mono(1)),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn r9_vote_waits_for_responses_then_retries() {
+    fn r20_vote_waits_for_responses_then_retries() {
         let mut check = vote(7, 9, &[HOUR; 3]);
         assert_eq!(check.poll(MAX_CLOCK_SKEW, Mono(9)), None);
         assert_eq!(check.poll(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));

@@ -1,4 +1,4 @@
-//! Schedules disk writes for epoch reservations (R15) and view snapshots.
+//! Schedules disk writes for epoch reservations (R19) and view snapshots.
 
 use crate::{
     Mono,

@@ -1,4 +1,4 @@
-//! Reseeds the generator of nonces, so that an old copy of a recording predicts nothing (R27).
+//! Reseeds the generator of nonces, so that an old copy of a recording predicts nothing (R10).
 
 use crate::{
     Mono, Rng, RngSeed,
@@ -54,7 +54,7 @@ mod tests {
     };
 
     #[test]
-    fn r27_seed_predicts_nonces_only_until_the_next_reseed() {
+    fn r10_seed_predicts_nonces_only_until_the_next_reseed() {
         let draw = |key: u8, now: Mono| {
             let mut rng = RngSeed([1; 32]).rng();
             let mut signer = P256Signer::from_scalar(&[key; 32]).unwrap();

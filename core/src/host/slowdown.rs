@@ -1,4 +1,4 @@
-//! Measures how much slower than the preset assumes this machine responds (R34).
+//! Measures how much slower than the preset assumes this machine responds (R25).
 //!
 //! The only input is the time for which the event loop should have run but did not. Round trips and
 //! backlogs, which peers control, do not count.
@@ -30,7 +30,7 @@ impl Slowdown {
     pub(crate) fn on_wait(&mut self, wait: Duration, hop: Duration, now: Mono) {
         planted!(LateFires => return);
         if wait > hop {
-            mark!(R34Late);
+            mark!(R25Late);
             let excess = (wait - hop).min(hop * SLOWDOWN_HOPS * STEP_MAX);
             // The total does not decay during the wait itself.
             let waited = self.waited(now - wait) + excess;
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn r34_slowdown_follows_the_wait_up_to_its_bound() {
+    fn r25_slowdown_follows_the_wait_up_to_its_bound() {
         assert_eq!(run(5, 5, 70), (1, [].into()));
         assert_eq!(run(25, 1000, 70), (1, [].into()), "occasional waits do not count");
         assert_eq!(run(25, 100, 70), (11, [5, 65].into()));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn r34_single_stall_is_forgotten_without_a_warning() {
+    fn r25_single_stall_is_forgotten_without_a_warning() {
         let mut slowdown = Slowdown::default();
         let end = Mono(0) + Duration::from_secs(3600);
         slowdown.on_wait(Duration::MAX, HOP, end);

@@ -1,4 +1,4 @@
-//! Per-link queues of received records awaiting signature verification (R11).
+//! Per-link queues of received records awaiting signature verification (R23).
 
 use crate::{
     MemberId, Mono,
@@ -77,7 +77,7 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Drops the records that this peer may not send (R11). Ring neighbours and peers that were
+    /// Drops the records that this peer may not send (R23). Ring neighbours and peers that were
     /// queried may send any record, and so may every peer while the local member is joining.
     pub(crate) fn retain_acceptable(
         &self,
@@ -133,7 +133,7 @@ fn unsolicited_filter<'a>(
     }
 }
 
-/// Returns the priority class of a bundle (R11). In verification order: notes of accused members,
+/// Returns the priority class of a bundle (R23). In verification order: notes of accused members,
 /// accusations against the local member, other notes, other accusations.
 fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
     if bundle.id == *me {
@@ -211,7 +211,7 @@ impl Inboxes {
         Some((from, bundle))
     }
 
-    /// Removes and returns all bundles about one member, across all links (R4).
+    /// Removes and returns all bundles about one member, across all links (R5).
     pub(crate) fn take_about(&mut self, subject: &MemberId) -> Vec<(MemberId, PendingBundle)> {
         let mut taken = Vec::new();
         for (from, inbox) in &mut self.links {
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn r11_inbox_is_bounded_in_records_and_bytes() {
+    fn r23_inbox_is_bounded_in_records_and_bytes() {
         let mut small = Inbox::default();
         for _ in 0..QUEUE_PER_LINK {
             small.put(2, queued(1, 1));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_non_neighbour_may_send_only_accusation_dependencies() {
+    fn r8_non_neighbour_may_send_only_accusation_dependencies() {
         let network = network(RINGS);
         let members = world(&network);
         let [near, accuser, beyond, from, ..] = before(&members, 0, 0)[..] else {
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn r11_bundles_are_verified_in_priority_order() {
+    fn r23_bundles_are_verified_in_priority_order() {
         let network = network(RINGS);
         let me = id(6);
         let mut members = world(&network);

@@ -1,12 +1,12 @@
-//! Validates received records: cheap checks first, signatures last and only once (R10, R11, R12).
+//! Validates received records: cheap checks first, signatures last and only once (R22, R23, R24).
 //!
 //! This module neither decides which members are down nor modifies the view. Accepted records are
 //! passed to [`membership`](crate::membership).
 //!
-//! **R10, rejections.** A record's acceptability may depend on the current time or view. Such a
+//! **R22, rejections.** A record's acceptability may depend on the current time or view. Such a
 //! record is rejected without blaming the sender, and the rejection is not cached. It costs no
-//! signature verification, and the sender is charged for it (R11). If syncs with a peer yield only
-//! such records, they back off (R13). This bounds the wasted work without a cache that a peer could
+//! signature verification, and the sender is charged for it (R23). If syncs with a peer yield only
+//! such records, they back off (R8). This bounds the wasted work without a cache that a peer could
 //! fill.
 
 mod inbox;
@@ -50,9 +50,9 @@ pub(crate) enum Rejection {
     Needs(Want),
     /// The record depends on a newer note from the given member.
     NeedsNewer(Ix),
-    /// The owner sent a note older than the stored one, so it does not know its latest epoch (R15).
+    /// The owner sent a note older than the stored one, so it does not know its latest epoch (R19).
     OwnerIsBehind,
-    /// The note was deferred by its owner's rate limit (R12).
+    /// The note was deferred by its owner's rate limit (R24).
     Deferred,
     /// The sender misbehaved and its link must be closed.
     Misbehaviour(Misbehaviour),
@@ -104,7 +104,7 @@ impl Intake<'_> {
         let is_expired = !certificate.is_current(self.now.wall, max_clock_skew);
 
         if let Some(stored) = stored {
-            // A renewed certificate keeps the key (R14).
+            // A renewed certificate keeps the key (R18).
             let has_other_key = stored.key() != certificate.key();
             planted!(AnyKey => let has_other_key = false);
             if has_other_key {
@@ -136,7 +136,7 @@ impl Intake<'_> {
         match Certificate::parse(der, self.trust.root()) {
             Ok(certificate) if certificate.id == *id => Ok(certificate),
             // Not misbehaviour: the certificate may be from a successor root that is not known yet
-            // (R14), or from a later version.
+            // (R18), or from a later version.
             Err(CertificateError::UnknownRoot | CertificateError::NewerVersion) => {
                 Err(Rejection::Unacceptable)
             }
@@ -152,7 +152,7 @@ impl Intake<'_> {
         let stored = self.members.by_id(id).map(|peer| &peer.certificate);
 
         // A link may briefly outlive its certificate, by which time the owner is no longer a member
-        // (R9).
+        // (R20).
         let max_clock_skew = self.members.params().max_clock_skew;
         let linked = self
             .links
@@ -171,13 +171,13 @@ impl Intake<'_> {
     }
 
     /// Returns `true` if a note sent by its owner reveals that the owner's clock differs from the
-    /// local clock (R9).
+    /// local clock (R20).
     pub(crate) fn reveals_clock_skew(&self, from: &MemberId, note: &Note) -> bool {
         let is_ahead = note.issued() > self.now.wall + self.members.params().max_clock_skew;
         *from == note.id() && (is_ahead || self.members.is_lease_expired(note, self.now.wall))
     }
 
-    /// Parses a note and rejects it if it is identical to or older than the stored note (R12). A
+    /// Parses a note and rejects it if it is identical to or older than the stored note (R24). A
     /// different note with the same epoch passes: it proves equivocation, and the note with the
     /// lower hash wins.
     pub(crate) fn screen_note(
@@ -226,10 +226,10 @@ impl Intake<'_> {
         let now = self.now.mono;
         planted!(GarbageSpends => self.notes.spend(id, limit, now));
 
-        // A crash must be reported regardless of the member's earlier note rate (R25).
+        // A crash must be reported regardless of the member's earlier note rate (R21).
         let is_exempt = self.members.is_last_will(&note) && self.notes.is_will_exempt(&id, now);
         if !is_urgent && !is_exempt && !self.notes.has_token(&id, limit, now) {
-            mark!(R12Waits);
+            mark!(R24Waits);
             return Err(self.defer_note(from, bundle, &note, is_from_neighbour));
         }
 
@@ -251,7 +251,7 @@ impl Intake<'_> {
         Ok(NewNote { certificate, note, is_pushed })
     }
 
-    /// Tries to queue a note until its owner has a token (R12), and returns the outcome.
+    /// Tries to queue a note until its owner has a token (R24), and returns the outcome.
     fn defer_note(
         &mut self,
         from: MemberId,
@@ -280,7 +280,7 @@ impl Intake<'_> {
     }
 
     /// Verifies a note that carries the local member's id and key but was not signed by this member
-    /// (R15).
+    /// (R19).
     pub(crate) fn foreign_note(
         &mut self,
         bundle: &PendingBundle,
@@ -316,7 +316,7 @@ impl Intake<'_> {
                 return Err(Rejection::Duplicate);
             }
             AccusationCheck::Farther => {
-                mark!(R2Farther);
+                mark!(R3Farther);
                 return Err(Rejection::Duplicate);
             }
             AccusationCheck::Future => {
@@ -337,7 +337,7 @@ impl Intake<'_> {
         Ok(self.trust.intern_accusation(accusation))
     }
 
-    /// Verifies an accusation against the local member (R3).
+    /// Verifies an accusation against the local member (R4).
     pub(crate) fn accusation_against_self(
         &mut self,
         accusation: Accusation,
@@ -408,7 +408,7 @@ fn needs_accuser(accusation: &Accusation) -> Rejection {
     Rejection::Needs(Want::unknown_member(accusation.accuser.prefix(), false))
 }
 
-/// Validates a revocation list from a peer (R14). Returns the list if it is new, with the root that
+/// Validates a revocation list from a peer (R18). Returns the list if it is new, with the root that
 /// signed it.
 pub(crate) fn revocations(
     bytes: &[u8],

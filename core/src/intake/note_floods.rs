@@ -1,4 +1,4 @@
-//! Reports members that flood the network with notes (R12). They are not throttled further; that is
+//! Reports members that flood the network with notes (R24). They are not throttled further; that is
 //! left to the operator.
 
 use crate::{
@@ -124,14 +124,14 @@ mod tests {
     }
 
     #[test]
-    fn r12_note_flood_is_reported_once_per_ten_minutes() {
+    fn r24_note_flood_is_reported_once_per_ten_minutes() {
         let flood = Notification::NoteFlood { member: MEMBER, accusers: None };
         assert_eq!(reports(Duration::from_secs(1), None), [flood.clone(), flood]);
         assert_eq!(reports(FLOOD_NOTE_EVERY, None), []);
     }
 
     #[test]
-    fn r12_rebuttal_flood_report_lists_accusers() {
+    fn r24_rebuttal_flood_report_lists_accusers() {
         let flood = Notification::NoteFlood { member: MEMBER, accusers: Some([ACCUSER].into()) };
         assert_eq!(reports(Duration::from_secs(1), Some(ACCUSER))[0], flood);
     }

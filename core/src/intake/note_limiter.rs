@@ -1,6 +1,6 @@
-//! Per-member rate limit for notes (R12). Notes that exceed the limit are queued here, unverified.
+//! Per-member rate limit for notes (R24). Notes that exceed the limit are queued here, unverified.
 //!
-//! The rebuttal timeout (R4) relies on one property: **a queued note, or one that
+//! The rebuttal timeout (R5) relies on one property: **a queued note, or one that
 //! supersedes it, is processed within one refill period, regardless of what other peers send.**
 //! Each link has its own slot per owner, the note with the highest [`Precedence`] gets the next
 //! token, and an invalid signature consumes no token.
@@ -57,7 +57,7 @@ pub(crate) enum NotQueued {
 }
 
 /// A token bucket per member, plus the notes waiting for a token: the highest-precedence note from
-/// each link (R12).
+/// each link (R24).
 #[derive(Debug, Default)]
 pub(crate) struct NoteLimiter {
     /// Token bucket of each owner. Full buckets are dropped.
@@ -70,10 +70,10 @@ pub(crate) struct NoteLimiter {
     flagged: BTreeMap<MemberId, TokenBucket>,
     /// Time at which full buckets were last dropped.
     swept: Mono,
-    /// Time at which each member's will last bypassed the rate limit (R25). Old entries are
+    /// Time at which each member's will last bypassed the rate limit (R21). Old entries are
     /// dropped.
     exempt_wills: BTreeMap<MemberId, Mono>,
-    /// Budget for verifying wills from unknown senders (R25).
+    /// Budget for verifying wills from unknown senders (R21).
     wills: TokenBucket,
 }
 
@@ -82,17 +82,17 @@ impl NoteLimiter {
         self.notes.len()
     }
 
-    /// Returns `true` if the budget allows verifying a will from an unknown sender (R25).
+    /// Returns `true` if the budget allows verifying a will from an unknown sender (R21).
     pub(crate) fn admits_will(&self, now: Mono) -> bool {
         self.wills.has(1, WILLS, now)
     }
 
-    /// Charges the verification of a will to the budget (R25).
+    /// Charges the verification of a will to the budget (R21).
     pub(crate) fn on_will(&mut self, now: Mono) {
         self.wills.take(1, WILLS, now);
     }
 
-    /// Returns `true` if a will from this owner may bypass the rate limit (R25).
+    /// Returns `true` if a will from this owner may bypass the rate limit (R21).
     pub(crate) fn is_will_exempt(&self, owner: &MemberId, now: Mono) -> bool {
         self.exempt_wills.get(owner).is_none_or(|last| now.since(*last) >= WILL_EXEMPT_EVERY)
     }
@@ -116,7 +116,7 @@ impl NoteLimiter {
     }
 
     /// Counts a note whose flags call for a push (R7). Returns `true` if the count is plausible for
-    /// a correct member: two rebuttals per ring in ten minutes (R3), plus a few other notes.
+    /// a correct member: two rebuttals per ring in ten minutes (R4), plus a few other notes.
     pub(crate) fn on_flagged(&mut self, owner: MemberId, rings: u8, now: Mono) -> bool {
         let notes = 2 * u64::from(rings) + u64::from(NOTE_BUCKET);
         let limit = RateLimit { burst: notes, tokens: notes, period: RING_DISABLE_MIN };
@@ -246,7 +246,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r12_limiter_allows_burst_then_one_note_per_refill() {
+    fn r24_limiter_allows_burst_then_one_note_per_refill() {
         let owner = MemberId([7; 32]);
         let limit = RateLimit::every(4, Duration::from_millis(400));
         let at = |ms: u64| Mono(ms * 1_000_000);
@@ -282,7 +282,7 @@ mod tests {
     /// Exhaustively tests all sequences of five sends, in which any of three links queues any of
     /// the notes.
     #[test]
-    fn r12_next_token_goes_to_best_valid_note() {
+    fn r24_next_token_goes_to_best_valid_note() {
         let sends: Vec<(u8, u8)> =
             (0..3).flat_map(|link| (0..4).map(move |note| (link, note))).collect();
 
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn r12_flooding_links_do_not_displace_other_links() {
+    fn r24_flooding_links_do_not_displace_other_links() {
         let mut limiter = NoteLimiter::default();
         let mut enqueue = |link: u8, number: usize| {
             let mut owner = OWNER;
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn r25_wills_from_unknown_senders_are_rate_limited() {
+    fn r21_wills_from_unknown_senders_are_rate_limited() {
         let mut notes = NoteLimiter::default();
         let start = Mono(9);
         let mut admitted = |from: Mono, ms: u64| {

@@ -1,4 +1,4 @@
-//! The trusted root and signature verification. Each signature is verified only once (R10).
+//! The trusted root and signature verification. Each signature is verified only once (R22).
 
 use crate::{
     Refused, Wall,
@@ -60,7 +60,7 @@ impl Trust {
         &self.root
     }
 
-    /// Replaces the trusted root (R14).
+    /// Replaces the trusted root (R18).
     pub(crate) fn set_root(&mut self, root: Root) {
         self.network = root.params;
         self.root = root;
@@ -70,7 +70,7 @@ impl Trust {
         &*self.verifier
     }
 
-    /// Validates a renewed certificate (R14). It must have the same id and key, and must not be
+    /// Validates a renewed certificate (R18). It must have the same id and key, and must not be
     /// older unless it [replaces](Certificate::replaces) the stored one.
     pub(crate) fn validate_renewal(
         &self,
@@ -91,7 +91,7 @@ impl Trust {
         }
     }
 
-    /// Validates a successor or reissue of the root, which the current root must have signed (R14).
+    /// Validates a successor or reissue of the root, which the current root must have signed (R18).
     pub(crate) fn validate_root(&self, bundle: &[u8]) -> Result<Root, Refused> {
         self.root
             .successor(bundle, self.verifier())
@@ -99,7 +99,7 @@ impl Trust {
             .ok_or(Refused::WrongCertificate)
     }
 
-    /// Validates a revocation list from the network's CA (R14). Returns the list and the root to
+    /// Validates a revocation list from the network's CA (R18). Returns the list and the root to
     /// trust afterwards.
     pub(crate) fn validate_revocations(
         &self,
@@ -123,7 +123,7 @@ impl Trust {
         self.check(certificate.der(), |trust| certificate.verify(&trust.root, &*trust.verifier))
     }
 
-    /// Verifies a revocation list and returns the root to trust from then on (R14). Returns `None`
+    /// Verifies a revocation list and returns the root to trust from then on (R18). Returns `None`
     /// if the list must be ignored without blaming the sender: it was signed by the former root, or
     /// its root requires a newer version.
     ///
@@ -145,7 +145,7 @@ impl Trust {
     /// Verifies a record with `verify`, unless the record is already known to be invalid.
     pub(crate) fn check(&mut self, record: &[u8], verify: impl FnOnce(&Self) -> bool) -> bool {
         if self.bad.contains(record) {
-            mark!(R10Remembered);
+            mark!(R22Remembered);
             return false;
         }
 
@@ -195,7 +195,7 @@ impl Trust {
     }
 }
 
-/// Cache of recent records with an invalid signature, keyed by both body and signature (R10).
+/// Cache of recent records with an invalid signature, keyed by both body and signature (R22).
 /// Keying by the body alone would let a forgery that arrives first suppress the genuine record.
 #[derive(Debug, Default)]
 struct BadSignatures {
@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r10_bad_signature_cache_is_keyed_by_body_and_signature() {
+    fn r22_bad_signature_cache_is_keyed_by_body_and_signature() {
         let mut bad = BadSignatures::default();
         let record = |body: u16, signature: u8| {
             let mut record = body.to_le_bytes().to_vec();

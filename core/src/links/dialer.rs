@@ -1,4 +1,4 @@
-//! Decides every dial to a member (R12).
+//! Decides every dial to a member (R24).
 //!
 //! A member is dialled in *rounds*. A round tries each of its addresses, the proven one first, and starts
 //! the next without waiting for a silent one (RFC 8305). It belongs to no caller, and ends with a link, with
@@ -360,7 +360,7 @@ impl Dialer {
         });
     }
 
-    /// Stops dialling a member that has misbehaved (R10), until the penalty ends or it dials in.
+    /// Stops dialling a member that has misbehaved (R22), until the penalty ends or it dials in.
     pub(crate) fn penalise(&mut self, member: MemberId, now: Mono) {
         self.update(member, |peer| peer.penalty_ends = now + DIAL_BACKOFF_MAX);
     }

@@ -24,12 +24,12 @@ use core::time::Duration;
 /// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
 pub(crate) const KEEP_DELTAS: u32 = 16;
 
-/// Silence after which a link is checked at the next sweep, at most 18 s later (R38). This exceeds the
+/// Silence after which a link is checked at the next sweep, at most 18 s later (R35). This exceeds the
 /// default ping intervals, and precedes a transport's idle timeout of a minute, which would not drain it.
 const KEEP_ALIVE: Duration = Duration::from_secs(36);
 
 /// Silence, in multiples of Δ, after which a link is *stale*: it must pass a check before it carries
-/// new application traffic (R38). This is shorter than the recovery bound.
+/// new application traffic (R35). This is shorter than the recovery bound.
 const STALE_DELTAS: u32 = 8;
 
 /// Connected members and the state of their links.
@@ -41,7 +41,7 @@ pub(crate) struct LinkTable {
 #[derive(Debug)]
 struct LinkState {
     certificate: Arc<Certificate>,
-    /// Expiry time of the certificate on the monotonic clock (R9).
+    /// Expiry time of the certificate on the monotonic clock (R20).
     expires: Mono,
     /// Whether this member dialled, which makes it responsible for closing the link once it is no
     /// longer needed.
@@ -149,7 +149,7 @@ impl LinkTable {
         self.links.get(member).map(|link| link.last_heard)
     }
 
-    /// Returns `true` if the peer is connected, and the link must be checked before it is used (R38).
+    /// Returns `true` if the peer is connected, and the link must be checked before it is used (R35).
     pub(crate) fn is_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
         self.is_unproven(member) || self.is_silent(member, delta * STALE_DELTAS, now)
     }
@@ -178,7 +178,7 @@ impl LinkTable {
     }
 
     /// Records the run in a note that the peer has sent about itself. A process can begin a new run
-    /// without restarting (R15).
+    /// without restarting (R19).
     pub(crate) fn set_run(&mut self, member: &MemberId, run: u64) {
         if let Some(link) = self.links.get_mut(member) {
             link.run = link.run.max(Some(run));
@@ -228,7 +228,7 @@ impl LinkTable {
 
     // ---- link eviction ----
 
-    /// Returns `true` if there is no capacity for a link to `member` (R5). Ring neighbours are
+    /// Returns `true` if there is no capacity for a link to `member` (R1). Ring neighbours are
     /// always accepted; other peers share [`NON_NEIGHBOUR_LINKS_MAX`] links.
     pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &IdSet) -> bool {
         !neighbours.contains(member)
@@ -240,7 +240,7 @@ impl LinkTable {
         self.peers().filter(|id| !neighbours.contains(id)).count()
     }
 
-    /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its
+    /// Selects the non-neighbour to evict in favour of a new link (R9). A peer is eligible if its
     /// link is no longer new, or if its requests have been served. `is_served` decides the latter;
     /// its second argument is `true` if the peer has been silent for Δ/8. Without eviction,
     /// members that never close their links would lock newcomers out, and the first members to
@@ -280,7 +280,7 @@ impl LinkTable {
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the links whose certificate has expired (R14). If the peer has renewed its
+    /// Returns the links whose certificate has expired (R18). If the peer has renewed its
     /// certificate, the link switches to the new one instead.
     pub(crate) fn expired(&mut self, members: &Membership, now: Now) -> Vec<MemberId> {
         let params = members.params();
@@ -299,7 +299,7 @@ impl LinkTable {
         expired
     }
 
-    /// Marks link certificates as issued by the former root, which is trusted until `until` (R14).
+    /// Marks link certificates as issued by the former root, which is trusted until `until` (R18).
     /// Applies to every certificate if `has_new_key`, and otherwise only to those already marked.
     pub(crate) fn rotate_root(
         &mut self,

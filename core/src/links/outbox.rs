@@ -87,7 +87,7 @@ impl Outbox {
     pub(crate) fn link_up(&mut self, peer: MemberId) {
         self.lanes.insert(peer, Default::default());
 
-        // Frames for an earlier link would shift the responses on this one (R26), and the request to
+        // Frames for an earlier link would shift the responses on this one (R34), and the request to
         // close that link would close this one.
         self.queue.retain(|action| {
             let is_stale = matches!(
@@ -128,7 +128,7 @@ impl Outbox {
         self.push(Action::Frame { to, lane, bytes });
     }
 
-    /// Returns `true` if the peer has exhausted its quota (R13, see [`UploadQuota::remaining`]).
+    /// Returns `true` if the peer has exhausted its quota (R8, see [`UploadQuota::remaining`]).
     /// Check this before building a frame for the peer.
     pub(crate) fn is_quota_exhausted(&self, peer: &MemberId, now: Mono) -> bool {
         self.quota.remaining(peer, Purpose::Urgent, now) == 0

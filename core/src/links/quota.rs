@@ -1,4 +1,4 @@
-//! Limits the number of bytes served to each peer (R13).
+//! Limits the number of bytes served to each peer (R8).
 //!
 //! Every Byzantine member can send requests to every member, so a uniform quota large enough for a
 //! newcomer could be consumed N times by each attacker. Instead, large quotas are granted
@@ -178,7 +178,7 @@ impl UploadQuota {
     }
 
     /// Returns `true` if the bytes served to all peers within the last Δ have reached the limit
-    /// (R16): [`BULK_MIN`], or twice the view size if that is larger.
+    /// (R9): [`BULK_MIN`], or twice the view size if that is larger.
     pub(crate) fn is_busy(&mut self, delta: Duration, now: Mono) -> bool {
         let allowed = BULK_MIN.max(2 * self.view);
 
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_non_neighbours_share_one_reserve() {
+    fn r8_non_neighbours_share_one_reserve() {
         let mut quota = UploadQuota { view: VIEW, ..UploadQuota::default() };
         assert_eq!(drain(&mut quota, 0, at(0)), VIEW + SERVED_BURST_NON_NEIGHBOUR);
         for number in 1..100 {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_attacker_cannot_drain_guaranteed_quotas() {
+    fn r8_attacker_cannot_drain_guaranteed_quotas() {
         let mut quota = UploadQuota { view: VIEW, ..UploadQuota::default() };
         quota.set_neighbours(&IdSet::from_iter([peer(1)]));
         quota.supply(peer(2), at(0));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_overdraft_is_charged_only_to_that_peer() {
+    fn r8_overdraft_is_charged_only_to_that_peer() {
         let mut quota = UploadQuota::default();
         quota.spend(peer(0), 100 * SERVED_MIN as usize, at(0));
         assert_eq!(quota.remaining(&peer(0), Purpose::Urgent, at(1)), 0);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_syncs_leave_neighbour_quota_for_urgent_records() {
+    fn r8_syncs_leave_neighbour_quota_for_urgent_records() {
         let mut quota = UploadQuota::default();
         quota.set_neighbours(&IdSet::from_iter([peer(1)]));
         let mut spend_all = |purpose| {
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_full_view_is_granted_once_per_hour() {
+    fn r8_full_view_is_granted_once_per_hour() {
         let mut quota = UploadQuota { view: VIEW, ..UploadQuota::default() };
         for (seconds, is_supplied) in [(0, true), (3599, false), (3600, true)] {
             drain(&mut quota, 1, at(seconds));

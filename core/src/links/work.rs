@@ -1,11 +1,11 @@
-//! Limits the work that each peer may cause (R11).
+//! Limits the work that each peer may cause (R23).
 //!
 //! **Uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender
 //! is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time.
 //! Most frame types take less; announcements of known members take 23 ns. `cargo bench
 //! --bench frames` prints the figure for each type. Two things are not covered: signature
 //! verification, which is needed only for new records and for forgeries that close the link, and
-//! building responses, which R13 bounds in bytes.
+//! building responses, which R8 bounds in bytes.
 //!
 //! **Shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal
 //! parts. A peer accumulates unused budget up to [`WORK_BURST`], which is enough for a hundred
@@ -13,7 +13,7 @@
 //! its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does
 //! not clear a peer's debt.
 //!
-//! **Messages.** Application messages (R26) have a second budget of the same size, so that
+//! **Messages.** Application messages (R34) have a second budget of the same size, so that
 //! they never delay their sender's rebuttals. One sender may use all of it. Once it is exhausted,
 //! only senders within their equal share are read.
 
@@ -126,7 +126,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r11_packed_frame_is_charged_by_unpacked_size() {
+    fn r23_packed_frame_is_charged_by_unpacked_size() {
         assert_eq!(frame_cost(&[7; 50]), FRAME_WORK + 50);
         assert_eq!(frame_cost(&[FRAME_PACKED, 255, 255, 0]), FRAME_WORK + FRAME_MAX as u64 - 1);
         assert_eq!(frame_cost(&[FRAME_PACKED]), FRAME_WORK + 1);
@@ -136,7 +136,7 @@ mod tests {
     const WORK_PER_MS: u64 = 20_000;
 
     #[test]
-    fn r11_total_work_stays_within_budget() {
+    fn r23_total_work_stays_within_budget() {
         for links in [1, 40, 300] {
             let mut work = WorkBudget::default();
             let mut now = Mono(0);

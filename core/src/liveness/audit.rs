@@ -1,4 +1,4 @@
-//! Selects every listed member in turn for a check, whatever the records say (R35).
+//! Selects every listed member in turn for a check, whatever the records say (R15).
 
 use super::Context;
 use crate::{MemberId, Mono, Rng};

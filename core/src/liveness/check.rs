@@ -1,4 +1,4 @@
-//! A *check*: the demand that a listed member answer, which needs no accusation (R35 to R37).
+//! A *check*: the demand that a listed member answer, which needs no accusation (R15 to R17).
 //!
 //! ```text
 //!  one probe ── no answer ──► a test ── failed: alarm ──► a search: a test through every relay ──► down
@@ -182,7 +182,7 @@ impl Search {
     ) -> Vec<Route> {
         let round = self.schedule.latest_round();
         if round == 0 {
-            mark!(R37Search);
+            mark!(R17Search);
             self.relays = shared.relays.all(member, &shared.unlisted, ctx);
             let successors = reachable_successors(member, ctx);
             self.successor = ctx.rng.choose(&successors).copied();

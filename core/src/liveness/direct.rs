@@ -1,4 +1,4 @@
-//! The probes that decide no verdict: those of monitors (R5), of the dialer (R12) and of healing (R16).
+//! The probes that decide no verdict: those of monitors (R1), of the dialer (R24) and of healing (R9).
 
 use super::{
     Context,
@@ -33,7 +33,7 @@ impl DirectProbes {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let member = ctx.members.id(ix);
 
-        // The nonce is spent first, so that each probe costs at most one signature check (R27).
+        // The nonce is spent first, so that each probe costs at most one signature check (R10).
         let probes = self.0.get_mut(&member)?;
         let at = probes.iter().position(|(probe, _)| probe.has_nonce(&answer.nonce))?;
         let (probe, sent) = probes.swap_remove(at);

@@ -1,4 +1,4 @@
-//! Relays the probes of other members, and returns the answers (R37).
+//! Relays the probes of other members, and returns the answers (R17).
 //!
 //! An answer signs the observer's nonce, so a relay can drop it but not forge it. Each packet that a
 //! relay receives causes at most one of the same size, so it amplifies nothing.
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn r37_flood_uses_up_only_its_own_share() {
+    fn r17_flood_uses_up_only_its_own_share() {
         let mut forwarder = Forwarder::default();
         assert!(forward(&mut forwarder, Requester::Linked(id(1)), 0, START));
 
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn r37_each_probe_returns_at_most_one_answer() {
+    fn r17_each_probe_returns_at_most_one_answer() {
         let mut forwarder = Forwarder::default();
         forward(&mut forwarder, Requester::Linked(id(1)), 0, START);
 
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn r37_state_is_bounded_and_ends() {
+    fn r17_state_is_bounded_and_ends() {
         let mut forwarder = Forwarder::default();
         let second = Duration::from_secs(1);
 

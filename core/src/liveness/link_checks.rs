@@ -1,8 +1,8 @@
-//! Checks whether links still work (R38).
+//! Checks whether links still work (R35).
 //!
 //! A transport may never notice that a link is dead, for example because a firewall has forgotten it.
 //! A *check* pings the peer, and passes as soon as anything arrives on the link. After the first ping,
-//! it follows the schedule of a test (R28), so it tolerates the same pauses, loss and slowdown.
+//! it follows the schedule of a test (R11), so it tolerates the same pauses, loss and slowdown.
 
 use super::schedule::{Schedule, Step};
 use crate::{MemberId, Mono, params::Params};
@@ -67,7 +67,7 @@ mod tests {
     };
 
     #[test]
-    fn r38_check_fails_only_after_two_volleys_and_the_patience() {
+    fn r35_check_fails_only_after_two_volleys_and_the_patience() {
         let params = Params::derive(&network(RINGS));
         let mut checks = LinkChecks::default();
         assert!(checks.start(id(1), &params, Mono(0)));

@@ -1,4 +1,4 @@
-//! Decides which members the application sees as up, from first-hand evidence (R27 to R31, R35 to R37).
+//! Decides which members the application sees as up, from first-hand evidence (R10 to R14, R15 to R17).
 //!
 //! [`membership`](crate::membership) decides whom to suspect, from records. This module only reads
 //! that state: it probes a suspected member itself, and reports it down if no answer comes. It also
@@ -86,7 +86,7 @@ pub(crate) struct Context<'a> {
     pub(crate) members: &'a Membership,
     pub(crate) network: NetworkParams,
     pub(crate) has_packets: bool,
-    /// Whether the observer checks members without an accusation (R35).
+    /// Whether the observer checks members without an accusation (R15).
     pub(crate) is_auditing: bool,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) out: &'a mut Outbox,
@@ -95,7 +95,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Dials a member that has no link, because probes to or through it need one (R12).
+    /// Dials a member that has no link, because probes to or through it need one (R24).
     fn dial(&mut self, member: MemberId) {
         self.dialer.demand(member, self.members, self.out, self.now.mono);
     }
@@ -124,12 +124,12 @@ struct Shared {
     starts: TokenBucket,
     relays: RelayChoice,
     alarm: Option<Alarm>,
-    /// Last time at which the observer had joined and was not slowed down (R34).
+    /// Last time at which the observer had joined and was not slowed down (R25).
     last_full_speed: Mono,
     notifications: Vec<Notification>,
 }
 
-/// The members that have failed a test since the last alarm was sent (R36).
+/// The members that have failed a test since the last alarm was sent (R16).
 #[derive(Debug)]
 struct Alarm {
     due: Mono,
@@ -144,7 +144,7 @@ impl Shared {
         self.notifications.push(notification);
     }
 
-    /// Names a member in the next alarm, which waits a moment for others that crashed with it (R36).
+    /// Names a member in the next alarm, which waits a moment for others that crashed with it (R16).
     fn raise_alarm(&mut self, member: MemberId, ctx: &Context<'_>) {
         planted!(NoAlarms => return);
         if ctx.is_auditing {
@@ -154,7 +154,7 @@ impl Shared {
         }
     }
 
-    /// Returns the time at which a test may start (R28). Tests start in order of arrival.
+    /// Returns the time at which a test may start (R11). Tests start in order of arrival.
     fn reserve_start(&mut self, now: Mono) -> Mono {
         let at = self.starts.ready_at(1, STARTS).max(now);
         self.starts.take(1, STARTS, now);
@@ -162,7 +162,7 @@ impl Shared {
     }
 
     /// Returns `true` if the member's run began just now, and after the observer's, in which case
-    /// its note is a recent sign of life. Otherwise every join would cost a probe per member (R30).
+    /// its note is a recent sign of life. Otherwise every join would cost a probe per member (R13).
     fn is_young(&self, ix: Ix, ctx: &Context<'_>) -> bool {
         planted!(UpUntested => return true);
         let peer = ctx.members.peer(ix);
@@ -171,7 +171,7 @@ impl Shared {
 
         // In a mass start, half of the members began just before the observer, hence the margin. A
         // small cluster needs none: it is cheap to probe, and answers also name a member's values,
-        // which a first note cannot (R33).
+        // which a first note cannot (R31).
         let is_large = ctx.members.len() > BULK;
         let margin = if is_large { ctx.members.slow_delta() / 4 } else { Duration::ZERO };
 
@@ -227,7 +227,7 @@ impl Liveness {
         self.subjects.get(id)?.heard()
     }
 
-    /// Returns the relay on which a listed member depends (R37).
+    /// Returns the relay on which a listed member depends (R17).
     pub(crate) fn relay(&self, id: &MemberId) -> Option<MemberId> {
         self.subjects.get(id)?.relay()
     }
@@ -308,12 +308,12 @@ impl Liveness {
         }
     }
 
-    /// Handles a neighbour's alarm about another member, or the local member's own missed pings (R36).
+    /// Handles a neighbour's alarm about another member, or the local member's own missed pings (R16).
     pub(crate) fn on_alarm(&mut self, ix: Ix, rest: Duration, members: &Membership, now: Mono) {
         self.update_listed(ix, members, now, |subject| subject.on_alarm(rest, now));
     }
 
-    /// Starts the audit that is due (R35).
+    /// Starts the audit that is due (R15).
     pub(crate) fn poll_audit(&mut self, ctx: &Context<'_>) {
         let now = ctx.now.mono;
         let due = self.audit.poll(&self.shared.unlisted, ctx);
@@ -326,7 +326,7 @@ impl Liveness {
         self.audit.next()
     }
 
-    /// Takes the members to name in an alarm, if one is due (R36).
+    /// Takes the members to name in an alarm, if one is due (R16).
     pub(crate) fn poll_alarm(&mut self, now: Mono) -> Option<BTreeSet<MemberId>> {
         self.shared.alarm.take_if(|alarm| alarm.due <= now).map(|alarm| alarm.members)
     }
@@ -342,7 +342,7 @@ impl Liveness {
         let id = ctx.members.id(ix);
         let peer = ctx.members.peer(ix);
 
-        // The nonce is spent first, so that each probe costs at most one signature check (R27).
+        // The nonce is spent first, so that each probe costs at most one signature check (R10).
         let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
 
         let signed = answer.signed(&id, answered.probe().challenge.run, &ctx.network)?;
@@ -457,7 +457,7 @@ impl Liveness {
         }
     }
 
-    /// Starts the searches at the head of the queue (R37).
+    /// Starts the searches at the head of the queue (R17).
     fn admit_searches(&mut self, now: Mono) {
         let first: Vec<MemberId> =
             self.searches.iter().take(SEARCHES_MAX).map(|(_, id)| *id).collect();

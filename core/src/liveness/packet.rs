@@ -1,4 +1,4 @@
-//! Probes and their answers (R27). WIRE.md specifies the format.
+//! Probes and their answers (R10). WIRE.md specifies the format.
 //!
 //! One signature answers a whole batch of probes: it covers the root of a Merkle tree over their
 //! nonces, and each answer carries the path from its nonce to that root.
@@ -42,7 +42,7 @@ pub(crate) enum Packet<'a> {
     Probe {
         target: IdPrefix,
         challenge: Challenge,
-        /// The member that asks a relay to forward the probe (R37). It is not authenticated.
+        /// The member that asks a relay to forward the probe (R17). It is not authenticated.
         observer: Option<IdPrefix>,
     },
     Answer(Answer<'a>),
@@ -91,7 +91,7 @@ impl<'a> Packet<'a> {
 }
 
 impl NetworkParams {
-    /// Returns `true` if `bytes` ask a member of this network to relay a probe (R37).
+    /// Returns `true` if `bytes` ask a member of this network to relay a probe (R17).
     ///
     /// A socket that is bound to all interfaces also receives broadcast and multicast packets. Drop such a
     /// request unless it was addressed to this host, or every member on the subnet would forward it.
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn r27_answers_verify_and_are_no_larger_than_probes() {
+    fn r10_answers_verify_and_are_no_larger_than_probes() {
         let probe = probe(&id(1), &Challenge { nonce: [0; 16], run: RUN }, None, &network(RINGS));
 
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn r27_answer_is_bound_to_its_member_nonce_run_and_values() {
+    fn r10_answer_is_bound_to_its_member_nonce_run_and_values() {
         let answer = answers(3).swap_remove(2);
         assert!(!verifies(&answer, 2, RUN));
         assert!(!verifies(&answer, 1, RUN + 1));

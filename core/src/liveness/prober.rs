@@ -1,4 +1,4 @@
-//! Runs the tests that one member's records call for, within their budget (R27 to R30).
+//! Runs the tests that one member's records call for, within their budget (R10 to R13).
 
 use super::{
     Context, Shared,
@@ -24,13 +24,13 @@ pub(super) struct Prober {
     test: Option<Test>,
     /// The address that answered last. Only that address saw the nonce, so the member owns it.
     validated: Option<SocketAddr>,
-    /// The relay that returned the latest answer, unless that answer came directly (R37).
+    /// The relay that returned the latest answer, unless that answer came directly (R17).
     relay: Option<MemberId>,
     /// Rounds on any route. Bounds the traffic that a member can cause by signing notes.
     rounds: TokenBucket,
     /// Rounds to other addresses, which may belong to a third party.
     unvalidated_rounds: TokenBucket,
-    /// Earliest time at which an alarm may cause another check (R36). Like the other budgets, it outlives
+    /// Earliest time at which an alarm may cause another check (R16). Like the other budgets, it outlives
     /// the member's departure.
     rests_until: Mono,
 }
@@ -40,7 +40,7 @@ struct Test {
     /// The cause of a test that can report its subject down. Such a test skips no round and no address.
     accusation: Option<Arc<Accusation>>,
     /// Any run keeps a member up, because attackers may withhold its new note. Only the known run
-    /// gets it listed, or the values of a previous run would reappear (R24).
+    /// gets it listed, or the values of a previous run would reappear (R33).
     run: u64,
     addrs: Vec<SocketAddr>,
     schedule: Schedule,
@@ -51,7 +51,7 @@ struct Test {
 }
 
 impl Test {
-    /// Returns `true` if the answers on `route` show that it does not lose most packets (R31).
+    /// Returns `true` if the answers on `route` show that it does not lose most packets (R14).
     fn is_reliable(&self, route: Route) -> bool {
         let on_route = self.answered.iter().filter(|matched| matched.probe.route == route);
         let rounds = on_route.fold(0u64, |rounds, matched| rounds | (1 << matched.round));
@@ -177,7 +177,7 @@ impl Prober {
         let params = ctx.members.params();
         let now = ctx.now.mono;
 
-        // A decisive test skips no round, because it has waited for its whole budget (R28).
+        // A decisive test skips no round, because it has waited for its whole budget (R11).
         let is_decisive = test.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
             return;

@@ -1,4 +1,4 @@
-//! Chooses the members that relay the observer's probes (R37).
+//! Chooses the members that relay the observer's probes (R17).
 
 use super::{Context, route::own_addrs};
 use crate::{MemberId, limits::SEARCH_RELAYS_MAX};

@@ -1,4 +1,4 @@
-//! Batches the probes that the local member must answer (R27).
+//! Batches the probes that the local member must answer (R10).
 
 use super::{Path, packet::Challenge};
 use crate::{

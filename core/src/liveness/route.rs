@@ -1,4 +1,4 @@
-//! The routes on which probes reach a member, and the probes that await an answer (R27, R37).
+//! The routes on which probes reach a member, and the probes that await an answer (R10, R17).
 
 use super::{
     Context, Path,
@@ -15,7 +15,7 @@ pub(crate) enum Route {
     Addr(SocketAddr),
     /// The link to the member.
     Link,
-    /// Another member, which forwards the probe and returns the answer (R37).
+    /// Another member, which forwards the probe and returns the answer (R17).
     Relay(MemberId),
 }
 

@@ -1,8 +1,8 @@
-//! The timing of one test (R28).
+//! The timing of one test (R11).
 //!
 //! A test is two *volleys* of [`VOLLEY`] rounds of probes. Each round of the second volley follows
 //! its counterpart in the first by at least the patience, so a single tolerated pause covers at
-//! most one of the two. A slow observer spreads the rounds out and waits longer for answers (R34), or
+//! most one of the two. A slow observer spreads the rounds out and waits longer for answers (R25), or
 //! the probes of all observers would overflow an equally slow member's socket.
 
 use crate::{
@@ -43,7 +43,7 @@ impl Schedule {
     }
 
     /// Returns a schedule without a gap between its volleys. It takes nearly twice as long, but also
-    /// finds a member whose link fails again and again, each time for less than the patience (R37).
+    /// finds a member whose link fails again and again, each time for less than the patience (R17).
     pub(super) fn spread(start: Mono) -> Self {
         Self { is_spread: true, ..Self::new(start) }
     }
@@ -114,7 +114,7 @@ impl Schedule {
         let spacing = params.probe_spacing.as_nanos() as u64;
         let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
 
-        // This is the patience, or the longer one while it is being changed (R14).
+        // This is the patience, or the longer one while it is being changed (R18).
         let pause =
             (params.rebuttal_timeout - params.push_time) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
         let tick = if self.is_spread { tick.max(*last + pause / VOLLEY as u32) } else { tick };
@@ -153,7 +153,7 @@ mod tests {
 
     /// Any `VOLLEY` rounds suffice, whichever of them are lost, so losses need no enumeration.
     #[test]
-    fn r28_a_volley_escapes_every_pause_at_every_stall() {
+    fn r11_a_volley_escapes_every_pause_at_every_stall() {
         let params = Params::derive(&network(RINGS));
         for stalled in 0..=2 * VOLLEY {
             for stall in [0, 1, 9, 10, 149, 151, 1000, 1999, 2000, 5000] {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn r34_slow_observer_waits_longer_but_sends_no_more() {
+    fn r25_slow_observer_waits_longer_but_sends_no_more() {
         let params = Params { slowdown: 32, ..Params::derive(&network(RINGS)) };
         let (sent, failed) = run(&params, 2 * VOLLEY, params.patience);
 
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn r28_late_observer_repeats_the_second_volley() {
+    fn r11_late_observer_repeats_the_second_volley() {
         let params = Params::derive(&network(RINGS));
         let (sent, failed) = run(&params, 0, Duration::ZERO);
         assert_eq!(sent.len(), 2 * VOLLEY);

@@ -1,4 +1,4 @@
-//! What the observer concludes about one member, and when it probes that member (R29 to R31, R35, R36).
+//! What the observer concludes about one member, and when it probes that member (R12 to R14, R15, R16).
 //!
 //! | the member is | its records cause | regardless of records |
 //! |---|---|---|
@@ -63,20 +63,20 @@ pub(super) struct Subject {
     /// Time at which the next test is due.
     test_at: Option<Mono>,
     /// An accusation against the current note that has been valid since the last test started. It causes
-    /// the next test, so an attacker gains nothing by making it invalid whenever a test is due (R29).
+    /// the next test, so an attacker gains nothing by making it invalid whenever a test is due (R12).
     accusation: Option<Arc<Accusation>>,
 
     check: Option<Box<Check>>,
-    /// Time at which the next check is due. No record clears it (R35).
+    /// Time at which the next check is due. No record clears it (R15).
     check_at: Option<Mono>,
 
-    /// Time at which the next retest is due, and the unanswered probes of the last one (R30).
+    /// Time at which the next retest is due, and the unanswered probes of the last one (R13).
     retest_at: Option<Mono>,
     retest_probes: Vec<Probe>,
     /// Whether the member was skippable at its last review while unlisted.
     is_skippable: bool,
 
-    /// Time at which the member last returned after being down in its current run (R31).
+    /// Time at which the member last returned after being down in its current run (R14).
     returned: Option<Mono>,
     /// Whether the application was last told that the member is accused.
     is_accused: bool,
@@ -186,7 +186,7 @@ impl Subject {
         matches!(self.verdict, Verdict::Unconfirmed | Verdict::Silent)
     }
 
-    /// Returns `true` if the member was reported down in its current run (R31).
+    /// Returns `true` if the member was reported down in its current run (R14).
     fn may_be_lossy(&self) -> bool {
         self.verdict == Verdict::Down && !self.has_restarted
     }
@@ -275,12 +275,12 @@ impl Subject {
         }
     }
 
-    /// Checks a listed member as soon as no other check is running (R35).
+    /// Checks a listed member as soon as no other check is running (R15).
     pub(super) fn on_audit(&mut self, now: Mono) {
         self.check_at = Some(now);
     }
 
-    /// Checks a listed member, at most once per `rest`. An early alarm is deferred, never dropped (R36).
+    /// Checks a listed member, at most once per `rest`. An early alarm is deferred, never dropped (R16).
     pub(super) fn on_alarm(&mut self, rest: Duration, now: Mono) {
         planted!(AlarmsDropped if self.prober.is_resting(now) => return);
         planted!(NoAlarmRest => let rest = Duration::ZERO);
@@ -302,7 +302,7 @@ impl Subject {
         }
     }
 
-    /// Schedules a test if the member is accused, and reports whether it is (R29).
+    /// Schedules a test if the member is accused, and reports whether it is (R12).
     fn review_listed(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let members = ctx.members;
         let now = ctx.now.mono;
@@ -324,7 +324,7 @@ impl Subject {
         }
     }
 
-    /// Schedules a retest, unless the member is skippable (R30).
+    /// Schedules a retest, unless the member is skippable (R13).
     fn review_unlisted(&mut self, ix: Ix, ctx: &Context<'_>) {
         let now = ctx.now.mono;
         let was_skippable = self.is_skippable;
@@ -396,7 +396,7 @@ impl Subject {
 
         let ready = self.prober.ready_at(accusation.is_some(), note, ctx);
         if ready > now {
-            mark!(R28Postponed);
+            mark!(R11Postponed);
             self.test_at = Some(ready);
             return;
         }
@@ -404,7 +404,7 @@ impl Subject {
         let start = shared.reserve_start(now);
         self.prober.start(accusation.cloned(), note, start);
 
-        // An accusation that is still valid also causes the next test (R29).
+        // An accusation that is still valid also causes the next test (R12).
         self.accusation = evidence.cloned();
     }
 
@@ -433,13 +433,13 @@ impl Subject {
             None => {}
             Some(check::Failed::Test) => shared.raise_alarm(note.id(), ctx),
             Some(check::Failed::Search) => {
-                mark!(R35Down);
+                mark!(R15Down);
                 self.report_down(ix, None, shared, ctx);
             }
         }
     }
 
-    /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R30).
+    /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R13).
     fn retest(&mut self, ix: Ix, shared: &Shared, ctx: &mut Context<'_>) {
         let note = &ctx.members.peer(ix).note;
         let member = note.id();
@@ -464,7 +464,7 @@ impl Subject {
         self.retest_at = Some(now + ctx.members.params().stretch(RETEST_DELAY));
     }
 
-    /// Finds out whether a listed member still needs its relay. Its next audit may be hours away (R37).
+    /// Finds out whether a listed member still needs its relay. Its next audit may be hours away (R17).
     fn retest_direct_routes(&mut self, ix: Ix, ctx: &mut Context<'_>) {
         self.retest_at = None;
         self.retest_probes = Vec::new();
@@ -505,7 +505,7 @@ impl Subject {
         self.on_heard(ctx.now.mono);
         self.prober.on_reached(route);
         if let Route::Relay(relay) = route {
-            mark!(R37Relayed);
+            mark!(R17Relayed);
             shared.relays.on_answer(relay);
         }
 
@@ -519,7 +519,7 @@ impl Subject {
                 let may_be_lossy = self.may_be_lossy();
                 planted!(OneAnswerReturns => let may_be_lossy = false);
                 if self.prober.on_answer(matched, may_be_lossy) {
-                    mark!(R28Passed);
+                    mark!(R11Passed);
                     self.on_alive(ix, shared, ctx);
                 }
             }
@@ -542,13 +542,13 @@ impl Subject {
             self.list(&members.peer(ix).note, shared, now);
         }
 
-        // A member that passes a test despite an accusation is tested again later (R29).
+        // A member that passes a test despite an accusation is tested again later (R12).
         let accusation = members.evidence(ix).or(self.accusation.as_ref());
         self.test_at = accusation.map(|_| now + members.params().ping_interval());
         self.review(ix, shared, ctx);
     }
 
-    /// **Reports a member up** (R30).
+    /// **Reports a member up** (R13).
     fn list(&mut self, note: &Note, shared: &mut Shared, now: Mono) {
         let member = note.id();
         if self.may_be_lossy() {
@@ -569,7 +569,7 @@ impl Subject {
         }
     }
 
-    /// **Reports a member down** (R29), after the test that `accusation` caused, or after a check.
+    /// **Reports a member down** (R12), after the test that `accusation` caused, or after a check.
     fn report_down(
         &mut self,
         ix: Ix,
@@ -577,7 +577,7 @@ impl Subject {
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        mark!(R29Down);
+        mark!(R12Down);
         let note = &ctx.members.peer(ix).note;
         let member = note.id();
         let epoch = note.epoch();

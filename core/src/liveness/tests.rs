@@ -138,7 +138,7 @@ fn nonce(probe: &[u8], network: &NetworkParams) -> packet::Nonce {
 }
 
 #[test]
-fn r28_expiry_does_not_reset_the_budget() {
+fn r11_expiry_does_not_reset_the_budget() {
     let mut observer = Observer::new();
     observer.silent.insert(id(1));
     observer.run(120);
@@ -156,7 +156,7 @@ fn r28_expiry_does_not_reset_the_budget() {
 
 /// The address that answered last may have stopped working.
 #[test]
-fn r28_decisive_test_sends_every_round_to_every_address() {
+fn r11_decisive_test_sends_every_round_to_every_address() {
     let mut observer = Observer::new();
     let mut prober = Prober::default();
 
@@ -191,7 +191,7 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
 }
 
 #[test]
-fn r28_test_without_packets_dials_despite_the_backoff() {
+fn r11_test_without_packets_dials_despite_the_backoff() {
     let Observer { liveness, mut members, network, mut rng, .. } = Observer::new();
     let addrs = [SocketAddr::from(([192, 0, 2, 1], 1))].into();
     let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
@@ -226,7 +226,7 @@ fn r28_test_without_packets_dials_despite_the_backoff() {
 }
 
 #[test]
-fn r29_test_runs_although_its_accusation_has_become_invalid() {
+fn r12_test_runs_although_its_accusation_has_become_invalid() {
     let mut observer = Observer::new();
     let skipped = before(&observer.members, 1, 0)[0];
     observer.set_leaving(skipped, true);
@@ -240,7 +240,7 @@ fn r29_test_runs_although_its_accusation_has_become_invalid() {
 }
 
 #[test]
-fn r30_member_is_unconfirmed_until_it_fails_a_test() {
+fn r13_member_is_unconfirmed_until_it_fails_a_test() {
     let mut observer = Observer::new();
     observer.accuse(1, 0);
     observer.members.changes().take_unreviewed();
@@ -255,7 +255,7 @@ fn r30_member_is_unconfirmed_until_it_fails_a_test() {
 }
 
 #[test]
-fn r31_flapping_member_is_reported_and_returns_at_once() {
+fn r14_flapping_member_is_reported_and_returns_at_once() {
     let mut observer = Observer::new();
     let flapping = Notification::Flapping { member: id(1) };
     observer.accuse(1, 0);
@@ -272,7 +272,7 @@ fn r31_flapping_member_is_reported_and_returns_at_once() {
 }
 
 #[test]
-fn r31_member_returns_without_a_streak_if_it_answers_most_probes() {
+fn r14_member_returns_without_a_streak_if_it_answers_most_probes() {
     let mut observer = Observer::new();
     observer.accuse(1, 0);
     observer.wait_for(1, |verdict| verdict == Verdict::Down);

@@ -1,4 +1,4 @@
-//! The hash tree over the members' records (R13).
+//! The hash tree over the members' records (R8).
 
 use super::{Ix, Roster, shared::RecordInterner};
 use crate::{crypto::Hash, merkle::Trie};
@@ -62,7 +62,7 @@ mod tests {
     use alloc::vec;
 
     #[test]
-    fn r13_stale_leaf_is_withheld_until_it_is_replaced() {
+    fn r8_stale_leaf_is_withheld_until_it_is_replaced() {
         let members = world(&network(RINGS));
         let mut tree = RecordTree::default();
         let roster = members.records.roster();

@@ -1,24 +1,24 @@
-//! Removes members whose lease or certificate has expired, or that were revoked (R9, R14).
+//! Removes members whose lease or certificate has expired, or that were revoked (R20, R18).
 
 use super::*;
 use crate::records::RoleChange;
 
 impl Membership {
-    /// Returns `true` if a revocation list adds to the stored ones (R14).
+    /// Returns `true` if a revocation list adds to the stored ones (R18).
     pub(crate) fn needs_list(&self, list: &Revocations, now: Wall) -> bool {
         self.revoked.needs(list, now, self.params().max_clock_skew)
     }
 
-    /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a
+    /// Returns `true` if a note's lease has expired (R20). A newer note never expires sooner, so a
     /// member is never rejected while one of its older notes is valid elsewhere. Future-dated notes
     /// are accepted; otherwise the owner could use the date to choose which members reject the note
-    /// (R1).
+    /// (R2).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
         planted!(DatesDecide if note.issued() > wall + self.params().max_clock_skew => return true);
 
         let is_expired = self.lease_end(note) < wall;
         if is_expired {
-            mark!(R9OutOfLease);
+            mark!(R20OutOfLease);
         }
         is_expired
     }
@@ -29,7 +29,7 @@ impl Membership {
         note.issued() + self.params().lease
     }
 
-    /// Returns the time at which a member expires (R9). The wall clock is read on arrival, and the
+    /// Returns the time at which a member expires (R20). The wall clock is read on arrival, and the
     /// monotonic clock is used until that time.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
         let end = self.lease_end(note).min(certificate.not_after + self.params().max_clock_skew);
@@ -53,7 +53,7 @@ impl Membership {
     }
 
     /// Removes all state for members whose lease or certificate has expired on both clocks, except
-    /// `me` (R9).
+    /// `me` (R20).
     pub(crate) fn expire(&mut self, me: Ix, now: Now) {
         self.add_newcomers(now.mono);
 
@@ -71,7 +71,7 @@ impl Membership {
         }
     }
 
-    /// Adds a revocation list and removes its members (R14), except `me`, which is removed only by
+    /// Adds a revocation list and removes its members (R18), except `me`, which is removed only by
     /// its peers.
     pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Now) {
         self.remove_revoked(list.entries().map(|entry| entry.id), me, now.mono);
@@ -81,7 +81,7 @@ impl Membership {
         self.revoked_since.retain(|id, _| self.revoked.contains(id));
     }
 
-    /// Reports the members for which `list` announces a new role change (R14). Must be called
+    /// Reports the members for which `list` announces a new role change (R18). Must be called
     /// before the list is stored.
     fn notify_role_changes(&mut self, list: &Revocations) {
         let changed_suffixes: BTreeSet<_> = list

@@ -68,7 +68,7 @@ pub(crate) struct Membership {
     changes: Changes,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
-    /// The CA's revocation lists (R14). No listed member is in the roster, except possibly the
+    /// The CA's revocation lists (R18). No listed member is in the roster, except possibly the
     /// local member.
     revoked: RevocationSet,
     /// Time at which each revocation was first applied locally.
@@ -124,7 +124,7 @@ impl Membership {
         self.params().delta
     }
 
-    /// Returns Δ for timers that batch work or give up on a peer, which follow the slowdown (R34).
+    /// Returns Δ for timers that batch work or give up on a peer, which follow the slowdown (R25).
     pub(crate) fn slow_delta(&self) -> Duration {
         self.params().delta * self.params().slowdown
     }
@@ -134,7 +134,7 @@ impl Membership {
         self.timing.set_slowdown(slowdown)
     }
 
-    /// Applies the CA's change to the parameters (R14).
+    /// Applies the CA's change to the parameters (R18).
     pub(crate) fn change_timing(&mut self, network: &NetworkParams, now: Mono) {
         self.timing.change(network, now);
         self.accusations.update_timers(self.timing.params());
@@ -204,7 +204,7 @@ impl Membership {
         self.records.roster().iter()
     }
 
-    /// Returns `true` if the note is the will of a member that has not already left (R25).
+    /// Returns `true` if the note is the will of a member that has not already left (R21).
     pub(crate) fn is_last_will(&self, note: &Note) -> bool {
         note.cause().is_some() && self.by_id(&note.id()).is_some_and(|peer| !peer.note.leaving())
     }
@@ -248,9 +248,9 @@ impl Membership {
             .collect()
     }
 
-    /// Returns the members from which `of` may fetch the whole view once per hour (R13): its
+    /// Returns the members from which `of` may fetch the whole view once per hour (R8): its
     /// successors on the first rings, as many as a newcomer has contacts. An attacker
-    /// cannot choose them, so at least one is very likely correct (R16).
+    /// cannot choose them, so at least one is very likely correct (R9).
     pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
         let mut suppliers = Vec::new();
         for ix in (0..self.params().rings).filter_map(|ring| self.successor(ring, of)) {
@@ -265,7 +265,7 @@ impl Membership {
     }
 
     /// Returns `true` if the member was discovered recently, with a recent note, and after the
-    /// local member `joined` (R13). It stays known for the lease of that note, so it cannot
+    /// local member `joined` (R8). It stays known for the lease of that note, so it cannot
     /// repeatedly become a newcomer.
     pub(crate) fn is_newcomer(&self, id: &MemberId, joined: Mono, now: Now) -> bool {
         self.by_id(id).is_some_and(|peer| {
@@ -328,12 +328,12 @@ impl Membership {
         }
     }
 
-    /// Replaces a known member's certificate with a later one (R14).
+    /// Replaces a known member's certificate with a later one (R18).
     pub(crate) fn replace_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Now) {
         self.add_newcomers(now.mono);
         let until = self.expiry(&certificate, &self.records.peer(ix).note, now);
 
-        mark!(R14Renewed);
+        mark!(R18Renewed);
         self.set_certificate(ix, certificate, now.mono);
         self.records.set_expiry(ix, until);
         self.tree.invalidate(ix);
@@ -348,7 +348,7 @@ impl Membership {
         }
     }
 
-    /// Marks certificates as issued by the former root, which is trusted until `until` (R14).
+    /// Marks certificates as issued by the former root, which is trusted until `until` (R18).
     /// Applies to every certificate if `affects_all` is set, and otherwise only to those already
     /// marked. O(N), but runs only once every few years.
     pub(crate) fn rotate_root(&mut self, until: Wall, affects_all: bool, now: Now) {
@@ -415,7 +415,7 @@ impl Membership {
         self.records.set_expiry(ix, until);
         self.set_certificate(ix, certificate, now);
 
-        // Any note restarts the ages of the accusations that skip its owner (R4). To that end, the
+        // Any note restarts the ages of the accusations that skip its owner (R5). To that end, the
         // owner first counts as present, even if it is leaving.
         let has_left = false;
         planted!(AgesStand => let has_left = is_leaving);
@@ -435,7 +435,7 @@ impl Membership {
 
     // ---- leases and revocation ----
 
-    /// Reports a note that has the same epoch as the stored one but different content (R12). This
+    /// Reports a note that has the same epoch as the stored one but different content (R24). This
     /// does not prove malice. All members keep the note with the lower hash. Returns `false` if
     /// `note` loses.
     pub(crate) fn resolve_equivocation(&mut self, note: &Note) -> bool {
@@ -446,12 +446,12 @@ impl Membership {
             _ => return true,
         };
 
-        mark!(R12Equivocation);
+        mark!(R24Equivocation);
         self.changes.notify(Notification::Equivocation { member, epoch });
         *note.hash() <= stored_hash
     }
 
-    /// Returns `true` if the member is revoked, in which case all its records are ignored (R14).
+    /// Returns `true` if the member is revoked, in which case all its records are ignored (R18).
     pub(crate) fn ignores(&self, id: &MemberId) -> bool {
         planted!(RevokedHeard => return false);
         self.is_revoked(id)

@@ -19,7 +19,7 @@ pub(crate) struct Peer {
     pub(super) has_left: bool,
     /// Time at which the member last arrived, left or returned, according to its notes.
     pub(super) since: Mono,
-    /// Time at which the lease or certificate expires (R9).
+    /// Time at which the lease or certificate expires (R20).
     pub(crate) until: Mono,
     /// Time at which the member was discovered.
     pub(super) known_since: Mono,
@@ -27,7 +27,7 @@ pub(crate) struct Peer {
     pub(crate) note_since: Mono,
     /// Time at which the certificate was received.
     pub(crate) certificate_since: Mono,
-    /// Whether the certificate replaced an earlier one (R14), in which case peers that have all
+    /// Whether the certificate replaced an earlier one (R18), in which case peers that have all
     /// other records may lack it.
     pub(crate) renewed: bool,
 }

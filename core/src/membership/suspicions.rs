@@ -65,21 +65,21 @@ impl Membership {
     }
 
     /// Returns the accusations that a sync compares: the valid ones or, while joining, all. A newcomer parks
-    /// most of those that its contacts consider valid, and would otherwise fetch them from each (R16).
+    /// most of those that its contacts consider valid, and would otherwise fetch them from each (R9).
     pub(crate) fn synced_accusations(&self, ix: Ix) -> impl Iterator<Item = &Accusation> {
         let slots = self.suspicion(ix).map_or(&[][..], |suspicion| &suspicion.slots);
         let is_joining = self.accusations.is_joining();
         slots.iter().filter(move |slot| slot.valid || is_joining).map(|slot| &*slot.accusation)
     }
 
-    /// Returns a valid accusation, which calls for a test of the member (R29).
+    /// Returns a valid accusation, which calls for a test of the member (R12).
     pub(crate) fn evidence(&self, ix: Ix) -> Option<&Arc<Accusation>> {
         self.accusations.first_valid(ix)
     }
 
     // ---- new accusations ----
 
-    /// Checks an accusation against R1 and R2, without verifying its signature.
+    /// Checks an accusation against R2 and R3, without verifying its signature.
     pub(crate) fn check(&self, accusation: &Accusation) -> AccusationCheck {
         self.accusations.check(accusation, &self.records)
     }
@@ -89,7 +89,7 @@ impl Membership {
         accusations::between(accusation, &self.records)
     }
 
-    /// Returns `true` if an accusation skips only skippable members (R1).
+    /// Returns `true` if an accusation skips only skippable members (R2).
     pub(crate) fn skips_only_skippable(&self, accusation: &Accusation) -> bool {
         self.accusations.skips_only_skippable(accusation, &self.records)
     }
@@ -100,7 +100,7 @@ impl Membership {
         accusations.insert(accusation, &mut ctx);
     }
 
-    // ---- ages (R4) ----
+    // ---- ages (R5) ----
 
     /// Returns the time from which a member's oldest valid accusation ages, which may be in
     /// the future.
@@ -134,7 +134,7 @@ impl Membership {
         accusations.on_timeout(ix, &mut ctx);
     }
 
-    // ---- joining (R16) ----
+    // ---- joining (R9) ----
 
     pub(crate) fn begin_joining(&mut self) {
         self.accusations.begin_joining();

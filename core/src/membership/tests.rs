@@ -75,10 +75,10 @@ fn observe(state: &mut Membership) -> Observed {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// R2: the same records, in any order and with duplicates, converge to the same state and root
+    /// R3: the same records, in any order and with duplicates, converge to the same state and root
     /// hash.
     #[test]
-    fn r2_state_is_independent_of_record_order(
+    fn r3_state_is_independent_of_record_order(
         first in prop::collection::vec(record(), 1..30),
         second in prop::collection::vec(record(), 0..12),
         shuffle in any::<u64>(),
@@ -118,10 +118,10 @@ proptest! {
         prop_assert_eq!(observe(&mut ordered), observe(&mut reordered));
     }
 
-    /// R4: at every step of a random sequence, the timers are determined by the stored accusations.
-    /// The oracle asserts this after every change, along with R1 and the least fixpoint.
+    /// R5: at every step of a random sequence, the timers are determined by the stored accusations.
+    /// The oracle asserts this after every change, along with R2 and the least fixpoint.
     #[test]
-    fn r4_timers_are_derived_from_stored_accusations(
+    fn r5_timers_are_derived_from_stored_accusations(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
     ) {
         let network = network(RINGS);
@@ -165,7 +165,7 @@ fn half(network: &NetworkParams) -> u64 {
 }
 
 #[test]
-fn r1_accusation_is_valid_iff_it_skips_only_skippable_members() {
+fn r2_accusation_is_valid_iff_it_skips_only_skippable_members() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -185,7 +185,7 @@ fn r1_accusation_is_valid_iff_it_skips_only_skippable_members() {
     assert!(state.is_suspected(ix(&state, 0)));
     assert_eq!(state.check(&skips_departed), AccusationCheck::Duplicate);
 
-    // The accuser's own state is irrelevant (R2).
+    // The accuser's own state is irrelevant (R3).
     state.apply_note(certificate(far), note(&network, far, 2, &[], true), now(6));
     assert!(state.is_suspected(ix(&state, 0)));
 
@@ -219,7 +219,7 @@ fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
 }
 
 #[test]
-fn r1_suspected_member_cannot_be_skipped() {
+fn r2_suspected_member_cannot_be_skipped() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -244,7 +244,7 @@ fn r1_suspected_member_cannot_be_skipped() {
 }
 
 #[test]
-fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
+fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
@@ -271,7 +271,7 @@ fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
 /// Without this delay, an accused member that pauses while rate-limited would get less than the
 /// full patience.
 #[test]
-fn r4_ageing_is_delayed_by_delta_after_last_note() {
+fn r5_ageing_is_delayed_by_delta_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
 
@@ -284,7 +284,7 @@ fn r4_ageing_is_delayed_by_delta_after_last_note() {
 
 /// Without the cap, a peer could keep crashed members alive by keeping this member busy.
 #[test]
-fn r34_rebuttal_timeout_is_at_most_eight_times_as_long() {
+fn r25_rebuttal_timeout_is_at_most_eight_times_as_long() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
@@ -298,7 +298,7 @@ fn r34_rebuttal_timeout_is_at_most_eight_times_as_long() {
 /// Without a restart, the closer accusation could take effect immediately, before the accused has
 /// seen it.
 #[test]
-fn r4_closer_accusation_restarts_age() {
+fn r5_closer_accusation_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -314,7 +314,7 @@ fn r4_closer_accusation_restarts_age() {
 /// A Byzantine member may send different notes to different peers, so an accusation that skips it
 /// takes effect only one rebuttal timeout after its last note.
 #[test]
-fn r4_new_note_from_skipped_member_restarts_age() {
+fn r5_new_note_from_skipped_member_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -344,7 +344,7 @@ fn r4_new_note_from_skipped_member_restarts_age() {
 /// Ages also restart transitively: an accusation that skips the attacker keeps a second member
 /// skippable, and an accusation on another ring skips that second member.
 #[test]
-fn r4_transitive_dependency_change_restarts_age() {
+fn r5_transitive_dependency_change_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let half = half(&network);
@@ -385,7 +385,7 @@ fn r4_transitive_dependency_change_restarts_age() {
 }
 
 #[test]
-fn r2_member_without_support_is_no_longer_skippable() {
+fn r3_member_without_support_is_no_longer_skippable() {
     let network = network(RINGS);
     let half = half(&network);
     let mut state = world(&network);
@@ -405,7 +405,7 @@ fn r2_member_without_support_is_no_longer_skippable() {
 }
 
 #[test]
-fn r9_expired_members_are_removed_with_their_accusations() {
+fn r20_expired_members_are_removed_with_their_accusations() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
@@ -418,10 +418,10 @@ fn r9_expired_members_are_removed_with_their_accusations() {
     assert_eq!(state.next_timer(), None);
 }
 
-/// R2: of two notes with the same epoch, the lower hash wins, whether it arrives before or after
+/// R3: of two notes with the same epoch, the lower hash wins, whether it arrives before or after
 /// the accused is skippable.
 #[test]
-fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
+fn r3_leave_at_same_epoch_applies_before_and_after_timeout() {
     let network = network(RINGS);
     let stays = note(&network, 0, 2, &[], false);
     let leaves = note(&network, 0, 2, &[], true);
@@ -442,7 +442,7 @@ fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
 }
 
 #[test]
-fn r14_renewal_right_after_a_newcomer_sees_it_on_the_rings() {
+fn r18_renewal_right_after_a_newcomer_sees_it_on_the_rings() {
     let network = network(RINGS);
     let mut state = world(&network);
 

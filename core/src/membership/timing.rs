@@ -1,4 +1,4 @@
-//! The parameters that are in effect, which change with the root (R14) and the slowdown (R34).
+//! The parameters that are in effect, which change with the root (R18) and the slowdown (R25).
 
 use crate::{
     Mono,

@@ -1,4 +1,4 @@
-//! A Merkle trie over member ids (R13). Views with the same records have the same digest, and
+//! A Merkle trie over member ids (R8). Views with the same records have the same digest, and
 //! [`walk`] finds the differences between views whose digests differ.
 
 mod node;

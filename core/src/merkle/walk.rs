@@ -1,4 +1,4 @@
-//! Finds the differences between two views (R13). One side sends its digests in a [`WalkRequest`],
+//! Finds the differences between two views (R8). One side sends its digests in a [`WalkRequest`],
 //! and the peer returns the nodes that differ in a [`WalkResponse`]. [`compare`] then yields the
 //! differing members and the nodes to request next.
 //!

@@ -99,14 +99,14 @@ mod tests {
     const PEER: MemberId = MemberId([1; 32]);
 
     #[test]
-    fn r26_oversized_message_is_misbehaviour() {
+    fn r34_oversized_message_is_misbehaviour() {
         let mut incoming = IncomingMessages::default();
         assert_eq!(incoming.push(PEER, &[0; MESSAGE_MAX], false), Ok(()));
         assert_eq!(incoming.push(PEER, &[0], true), Err(Misbehaviour::TooLarge));
     }
 
     #[test]
-    fn r26_paused_inbox_buffers_one_window_per_sender() {
+    fn r34_paused_inbox_buffers_one_window_per_sender() {
         let mut incoming = IncomingMessages::default();
         incoming.set_inbox(Inbox::Paused);
 

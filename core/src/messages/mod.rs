@@ -1,4 +1,4 @@
-//! One-way application messages (R26).
+//! One-way application messages (R34).
 //!
 //! A message travels on [`Lane::App`] in frames of at most [`PAGE`] bytes. The recipient responds
 //! to each message, in order, with a frame that accepts or refuses it. A sender keeps at
@@ -75,7 +75,7 @@ impl Messages {
 
     /// Returns `true` if a message to `to` is sent at once, and `false` if it is queued.
     ///
-    /// A stale link must be checked first (R38), unless it has messages in flight: the queue and
+    /// A stale link must be checked first (R35), unless it has messages in flight: the queue and
     /// the link would then hold more than one window between them.
     pub(crate) fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
         let needs_check = is_stale && !self.outgoing.has_in_flight(to);
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r26_paused_inbox_keeps_message_pending() {
+    fn r34_paused_inbox_keeps_message_pending() {
         let me = MemberId([1; 32]);
         let mut messages = Messages::new(me);
         let mut out = Outbox::default();

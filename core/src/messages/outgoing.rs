@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r26_full_queues_do_not_block_another_recipient() {
+    fn r34_full_queues_do_not_block_another_recipient() {
         let mut outgoing = OutgoingMessages::default();
         for to in (0..100).map(|n| MemberId([n; 32])) {
             assert!(outgoing.has_capacity(&to, false));

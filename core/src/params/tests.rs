@@ -6,7 +6,7 @@ fn spec_with_23_rings() -> NetworkSpec {
 }
 
 #[test]
-fn r17_default_risk_stays_low_over_ten_turnovers() {
+fn r36_default_risk_stays_low_over_ten_turnovers() {
     for members in [10, 100, 1_000] {
         let spec = NetworkSpec { members, ..NetworkSpec::default() };
         let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
@@ -32,7 +32,7 @@ fn ring_counts_match_design_examples() {
 }
 
 #[test]
-fn r16_epsilon_bounds_risk_across_all_joins() {
+fn r9_epsilon_bounds_risk_across_all_joins() {
     for (members, contacts) in [(1, 1), (3, 2), (5, 3), (50, 5), (1_000, 6), (100_000, 8)] {
         let spec = NetworkSpec { members, rings: Some(7), ..spec_with_23_rings() };
         let network = NetworkParams::new(NetworkId([0; 32]), &spec);
@@ -45,7 +45,7 @@ fn r16_epsilon_bounds_risk_across_all_joins() {
 }
 
 #[test]
-fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
+fn r36_all_sizes_tolerate_configured_byzantine_fraction() {
     for byzantine_ppm in [50_000, 100_000, 200_000] {
         for members in (7..=60).chain([100, 333, 1_000, 100_000]) {
             let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
@@ -69,7 +69,7 @@ fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
 }
 
 #[test]
-fn r17_infeasible_byzantine_fraction_reports_maximum() {
+fn r36_infeasible_byzantine_fraction_reports_maximum() {
     for (members, byzantine_ppm, max) in [(7, 450_000, 2), (1_000, 499_000, 356)] {
         let expected_error = Err(ParamsError::TooManyByzantine { members, max });
         assert_eq!(rings_for(members, byzantine_ppm, 1_000), expected_error, "{members}");
@@ -79,7 +79,7 @@ fn r17_infeasible_byzantine_fraction_reports_maximum() {
 }
 
 #[test]
-fn r17_smaller_clusters_tolerate_fewer_attackers() {
+fn r36_smaller_clusters_tolerate_fewer_attackers() {
     let network =
         NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
     for (members, byzantine) in
@@ -91,7 +91,7 @@ fn r17_smaller_clusters_tolerate_fewer_attackers() {
 
 /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.
 #[test]
-fn r17_risk_grows_with_churn() {
+fn r36_risk_grows_with_churn() {
     let network =
         NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
     let now = network.risk(0);
@@ -123,7 +123,7 @@ fn with_patience(
 }
 
 #[test]
-fn r4_rebuttal_timeout_is_patience_plus_push_time() {
+fn r5_rebuttal_timeout_is_patience_plus_push_time() {
     for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
         for members in [1, 4, 100, 1_000, 100_000, u32::MAX] {
             let push = push_time(members, preset);
@@ -150,7 +150,7 @@ fn r4_rebuttal_timeout_is_patience_plus_push_time() {
 /// Targets for a LAN with 1000 members: all members detect a crash within the patience plus 0.9
 /// s, or within 1 s in total with a patience of 0.5 s, at up to twice the ping cost.
 #[test]
-fn r4_crash_is_detected_shortly_after_patience() {
+fn r5_crash_is_detected_shortly_after_patience() {
     for (patience, margin, pings) in
         [(500, 500, 2), (1_000, 900, 2), (2_000, 900, 1), (10_000, 900, 1)]
     {

@@ -1,4 +1,4 @@
-//! Starts checks without an accusation: audits (R35), and alarms between neighbours (R36).
+//! Starts checks without an accusation: audits (R15), and alarms between neighbours (R16).
 
 use super::Protocol;
 use crate::{
@@ -64,7 +64,7 @@ impl Protocol {
     /// Sends the alarm that is due to all ring neighbours.
     pub(super) fn send_alarm(&mut self, now: Mono) {
         let Some(members) = self.liveness.poll_alarm(now) else { return };
-        mark!(R36Alarm);
+        mark!(R16Alarm);
 
         let named: Vec<IdPrefix> = members.iter().map(MemberId::prefix).collect();
         for chunk in named.chunks(ALARM_MAX) {

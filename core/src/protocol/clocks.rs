@@ -1,4 +1,4 @@
-//! Wall-clock handling (R9). See [`clock_check`](crate::host::clock_check).
+//! Wall-clock handling (R20). See [`clock_check`](crate::host::clock_check).
 
 use super::Protocol;
 use crate::{
@@ -56,11 +56,11 @@ impl Protocol {
             Some(ClockStep::Retry) => self.query_clocks(now),
             Some(ClockStep::Done { report, renew }) => {
                 if let Some(ahead_ms) = report {
-                    mark!(R9ToldClock);
+                    mark!(R20ToldClock);
                     self.out.notify(Notification::ClockWrong { ahead_ms });
                 }
                 if renew {
-                    mark!(R9Renew);
+                    mark!(R20Renew);
                     self.own.renew(now);
                 }
             }

@@ -51,7 +51,7 @@ impl Protocol {
             Input::Frame { from, .. } => {
                 self.check_capacity()?;
 
-                // Stop reading from a peer that has caused too much work (R11).
+                // Stop reading from a peer that has caused too much work (R23).
                 let is_throttled = self.work.is_exhausted(from, self.links.len(), now.mono)
                     || self.inboxes.is_full(from);
                 if is_throttled { Err(Refused::Backpressure) } else { Ok(()) }
@@ -100,7 +100,7 @@ impl Protocol {
     }
 
     /// Reports a change to the local member's note. The view shows it immediately,
-    /// although the note that carries it may be rate-limited (R12).
+    /// although the note that carries it may be rate-limited (R24).
     fn report_update(&mut self) {
         self.out.notify(Notification::Updated { member: self.me, epoch: self.own.epoch() });
     }

@@ -85,7 +85,7 @@ impl Protocol {
         self.greet(member, now.mono);
         self.serve_waiters(member);
         if self.values.number(&self.me) > 0 {
-            // The last change may have been pushed before this link existed (R22).
+            // The last change may have been pushed before this link existed (R30).
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
         }
 
@@ -98,7 +98,7 @@ impl Protocol {
     }
 
     /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
-    /// the kind of misbehaviour, or `None` if the certificate has expired (R14).
+    /// the kind of misbehaviour, or `None` if the certificate has expired (R18).
     fn check_certificate(
         &mut self,
         member: &MemberId,
@@ -129,7 +129,7 @@ impl Protocol {
         handshakes.send_records(member, self.my_ix, membership, out, now);
     }
 
-    /// Returns the non-neighbour whose link is the best to close in favour of a new one (R16).
+    /// Returns the non-neighbour whose link is the best to close in favour of a new one (R9).
     fn least_needed_link(&self, now: Mono) -> Option<MemberId> {
         let delta = self.membership.slow_delta();
         let is_served = |peer: &MemberId, is_silent: bool| {
@@ -181,7 +181,7 @@ impl Protocol {
         }
     }
 
-    /// Closes the link and stops dialling the peer for a while (R10). Used only for behaviour that
+    /// Closes the link and stops dialling the peer for a while (R22). Used only for behaviour that
     /// cannot be accidental.
     pub(super) fn on_misbehaviour(&mut self, peer: MemberId, kind: Misbehaviour, now: Mono) {
         self.blame(peer, kind);

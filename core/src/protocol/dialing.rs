@@ -1,4 +1,4 @@
-//! Opens the links that messages and the driver wait for, and reports their outcome (R12, R38).
+//! Opens the links that messages and the driver wait for, and reports their outcome (R24, R35).
 
 use super::Protocol;
 use crate::{

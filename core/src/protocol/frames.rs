@@ -124,7 +124,7 @@ impl Protocol {
             self.values.on_agreement(from);
         }
 
-        // If the digests match, the transport's acknowledgement answers a quiet ping (R5).
+        // If the digests match, the transport's acknowledgement answers a quiet ping (R1).
         let is_redundant = pong == Datagram { kind: Kind::Pong, ..*ping };
         if ping.kind == Kind::Ping || !is_redundant {
             let bytes = self.encode(&pong);
@@ -151,7 +151,7 @@ impl Protocol {
         }
     }
 
-    /// Handles a transport-level acknowledgement of the last ping (R5). Returns `true` if it is the
+    /// Handles a transport-level acknowledgement of the last ping (R1). Returns `true` if it is the
     /// first response to that ping.
     pub(super) fn on_acked(&mut self, from: MemberId, round_trip: Duration, now: Now) -> bool {
         let is_response = self.detector.on_acked(&from, round_trip, now, self.membership.params());
@@ -165,7 +165,7 @@ impl Protocol {
     }
 
     /// Records a round-trip time, and reports it if it is too long for the network's Δ or preset
-    /// (R4).
+    /// (R5).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
         planted!(OwnDelta => self.membership.set_delta(round_trip * 4));
@@ -241,7 +241,7 @@ impl Protocol {
     }
 
     /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members
-    /// that it can sync with (R16).
+    /// that it can sync with (R9).
     pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
         let busy = Frame::WalkResponse(WalkResponse { nodes: Vec::new() });
         self.out.send(peer, Lane::Sync, busy.encode());
@@ -276,7 +276,7 @@ impl Protocol {
 
     fn on_sync_request(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
         if request.nodes.first().is_some_and(|(prefix, _)| *prefix == Prefix::ROOT) {
-            // The difference may be in the revocation list (R14).
+            // The difference may be in the revocation list (R18).
             self.lists.advertise(from, &self.membership, &mut self.out);
         }
 

@@ -1,4 +1,4 @@
-//! Contacts lost members, and reconnects to those that answer (R16).
+//! Contacts lost members, and reconnects to those that answer (R9).
 
 use super::Protocol;
 use crate::{MemberId, Mono, bootstrap::lost_successors};

@@ -1,4 +1,4 @@
-//! Joins the network (R16).
+//! Joins the network (R9).
 
 use super::{Protocol, readiness::Validity};
 use crate::{
@@ -77,7 +77,7 @@ impl Protocol {
         Some(now + self.membership.params().stretch(self.membership.delta()) / checks_per_delta)
     }
 
-    /// Tests the members of the synced view (R30).
+    /// Tests the members of the synced view (R13).
     fn begin_probing(&mut self, now: Mono) {
         // Enter the phase first, because a newcomer reviews no members while it is syncing.
         self.bootstrap.begin_probing(now);

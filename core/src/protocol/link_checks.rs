@@ -1,4 +1,4 @@
-//! Ends the links that no longer work, so that a member that is up can be used (R38).
+//! Ends the links that no longer work, so that a member that is up can be used (R35).
 
 use super::Protocol;
 use crate::{
@@ -84,7 +84,7 @@ impl Protocol {
                 self.demand_link(*member, self.now.mono);
             }
         } else if let Notification::Died { member, .. } = notification {
-            // An owner that is still alive needs the link to receive its will and rebut it (R25).
+            // An owner that is still alive needs the link to receive its will and rebut it (R21).
             self.messages.outgoing().fail_in_flight(*member, &mut self.out);
             self.check_link(*member, self.now.mono);
         }

@@ -52,7 +52,7 @@ impl Protocol {
         (&mut self.liveness, &mut self.probes, &mut self.trust, ctx)
     }
 
-    /// Handles a probe or an answer (R27), parsed from `bytes`. Returns `true` if a turn must
+    /// Handles a probe or an answer (R10), parsed from `bytes`. Returns `true` if a turn must
     /// follow.
     pub(super) fn on_packet(
         &mut self,
@@ -122,7 +122,7 @@ impl Protocol {
         true
     }
 
-    /// Ends the dial backoff of a member that has signed an answer at `addr` (R12).
+    /// Ends the dial backoff of a member that has signed an answer at `addr` (R24).
     fn on_reachable(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
         let Some(peer) = self.membership.by_id(&member) else { return };
         let is_linked = self.links.contains(&member);
@@ -138,7 +138,7 @@ impl Protocol {
         self.counters.signed += 1;
         self.counters.answer_batches += 1;
 
-        // The first set is signed only after the join, with a number of at least the run's (R33).
+        // The first set is signed only after the join, with a number of at least the run's (R31).
         let first = if self.values.has_local() { self.own.run() } else { 0 };
         planted!(UnsignedOmitted => let first = 0);
         let values = self.values.number(&self.me).max(first);
@@ -185,7 +185,7 @@ impl Protocol {
         }
     }
 
-    /// Runs the tests that are due (R28).
+    /// Runs the tests that are due (R11).
     pub(super) fn poll_liveness(&mut self) {
         if self.next_test().is_some_and(|at| at <= self.now.mono) {
             self.with_liveness(|liveness, _, ctx| liveness.poll(ctx));

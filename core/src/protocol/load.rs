@@ -25,13 +25,13 @@ pub struct Load {
     pub wants: usize,
     /// Number of bytes queued on a lane.
     pub lane: usize,
-    /// Number of notes deferred by their owners' rate limits (R12).
+    /// Number of notes deferred by their owners' rate limits (R24).
     pub waiting_notes: usize,
     /// Number of in-flight record requests.
     pub pulls: usize,
-    /// Number of cached invalid signatures (R10).
+    /// Number of cached invalid signatures (R22).
     pub failed: usize,
-    /// Number of value sets requested from a peer (R33).
+    /// Number of value sets requested from a peer (R31).
     pub value_sets: usize,
     /// Size in bytes of the undrained actions.
     pub outbox: usize,

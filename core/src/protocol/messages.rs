@@ -1,4 +1,4 @@
-//! Sends and delivers application messages (R26).
+//! Sends and delivers application messages (R34).
 
 use super::{Protocol, view::State};
 use crate::{

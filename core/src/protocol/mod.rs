@@ -79,7 +79,7 @@ use view::View;
 ///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
 ///   queue.
 /// - At that deadline, send [`Input::Wake`]. An early wake-up has no effect. Late ones slow down
-///   the timers that judge peers, within a bound (R34).
+///   the timers that judge peers, within a bound (R25).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
 ///   `Wake`, `DialFailed` and `LinkDown` are never rejected.
@@ -240,7 +240,7 @@ impl Protocol {
         membership.begin_joining();
 
         let contacts = membership.params().contacts;
-        // The contacts get a head start, because they are a random sample (R16).
+        // The contacts get a head start, because they are a random sample (R9).
         let first_heal = membership.delta() * 2;
         let audit_period = membership.params().audit_period(has_packets);
         let liveness = Liveness::new(audit_period, &mut seed.child("audit").rng(), now);
@@ -499,7 +499,7 @@ impl Protocol {
     fn turn(&mut self, is_wake: bool, now: Now) {
         self.is_waiting = false;
 
-        // What has arrived comes before any timeout, so that a queued rebuttal still counts (R4).
+        // What has arrived comes before any timeout, so that a queued rebuttal still counts (R5).
         // New members must be on the rings before anything below queries them.
         self.process_inboxes(now);
         self.poll_clock_check(now.mono);
@@ -524,13 +524,13 @@ impl Protocol {
         // due goes out in any turn, not only on `Wake`.
         self.answer_probes(now.mono);
 
-        // The tests must see the changed records first, because a newer note cancels a test (R29).
+        // The tests must see the changed records first, because a newer note cancels a test (R12).
         self.review_members();
 
         // Only `Wake` fails a test or a check, so that the driver can first pass in the answers
-        // that are waiting (R28). An audit schedules a check for `poll_liveness` to start. A member
-        // that fails there joins an alarm that is due (R36), and one that goes down loses its link,
-        // which then needs no check (R38).
+        // that are waiting (R11). An audit schedules a check for `poll_liveness` to start. A member
+        // that fails there joins an alarm that is due (R16), and one that goes down loses its link,
+        // which then needs no check (R35).
         if is_wake {
             self.poll_audit(now.mono);
             self.poll_liveness();
@@ -538,7 +538,7 @@ impl Protocol {
             self.poll_link_checks(now.mono);
         }
 
-        // These depend on the verdicts above, because they wait for members to be tested (R16, R33).
+        // These depend on the verdicts above, because they wait for members to be tested (R9, R31).
         // The join comes first, because values are exchanged only after it.
         self.poll_bootstrap(now.mono);
         self.poll_values(now);
@@ -563,7 +563,7 @@ impl Protocol {
         self.flush(now.mono);
     }
 
-    /// Advances the time. Measures the slowdown (R34), and detects stalls and clock jumps (R9).
+    /// Advances the time. Measures the slowdown (R25), and detects stalls and clock jumps (R20).
     fn on_time(&mut self, run_queue_delay: Duration, now: Now) {
         self.update_slowdown(run_queue_delay, now.mono);
 
@@ -589,7 +589,7 @@ impl Protocol {
         now.since(deadline.unwrap_or(now).max(self.now.mono))
     }
 
-    /// Updates the slowdown with the time for which the event loop has just waited (R34).
+    /// Updates the slowdown with the time for which the event loop has just waited (R25).
     fn update_slowdown(&mut self, run_queue_delay: Duration, now: Mono) {
         // Only pings and join steps count. Anybody can arm other timers at will, and a loop that
         // ticks would be late for each.
@@ -616,7 +616,7 @@ impl Protocol {
     }
 
     /// Fires timers: leases first, then accusations. All queued records about a member are
-    /// processed before its timer fires (R4).
+    /// processed before its timer fires (R5).
     fn run_timers(&mut self, now: Now) {
         self.membership.expire(self.my_ix, now);
 
@@ -632,7 +632,7 @@ impl Protocol {
             processed = Some(ix);
             self.process_all_about(self.membership.id(ix), now);
             if self.membership.due(now.mono) != Some(ix) {
-                mark!(R4Saved);
+                mark!(R5Saved);
             }
         }
     }
@@ -725,7 +725,7 @@ impl Protocol {
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
 
-    /// Drains the links that are no longer needed, and closes those that have not drained (R26).
+    /// Drains the links that are no longer needed, and closes those that have not drained (R34).
     fn close_idle_links(&mut self, now: Mono) {
         let idle = self.links.idle(|peer| self.needs_link(peer), self.membership.slow_delta(), now);
         for peer in idle {
@@ -832,12 +832,12 @@ impl Protocol {
         self.check_members(&[member.prefix()], now.mono);
 
         for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
-            mark!(R5Accuse);
+            mark!(R1Accuse);
             self.accuse(accused, ring, now);
         }
     }
 
-    /// Pings a monitored member. Without a link, it sends a probe instead, whose answer leads to a dial (R5).
+    /// Pings a monitored member. Without a link, it sends a probe instead, whose answer leads to a dial (R1).
     fn ping(&mut self, member: MemberId, now: Mono) {
         let is_linked = self.links.contains(&member);
         let has_addrs =
@@ -850,7 +850,7 @@ impl Protocol {
             self.counters.pings += 1;
             self.send_datagram(member, kind, token);
         } else if self.has_packets {
-            mark!(R5Unlinked);
+            mark!(R1Unlinked);
             planted!(NoLinkNoMiss => self.detector.on_response(&member, self.now, self.membership.params()));
             self.probe_directly(member);
         } else {

@@ -1,4 +1,4 @@
-//! Tracks whether the local member can rely on its view (R14, R16).
+//! Tracks whether the local member can rely on its view (R18, R9).
 
 use super::Protocol;
 use crate::{MemberId, Mono, Now, Wall, api::action::Notification, bootstrap::DIAL_DELTAS};
@@ -122,7 +122,7 @@ impl Protocol {
     }
 
     /// Returns `true` if the rejoin is complete. As in a join, any peer's view is accepted,
-    /// unconfirmed, once the contacts have had time to respond (R16).
+    /// unconfirmed, once the contacts have had time to respond (R9).
     fn has_rejoined(&self, elapsed: Duration) -> bool {
         let may_join =
             self.bootstrap.is_confirmed() || elapsed >= self.membership.slow_delta() * DIAL_DELTAS;

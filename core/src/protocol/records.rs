@@ -31,7 +31,7 @@ macro_rules! intake {
 }
 
 impl Protocol {
-    /// Queues records for signature verification (R11).
+    /// Queues records for signature verification (R23).
     pub(super) fn on_records(&mut self, from: MemberId, mut bundles: Vec<Bundle<'_>>, now: Mono) {
         if is_too_large(&bundles, self.trust.network().rings) {
             self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
@@ -71,7 +71,7 @@ impl Protocol {
         }
     }
 
-    /// Immediately processes all queued records about a member, ignoring the budget (R4).
+    /// Immediately processes all queued records about a member, ignoring the budget (R5).
     pub(super) fn process_all_about(&mut self, subject: MemberId, now: Now) {
         for (from, bundle) in self.inboxes.take_about(&subject) {
             // If a peer misbehaves, its link is closed and its remaining records are dropped.
@@ -81,7 +81,7 @@ impl Protocol {
         }
 
         for (from, bundle) in self.notes.take_about(&subject) {
-            mark!(R12OutOfTurn);
+            mark!(R24OutOfTurn);
             self.process_deferred_note(from, &bundle, true, now);
         }
     }
@@ -166,7 +166,7 @@ impl Protocol {
         match rejection {
             Rejection::Duplicate | Rejection::Unacceptable | Rejection::Deferred => {}
             Rejection::OwnerIsBehind => {
-                mark!(R15ShowOwn);
+                mark!(R19ShowOwn);
                 self.handshakes.echo_note(from, &self.membership, &mut self.out, now);
             }
             Rejection::Needs(want) => self.reconcile().want(from, want, None),
@@ -175,7 +175,7 @@ impl Protocol {
                 self.reconcile().want(from, want, None);
             }
             Rejection::Misbehaviour(kind) => {
-                mark!(R10Blamed);
+                mark!(R22Blamed);
                 self.on_misbehaviour(from, kind, now);
                 return true;
             }
@@ -269,7 +269,7 @@ impl Protocol {
         let has_joined = self.bootstrap.has_joined();
         self.push().spread_note(ix, is_urgent, Some(from), has_joined, now);
         if is_last_will {
-            // If the owner is still alive, it must receive the will in order to rebut it (R25).
+            // If the owner is still alive, it must receive the will in order to rebut it (R21).
             let frame = frames::note(&self.membership, ix, now.mono);
             self.out.send(member, Lane::Urgent, frame);
         }
@@ -294,7 +294,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// Counts a note and reports floods (R12). Notes are not counted while joining, when every
+    /// Counts a note and reports floods (R24). Notes are not counted while joining, when every
     /// member's note arrives at once.
     fn count_note(&mut self, note: &Note, now: Mono) {
         if !self.bootstrap.has_joined() {
@@ -329,7 +329,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// Parses a will and returns it if its signature is worth verifying (R25). Anyone can send
+    /// Parses a will and returns it if its signature is worth verifying (R21). Anyone can send
     /// these bytes, so input that is rejected here causes no work and is not recorded.
     pub(super) fn screen_will(&self, bytes: &[u8], now: Mono) -> Result<Note, Refused> {
         let is_current = |note: &Note| {
@@ -346,7 +346,7 @@ impl Protocol {
         if self.notes.admits_will(now) { Ok(note) } else { Err(Refused::Backpressure) }
     }
 
-    /// Handles a will from a process that has no key (R25). Anyone could have sent it, so no peer
+    /// Handles a will from a process that has no key (R21). Anyone could have sent it, so no peer
     /// is blamed and no response is sent.
     pub(super) fn on_will(&mut self, bytes: &[u8], now: Now) {
         let Ok(note) = self.screen_will(bytes, now.mono) else { return };
@@ -366,7 +366,7 @@ impl Protocol {
         self.reconciler.on_new_records(new_records);
     }
 
-    /// Handles records about the local member (R14). After a restore from backup, peers may store a
+    /// Handles records about the local member (R18). After a restore from backup, peers may store a
     /// newer certificate for this member, and digests would never converge unless it is adopted.
     fn on_own_records(
         &mut self,
@@ -385,8 +385,8 @@ impl Protocol {
         self.on_own_note(bundle, now)
     }
 
-    /// Handles a note with the local id that this member did not sign (R15), or one of its wills
-    /// sent by a third party (R25).
+    /// Handles a note with the local id that this member did not sign (R19), or one of its wills
+    /// sent by a third party (R21).
     fn on_own_note(&mut self, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
         let key = self.signer.public_key();
         let note = intake!(self, now).foreign_note(bundle, &self.own, &key)?;

@@ -1,4 +1,4 @@
-//! Forwards the probes that are meant for another member (R37).
+//! Forwards the probes that are meant for another member (R17).
 
 use super::Protocol;
 use crate::{

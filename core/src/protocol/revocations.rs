@@ -1,4 +1,4 @@
-//! Applies what the CA signs: revocation lists and new roots (R14).
+//! Applies what the CA signs: revocation lists and new roots (R18).
 
 use super::Protocol;
 use crate::{

@@ -66,7 +66,7 @@ impl Protocol {
         let Some(mut draft) = self.own.poll(&self.membership, now, &mut self.rng) else { return };
         draft.fields.values = self.values.promise(self.me, self.own.run(), now.mono);
         if draft.fields.rebuttal {
-            mark!(R3Answer);
+            mark!(R4Answer);
             self.counters.rebuttals += 1;
         }
         self.counters.notes += 1;
@@ -95,7 +95,7 @@ impl Protocol {
         self.own.schedule(&self.membership, now.mono);
     }
 
-    /// Persists a new epoch ceiling, and reports if the reserved epochs have run out (R15).
+    /// Persists a new epoch ceiling, and reports if the reserved epochs have run out (R19).
     pub(super) fn reserve(&mut self, reservation: Reservation) {
         if let Some(ceiling) = reservation.ceiling {
             self.persistence.reserve_epochs(ceiling, &mut self.out);

@@ -89,13 +89,13 @@ impl Protocol {
         }
     }
 
-    /// Waits for the set that a member has named in a note or an answer (R33).
+    /// Waits for the set that a member has named in a note or an answer (R31).
     pub(super) fn expect_values(&mut self, owner: MemberId, number: u64) {
         let deadline = self.now.mono + self.membership.params().slow_detection();
         self.values.expect(owner, number, deadline);
     }
 
-    /// Verifies and stores a received set, and announces it in turn (R22).
+    /// Verifies and stores a received set, and announces it in turn (R30).
     fn on_value_set(&mut self, from: MemberId, received: Received, was_pushed: bool, now: Mono) {
         let owner = received.set.head().owner();
         let Some(key) = self.membership.by_id(&owner).map(|peer| peer.certificate.key()) else {
@@ -115,14 +115,14 @@ impl Protocol {
 
         let mut to = self.push().targets(&hash, Some(from));
         if was_pushed {
-            // The owner has pushed this change to its own ring neighbours (R22).
+            // The owner has pushed this change to its own ring neighbours (R30).
             let covered = self.membership.ring_neighbours(&owner);
             to.retain(|peer| *peer != owner && !covered.contains(peer));
         }
         self.values.announce(&owner, to, &mut self.out);
     }
 
-    /// Signs the local changes if they are due, and pushes or announces them (R22).
+    /// Signs the local changes if they are due, and pushes or announces them (R30).
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.own.epoch();
         let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
@@ -158,7 +158,7 @@ impl Protocol {
     }
 
     /// Removes the values of members whose notes were removed, and hides the outdated values of
-    /// members that have returned (R24).
+    /// members that have returned (R33).
     pub(super) fn invalidate_values(&mut self, notifications: &[Notification]) {
         for notification in notifications {
             if let Notification::Expired { member } | Notification::Revoked { member } =

@@ -33,16 +33,16 @@ pub enum State {
     Live,
     /// The member is alive but has a valid accusation against it.
     Accused,
-    /// The member did not answer the local member's probes (R29), or its process has terminated
-    /// (R25).
+    /// The member did not answer the local member's probes (R12), or its process has terminated
+    /// (R21).
     Down,
     /// The member has left the network.
     Left,
     /// The member's certificate has expired.
     Expired,
-    /// The member was revoked by the CA (R14).
+    /// The member was revoked by the CA (R18).
     Revoked,
-    /// The member is known, from disk or from peers, but has not answered a probe yet (R30). All
+    /// The member is known, from disk or from peers, but has not answered a probe yet (R13). All
     /// other members are in this state until the local member has joined.
     Remembered,
 }
@@ -99,7 +99,7 @@ pub struct MemberView {
     pub state: State,
     /// Whether the member has announced that it is about to leave.
     pub is_draining: bool,
-    /// Reason why the member's process terminated, if its host reported one (R25).
+    /// Reason why the member's process terminated, if its host reported one (R21).
     pub cause: Option<Cause>,
     /// Time at which the member entered this state, on the local clock.
     pub since: Mono,
@@ -122,7 +122,7 @@ pub struct MemberView {
 pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
-    /// Time at which the member becomes skippable unless it sends a rebuttal (R4).
+    /// Time at which the member becomes skippable unless it sends a rebuttal (R5).
     pub deadline: Option<Mono>,
     /// All stored accusations for the member's current epoch.
     pub accusations: Vec<StoredAccusation>,
@@ -133,7 +133,7 @@ pub struct Suspicion {
 pub struct Explanation {
     /// The member and the accusations against it.
     pub suspicion: Suspicion,
-    /// Time at which the member is reported down, unless it answers a probe or rebuts (R29).
+    /// Time at which the member is reported down, unless it answers a probe or rebuts (R12).
     pub down_at: Option<Mono>,
     /// The member's monitors: its closest predecessor on each enabled ring that is not skippable.
     pub monitors: Vec<(u8, MemberId)>,
@@ -153,7 +153,7 @@ pub struct Reachability {
     pub round_trip: Option<RoundTrip>,
     /// The outcomes of the latest pings. Empty without a working link.
     pub pings: RecentPings,
-    /// The relay through which the member answers, if it does not answer directly (R37).
+    /// The relay through which the member answers, if it does not answer directly (R17).
     pub relay: Option<MemberId>,
     /// Number of dials that have failed since the last link, although the member answered probes.
     pub blocked_dials: u32,
@@ -166,9 +166,9 @@ pub struct Reachability {
 pub struct StoredAccusation {
     /// The signed accusation.
     pub accusation: Arc<Accusation>,
-    /// Whether the accusation is currently valid (R1).
+    /// Whether the accusation is currently valid (R2).
     pub valid: bool,
-    /// Time from which the accusation's age is measured (R4), possibly in the future, or `None`
+    /// Time from which the accusation's age is measured (R5), possibly in the future, or `None`
     /// while it is not valid.
     pub since: Option<Mono>,
 }
@@ -204,19 +204,19 @@ impl View<'_> {
         self.readiness() == Readiness::Ready
     }
 
-    /// Returns `true` if the local member has joined at some point in this run (R16). To check that
+    /// Returns `true` if the local member has joined at some point in this run (R9). To check that
     /// it is still a member, use [`View::is_ready`].
     pub fn joined(&self) -> bool {
         self.0.bootstrap.has_joined()
     }
 
     /// Returns `true` if the local member joined with fewer contacts than the guarantees require
-    /// (R16).
+    /// (R9).
     pub fn unconfirmed(&self) -> bool {
         self.0.bootstrap.is_unconfirmed()
     }
 
-    /// Returns `true` if the CA or the operator has stated that there are no other members (R16).
+    /// Returns `true` if the CA or the operator has stated that there are no other members (R9).
     pub fn may_join_alone(&self) -> bool {
         self.0.bootstrap.is_only_member()
     }
@@ -226,7 +226,7 @@ impl View<'_> {
         self.0.membership.params()
     }
 
-    /// Returns the view's digest. Equal views have equal digests (R13).
+    /// Returns the view's digest. Equal views have equal digests (R8).
     pub fn digest(&self) -> Hash {
         self.0.reconciler.digest()
     }
@@ -244,7 +244,7 @@ impl View<'_> {
         if self.0.has_view { local + others } else { local }
     }
 
-    /// Returns `true` if accusations may skip the member (R1): it has left, or an accusation against
+    /// Returns `true` if accusations may skip the member (R2): it has left, or an accusation against
     /// it has timed out. This follows from the records alone, and does not make a member down.
     pub fn is_skippable(&self, id: &MemberId) -> bool {
         self.0.membership.ix(id).is_some_and(|ix| self.0.membership.is_skippable(ix))
@@ -301,20 +301,20 @@ impl View<'_> {
         known.or_else(|| self.0.membership.is_revoked(id).then(|| self.revoked_member_view(*id)))
     }
 
-    /// Returns the values that a member publishes, ordered by key (R18). For the local member,
+    /// Returns the values that a member publishes, ordered by key (R26). For the local member,
     /// these are the values it has set, even if peers have not received them yet. Members that are
     /// not live keep their values until they are removed from the view; use [`View::state_of`] to
     /// check.
     ///
     /// A member that has restarted, or is live again, has no values until a set has arrived that is
-    /// at least as new as its note (R24).
+    /// at least as new as its note (R33).
     pub fn values(&self, id: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
         let run = self.0.membership.by_id(id).map_or(0, |peer| peer.note.run());
         self.0.values.of(id, run, &self.0.me)
     }
 
     /// Returns the values that [`View::values`] hides, and the time until which they may stand in: the
-    /// patience after the restart of a member that stayed live, and otherwise a past time (R24).
+    /// patience after the restart of a member that stayed live, and otherwise a past time (R33).
     pub fn carried_over_values(
         &self,
         id: &MemberId,
@@ -323,14 +323,14 @@ impl View<'_> {
     }
 
     /// Returns `true` once the local member has the values that the live members named when it
-    /// joined, or has waited for them for a detection bound (R33). Also returns `true` while no
+    /// joined, or has waited for them for a detection bound (R31). Also returns `true` while no
     /// other member is live, even if the cause is a partition.
     pub fn has_all_values(&self) -> bool {
         self.0.values.is_complete() || (self.joined() && self.live() <= 1)
     }
 
     /// Returns the time until the budget allows the local member to publish its pending value
-    /// changes (R21), or zero if nothing is delayed.
+    /// changes (R29), or zero if nothing is delayed.
     pub fn values_delay(&self) -> Duration {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
@@ -338,14 +338,14 @@ impl View<'_> {
     /// Returns the time by which the other members have learned of [`Command::Drain`](crate::Command::Drain),
     /// or `None` if its note has not been signed yet.
     ///
-    /// That is Δ/2 after signing, when the next note may follow (R12). It is an estimate: nobody confirms the note.
+    /// That is Δ/2 after signing, when the next note may follow (R24). It is an estimate: nobody confirms the note.
     pub fn drain_known_at(&self) -> Option<Mono> {
         let has_peers = self.is_ready() && self.live() > 1;
         let spread = if has_peers { self.0.membership.delta() / 2 } else { Duration::ZERO };
         Some(self.0.own.drain_signed()? + spread)
     }
 
-    /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R21),
+    /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R29),
     /// or fewer than `neighbours` have [confirmed](crate::Command::ConfirmValues) it. After 4Δ, one suffices.
     pub fn has_unconfirmed_values(&self, neighbours: usize) -> bool {
         let since = self.0.now.mono - self.0.membership.delta() * 4;
@@ -354,7 +354,7 @@ impl View<'_> {
     }
 
     /// Returns `true` if a member has named a newer set of values than the stored one, and that set has been
-    /// missing for the detection bound (R33). [`View::values`] is then out of date.
+    /// missing for the detection bound (R31). [`View::values`] is then out of date.
     pub fn has_overdue_values(&self, id: &MemberId) -> bool {
         self.0.values.is_overdue(id)
     }
@@ -365,7 +365,7 @@ impl View<'_> {
         self.0.values.number(id)
     }
 
-    /// Returns the CA's revocation lists (R14).
+    /// Returns the CA's revocation lists (R18).
     pub fn revocations(&self) -> &RevocationSet {
         self.0.membership.revocations()
     }
@@ -442,7 +442,7 @@ impl View<'_> {
     }
 
     /// Returns all members in ring order, starting with the local member. Each item holds the id,
-    /// the state, and whether the member accepts accusations on this ring (R3). Empty if the ring
+    /// the state, and whether the member accepts accusations on this ring (R4). Empty if the ring
     /// does not exist. O(N).
     pub fn ring(&self, ring: u8) -> impl Iterator<Item = (MemberId, State, bool)> + '_ {
         let members = &self.0.membership;
@@ -496,7 +496,7 @@ impl View<'_> {
     }
 
     /// Returns `true` from [`Notification::ClockWrong`](crate::Notification::ClockWrong) until a
-    /// majority of the peers agree with the local clock again (R9).
+    /// majority of the peers agree with the local clock again (R20).
     pub fn is_clock_wrong(&self) -> bool {
         self.0.clock_check.is_wrong()
     }
@@ -558,7 +558,7 @@ impl View<'_> {
     }
 
     /// Returns `true` if messages, requests and streams from an authenticated peer should be accepted,
-    /// which they are unless it has left, expired or been revoked (R26). The peer may still be down or
+    /// which they are unless it has left, expired or been revoked (R34). The peer may still be down or
     /// unknown in this view: it cannot know when the local member will list it.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
         let Protocol { membership, links, now, .. } = self.0;
@@ -574,7 +574,7 @@ impl View<'_> {
         }
     }
 
-    /// Returns `true` if the link to a member may be dead (R38): it has been silent for long, or
+    /// Returns `true` if the link to a member may be dead (R35): it has been silent for long, or
     /// ever since the member was reported up.
     ///
     /// After [`Input::NeedLink`](crate::Input::NeedLink), it either stops being stale or is closed.

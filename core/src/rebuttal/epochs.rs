@@ -1,4 +1,4 @@
-//! Epoch allocation, which guarantees that epochs never repeat (R15).
+//! Epoch allocation, which guarantees that epochs never repeat (R19).
 
 use crate::{
     Mono, Now, Wall,
@@ -91,7 +91,7 @@ impl Epochs {
         self.has_twin || self.foreign > self.current
     }
 
-    /// Returns `true` if `epoch` is in the range reserved for the wills of the current note (R25).
+    /// Returns `true` if `epoch` is in the range reserved for the wills of the current note (R21).
     /// The next note skips this range.
     pub(super) fn is_will(&self, epoch: u64) -> bool {
         epoch > self.current && epoch <= self.current.saturating_add(Cause::WILLS)
@@ -115,7 +115,7 @@ impl Epochs {
         // After a jump, the run starts anew: it must be above the run of the other process.
         let is_new_run = self.run == 0 || self.must_jump();
         if self.must_jump() {
-            mark!(R15Jump);
+            mark!(R19Jump);
             self.jump_backoff =
                 (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
             self.jump_next = now.mono + self.jump_backoff;
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_epochs_increase_with_stopped_clock_and_after_restart() {
+    fn r19_epochs_increase_with_stopped_clock_and_after_restart() {
         let mut epochs = Epochs::new(0, Mono(0));
         let reservation = epochs.advance(at(1_000), DELTA);
         assert_eq!((epochs.current(), reservation.ceiling), (1_000, Some(1_000 + EPOCH_BLOCK)));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_repeated_epoch_jumps_back_off() {
+    fn r19_repeated_epoch_jumps_back_off() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_max_foreign_epoch_exhausts_epochs() {
+    fn r19_max_foreign_epoch_exhausts_epochs() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
         assert!(!epochs.is_exhausted());
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_slow_disk_is_reported_as_overrun() {
+    fn r19_slow_disk_is_reported_as_overrun() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
         assert!(!epochs.advance(at(1_000 + EPOCH_BLOCK - 1), DELTA).is_overrun);

@@ -1,7 +1,7 @@
-//! The local member's note, and its rebuttals of accusations (R3).
+//! The local member's note, and its rebuttals of accusations (R4).
 //!
 //! A rebuttal is a new note with a higher epoch. [`rings`] decides which rings it disables, and
-//! [`epochs`] ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a
+//! [`epochs`] ensures that epochs never repeat (R19). R24 limits the signing rate: peers accept a
 //! burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
 //! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most
@@ -59,7 +59,7 @@ pub(crate) struct LocalNote {
     next: Option<Mono>,
     /// Time at which to renew the lease.
     renew_at: Mono,
-    /// Mirror of the rate limit that peers apply to this member's notes (R12).
+    /// Mirror of the rate limit that peers apply to this member's notes (R24).
     notes: TokenBucket,
     last_signed: Option<Mono>,
     /// Number of notes triggered by each peer that skips this member, and the time at which that
@@ -77,7 +77,7 @@ pub(crate) struct Draft {
 }
 
 impl LocalNote {
-    /// Creates the initial state. An earlier run may have used any epoch below `ceiling` (R15).
+    /// Creates the initial state. An earlier run may have used any epoch below `ceiling` (R19).
     pub(crate) fn new(
         me: MemberId,
         (addrs, tags): (Vec<SocketAddr>, Vec<u8>),
@@ -181,7 +181,7 @@ impl LocalNote {
 
     // ---- incoming accusations and reports ----
 
-    /// Returns `true` if an accusation against this member is worth verifying (R3).
+    /// Returns `true` if an accusation against this member is worth verifying (R4).
     pub(crate) fn is_new(&self, accusation: &Accusation, members: &Membership) -> bool {
         let is_current =
             accusation.epoch >= self.epoch() && accusation.epoch <= self.epochs.highest();
@@ -203,7 +203,7 @@ impl LocalNote {
         self.accusations.insert(accusation.ring, accusation);
     }
 
-    /// Returns `true` if a note with this member's id needs a signature check (R15): either its
+    /// Returns `true` if a note with this member's id needs a signature check (R19): either its
     /// epoch is higher than any known epoch, or it is a different note with the current epoch.
     /// Replays of a known note cost nothing.
     pub(crate) fn is_foreign(&self, epoch: u64, is_same: bool) -> bool {
@@ -211,7 +211,7 @@ impl LocalNote {
             || (epoch == self.epoch() && !is_same && !self.epochs.has_twin())
     }
 
-    /// Handles evidence that another process has this member's key (R15). Returns `true` if the
+    /// Handles evidence that another process has this member's key (R19). Returns `true` if the
     /// application should be notified.
     pub(crate) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
         let is_new = self.epochs.on_foreign(epoch, delta);
@@ -220,7 +220,7 @@ impl LocalNote {
     }
 
     /// Returns `true` if `note` is a will for the current note, published while this member is
-    /// still alive (R25). The next note then rebuts it like an accusation.
+    /// still alive (R21). The next note then rebuts it like an accusation.
     pub(crate) fn on_will(&mut self, note: &Note, now: Mono) -> bool {
         let is_will = note.cause().is_some() && self.epochs.is_will(note.epoch());
         if is_will {
@@ -230,7 +230,7 @@ impl LocalNote {
         is_will
     }
 
-    /// Schedules a new note when a connected peer considers this member skippable at `epoch` (R3).
+    /// Schedules a new note when a connected peer considers this member skippable at `epoch` (R4).
     /// Each ring neighbour may trigger only a few notes, and all other peers share one such quota,
     /// because many of them may be Byzantine and every member has to process each note.
     pub(crate) fn on_skipped_by_peer(
@@ -251,27 +251,27 @@ impl LocalNote {
         planted!(RenewalsShared => let quota_key = self.me);
         let (count, until) = self.renewals.entry(quota_key).or_insert((0, now + RENEW_FOR_PEER));
         if *count >= RENEWAL_BURST {
-            mark!(R3ShownOften);
+            mark!(R4ShownOften);
             return;
         }
         *count += 1;
         *until = now + RENEW_FOR_PEER;
 
-        mark!(R3ShownOut);
+        mark!(R4ShownOut);
         self.is_skipped_by_peer = true;
         self.wake(now);
     }
 
     // ---- note scheduling ----
 
-    /// Returns `true` if an accusation is valid (R1).
+    /// Returns `true` if an accusation is valid (R2).
     fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership) -> bool {
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
             && members.skips_only_skippable(accusation)
     }
 
-    /// Returns `true` if this member must sign a rebuttal (R3), because an accusation is valid
+    /// Returns `true` if this member must sign a rebuttal (R4), because an accusation is valid
     /// or a peer skips this member.
     pub(crate) fn must_rebut(&self, members: &Membership) -> bool {
         let is_accused =
@@ -307,7 +307,7 @@ impl LocalNote {
         };
     }
 
-    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers
+    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R24). Peers
     /// accept only a small burst, so the last tokens in the bucket are reserved for rebuttals.
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
@@ -340,7 +340,7 @@ impl LocalNote {
         if rebutted.is_empty()
             && let Some(index) = self.rings.due(now.mono)
         {
-            mark!(R3RingBack);
+            mark!(R4RingBack);
             self.rings.enable(index);
         }
         for accusation in rebutted {
@@ -387,7 +387,7 @@ impl LocalNote {
     }
 }
 
-/// Returns a random renewal delay between half and three quarters of the lease (R9).
+/// Returns a random renewal delay between half and three quarters of the lease (R20).
 fn renewal_delay(params: &Params, rng: &mut Rng) -> Duration {
     let half = params.lease / 2;
     let spread = u64::try_from((half / 2).as_nanos()).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! Decides which rings this member disables (R3).
+//! Decides which rings this member disables (R4).
 //!
 //! A valid accusation disables its ring. At the limit, it replaces the oldest disabled ring.
 //!
@@ -64,7 +64,7 @@ impl DisabledRings {
         }
 
         if self.disabled.len() >= limit(members) {
-            mark!(R3Full);
+            mark!(R4Full);
             self.enable(0);
         }
 
@@ -73,7 +73,7 @@ impl DisabledRings {
             RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
         *times_disabled += 1;
 
-        mark!(R3Disable);
+        mark!(R4Disable);
         self.mask.disable(ring);
         self.disabled.push(DisabledRing { ring, until: now + delay });
     }
@@ -94,7 +94,7 @@ mod tests {
     const RING: u8 = 1;
 
     #[test]
-    fn r3_ring_is_reenabled_with_exponential_backoff() {
+    fn r4_ring_is_reenabled_with_exponential_backoff() {
         let members = world(&network(RINGS));
         let mut rings = DisabledRings::new(RINGS);
         let mut now = Mono(0);

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 pub struct RunId {
     /// The author.
     pub author: MemberId,
-    /// An epoch from this run, higher than the epochs of all earlier runs (R15).
+    /// An epoch from this run, higher than the epochs of all earlier runs (R19).
     pub run: u64,
     /// The [hash](RunId::topic_hash) of the topic.
     pub topic: [u8; 8],

@@ -1,4 +1,4 @@
-//! Causes of ungraceful process termination (R25).
+//! Causes of ungraceful process termination (R21).
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -41,7 +41,7 @@ impl Cause {
         Self::Exit(101),
     ];
 
-    /// Number of epochs reserved for wills above each note (R25).
+    /// Number of epochs reserved for wills above each note (R21).
     pub(crate) const WILLS: u64 = Self::SIGNED.len() as u64;
 
     /// Returns the entry of [`Cause::SIGNED`] under which this cause is reported.

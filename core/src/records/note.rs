@@ -31,8 +31,8 @@ pub struct NoteFields {
     /// The owner.
     pub id: MemberId,
     /// Signing time in milliseconds on the owner's wall clock, or the first epoch after the
-    /// previous note and its wills if that is higher. Epochs are thus strictly increasing (R15).
-    /// The lease starts at the epoch, so a newer note never expires before an older one (R9).
+    /// previous note and its wills if that is higher. Epochs are thus strictly increasing (R19).
+    /// The lease starts at the epoch, so a newer note never expires before an older one (R20).
     pub epoch: u64,
     /// Whether the owner is leaving, and therefore no longer live in any view.
     pub leaving: bool,
@@ -49,7 +49,7 @@ pub struct NoteFields {
     /// Epoch of the first note of the owner's current run, or `None` if this is that note.
     pub run: Option<u64>,
     /// Sequence number of the set that holds the owner's current values, which may not be signed
-    /// yet (R24). `None` if the owner has no set.
+    /// yet (R33). `None` if the owner has no set.
     pub values: Option<u64>,
 }
 
@@ -259,14 +259,14 @@ impl Note {
         self.signed.body()[FLAGS_AT]
     }
 
-    /// Returns the cause of termination if this note is a will (R25).
+    /// Returns the cause of termination if this note is a will (R21).
     pub fn cause(&self) -> Option<Cause> {
         // `parse` has checked that the cause is the last field of a will.
         let (_, cause) = self.signed.body().split_last_chunk()?;
         (self.flags() & FLAG_WILL != 0).then(|| Cause::decode(*cause))
     }
 
-    /// Signs the owner's wills in advance (R25): one final copy of this note for each cause in
+    /// Signs the owner's wills in advance (R21): one final copy of this note for each cause in
     /// [`Cause::SIGNED`]. The wills use consecutive epochs directly above this note's, so no two
     /// notes of the owner share an epoch.
     pub fn wills(&self, signer: &mut dyn Signer) -> impl Iterator<Item = (Cause, Signed)> {
@@ -424,7 +424,7 @@ mod tests {
     use alloc::collections::BTreeSet;
 
     #[test]
-    fn r37_multicast_and_broadcast_addresses_are_ignored() {
+    fn r17_multicast_and_broadcast_addresses_are_ignored() {
         let addrs = ["224.0.0.1:1", "[ff02::1]:1", "255.255.255.255:1", "10.0.0.1:1"];
         let addrs = Vec::from(addrs.map(|addr| addr.parse().unwrap()));
         let fields = NoteFields {
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn r25_wills_have_distinct_epochs() {
+    fn r21_wills_have_distinct_epochs() {
         let network = network(RINGS);
         let note = note(&network, 1, 1_000, &[], false);
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");

@@ -223,7 +223,7 @@ impl Revocations {
     }
 
     /// Returns the root to trust after applying this list, or `None` if the network's CA did not
-    /// sign it (R14). Always returns `None` in an open network, where anyone can sign.
+    /// sign it (R18). Always returns `None` in an open network, where anyone can sign.
     pub fn root_after(&self, root: &Root, verifier: &dyn Verifier) -> Option<Root> {
         let root = match self.succession() {
             [] => root.clone(),
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn r14_list_can_carry_root_bundle() {
+    fn r18_list_can_carry_root_bundle() {
         let fields = RevocationFields {
             sequence: 7,
             entries: vec![entry(2, 1), entry(4, 3)],

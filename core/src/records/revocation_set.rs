@@ -1,4 +1,4 @@
-//! The union of all revocation lists that still matter (R14).
+//! The union of all revocation lists that still matter (R18).
 
 use super::{
     revocation::{RevocationEntry, Revocations},
@@ -12,7 +12,7 @@ use crate::{
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// The revocation lists that a member or the CA enforces (R14).
+/// The revocation lists that a member or the CA enforces (R18).
 ///
 /// A list is kept while it is the newest, or is the best source for a revocation that has not
 /// ended. A later list that omits an entry therefore readmits nobody, and the number of revocations
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn r14_omitted_entry_ends_only_if_both_clocks_have_passed_it() {
+    fn r18_omitted_entry_ends_only_if_both_clocks_have_passed_it() {
         let is_kept = |sequence, now| {
             set(&[list(1, &[(7, 100)]), list(sequence, &[])], now).contains(&MemberId([7; 32]))
         };
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn r14_covered_list_is_dropped_and_not_needed_again() {
+    fn r18_covered_list_is_dropped_and_not_needed_again() {
         let old = list(1, &[(7, 100)]);
         let new = list(2, &[(7, 100), (8, 100)]);
         let set = set([&old, &new], 0);
@@ -211,7 +211,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn r14_set_is_the_union_in_any_order(
+        fn r18_set_is_the_union_in_any_order(
             lists in vec((1..40u64, vec((0..6u8, 1..60u64), 0..4)), 1..6),
         ) {
             let lists: Vec<_> = lists.iter().map(|(sequence, entries)| list(*sequence, entries)).collect();

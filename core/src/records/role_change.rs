@@ -1,4 +1,4 @@
-//! Role changes, which are entries of revocation lists (R14).
+//! Role changes, which are entries of revocation lists (R18).
 
 use crate::{MemberId, certificate::Grant, codes::HASH_ROLE, crypto::hash};
 use core::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! A member's values: key → value pairs covered by a single signature (R18 to R20).
+//! A member's values: key → value pairs covered by a single signature (R26 to R28).
 //!
 //! The signature covers a short head that contains the hash of all pairs. Only changed pairs need
 //! to be sent, because the receiver can merge them into its older set and verify the hash.
@@ -33,7 +33,7 @@ const REMOVED: u16 = u16::MAX;
 /// The size of a pair without its key and value.
 pub(crate) const PAIR_OVERHEAD: usize = 1 + 8 + 2;
 
-/// Identifies a version of a member's set. The greater version wins (R19). Number 0 means that
+/// Identifies a version of a member's set. The greater version wins (R27). Number 0 means that
 /// there is no set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SetVersion {
@@ -203,7 +203,7 @@ fn write<'a>(pairs: impl IntoIterator<Item = &'a Pair<'a>>) -> Vec<u8> {
     out
 }
 
-/// A snapshot of all values of one member. A set is accepted atomically (R18).
+/// A snapshot of all values of one member. A set is accepted atomically (R26).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ValueSet {
     head: Head,
@@ -231,7 +231,7 @@ impl ValueSet {
         let mut by_key: BTreeMap<&str, Pair<'_>> =
             tombstones.map(|pair| (pair.key, pair)).collect();
 
-        // An unchanged pair keeps its number, so that deltas omit it (R20).
+        // An unchanged pair keeps its number, so that deltas omit it (R28).
         for (key, value) in pairs {
             let old = stored.binary_search_by(|pair| pair.key.cmp(key)).ok().map(|at| stored[at]);
             let unchanged = old.filter(|pair| pair.value == Some(value));
@@ -252,7 +252,7 @@ impl ValueSet {
         Self { head, pairs }
     }
 
-    /// Applies a change to the `stored` set (R18, R20). Returns `None` if the result does not match
+    /// Applies a change to the `stored` set (R26, R28). Returns `None` if the result does not match
     /// the signed hash.
     pub(crate) fn assemble(
         head: Head,
@@ -281,14 +281,14 @@ impl ValueSet {
         Change { head: self.head.signed.bytes(), is_whole, pairs }
     }
 
-    /// Returns the bytes charged to the owner for updating `stored` to this set (R21): the size of
+    /// Returns the bytes charged to the owner for updating `stored` to this set (R29): the size of
     /// the delta, or of all pairs if the delta does not reproduce this set.
     pub(crate) fn update_size(&self, stored: Option<&Self>) -> usize {
         self.delta_from(stored).map_or(self.pairs.len(), |delta| delta.len())
     }
 
     /// Returns the delta that turns `stored` into this set, or `None` if there is no such delta
-    /// (R20).
+    /// (R28).
     pub(crate) fn delta_from(&self, stored: Option<&Self>) -> Option<Cow<'_, [u8]>> {
         let change = self.change_since(stored?.head.number());
         let fits = !change.is_whole
@@ -370,7 +370,7 @@ mod tests {
         /// Generates an arbitrary history of changes and a reader that misses arbitrary parts of
         /// it.
         #[test]
-        fn r20_delta_updates_any_older_set(
+        fn r28_delta_updates_any_older_set(
             steps in proptest::collection::vec((0..12u8, proptest::option::of(0..3u8), any::<bool>()), 1..60),
         ) {
             let mut pairs = Pairs::new();
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn r18_signature_covers_entire_set() {
+    fn r26_signature_covers_entire_set() {
         let pairs = Pairs::from([("a".into(), vec![1]), ("b".into(), vec![])]);
         let set = sign(5, None, &pairs);
         let head = Head::parse(set.head.signed.bytes(), &network()).expect("well-formed head");
@@ -428,14 +428,14 @@ mod tests {
     }
 
     #[test]
-    fn r19_higher_number_wins_then_lower_hash() {
+    fn r27_higher_number_wins_then_lower_hash() {
         let version = |number, hash| SetVersion { number, hash: ShortHash([hash; 16]) };
         assert!(version(2, 9) > version(1, 0) && version(1, 0) > version(1, 9));
         assert!(version(1, 255) > SetVersion::default() && version(0, 1) < SetVersion::default());
     }
 
     #[test]
-    fn r20_deltas_are_small_and_tombstones_are_bounded() {
+    fn r28_deltas_are_small_and_tombstones_are_bounded() {
         let mut pairs: Pairs = (0..100).map(|n| (format!("{n:03}"), vec![0; 100])).collect();
         let mut own = sign(5, None, &pairs);
 

@@ -146,7 +146,7 @@ impl Rings {
     }
 
     /// Iterates over the members strictly between `accuser` and `accused` on `ring`, closest to the
-    /// accused first (R1). Neither needs to be on the ring. If they are equal, yields all other
+    /// accused first (R2). Neither needs to be on the ring. If they are equal, yields all other
     /// members.
     pub fn between<I: Ids + ?Sized>(
         &self,
@@ -173,7 +173,7 @@ impl Rings {
         near.rev().chain(far.rev())
     }
 
-    /// Returns `true` if `a` is a closer predecessor of `accused` on `ring` than `b` (R2). The
+    /// Returns `true` if `a` is a closer predecessor of `accused` on `ring` than `b` (R3). The
     /// accused itself counts as the farthest. Returns `false` if `a` equals `b`.
     pub fn is_closer(&self, ring: u8, accused: &MemberId, a: &MemberId, b: &MemberId) -> bool {
         let accused = self.hasher.sort_key(ring, accused);

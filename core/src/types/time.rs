@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// A time on the driver's monotonic clock, in nanoseconds since an arbitrary origin.
 ///
 /// Arithmetic saturates. Prefer a clock that keeps running during suspend, because it is used to
-/// measure leases (R9).
+/// measure leases (R20).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -39,7 +39,7 @@ impl core::ops::Sub<Duration> for Mono {
 }
 
 /// Wall-clock time in milliseconds since the Unix epoch. Used for leases, certificates and monitor
-/// scheduling (R5), but never to decide whether a member is down.
+/// scheduling (R1), but never to decide whether a member is down.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -71,7 +71,7 @@ impl core::ops::Add<Duration> for Wall {
 pub struct Now {
     /// The monotonic clock. If it goes backwards, it is treated as stopped.
     pub mono: Mono,
-    /// The wall clock, which may jump (R9).
+    /// The wall clock, which may jump (R20).
     pub wall: Wall,
 }
 

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r21_spending_is_bounded_by_burst_plus_rate() {
+    fn r29_spending_is_bounded_by_burst_plus_rate() {
         let limit = RateLimit::per_second(5_000, 20);
         let mut bucket = TokenBucket::default();
         let mut spent = 0;

@@ -1,4 +1,4 @@
-//! Decides when a newcomer has all values (R33).
+//! Decides when a newcomer has all values (R31).
 //!
 //! Only owners' signatures count: a note or an answer names the owner's current set. Nothing that a
 //! third party says can delay or fake completion.

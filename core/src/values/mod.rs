@@ -1,4 +1,4 @@
-//! Key-value pairs that each member publishes to the whole network (R18 to R24).
+//! Key-value pairs that each member publishes to the whole network (R26 to R33).
 //!
 //! **Dissemination.** The owner signs a new version of its entire set and announces it to a few
 //! neighbours. Each neighbour requests a delta against its own version from the first announcer,
@@ -6,13 +6,13 @@
 //! Most of that work is per packet, so a small change is pushed to all the owner's ring neighbours
 //! instead, and announced only to members beyond them.
 //!
-//! As with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest
+//! As with records (R8), anti-entropy repairs anything that was missed: each pong carries a digest
 //! of all sets, and members whose digests differ compare their sets. A new member starts without
 //! any sets, so its first comparison finds all of them.
 //!
-//! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members
+//! **Limits (R29, R30).** Each owner gets an equal share of the traffic that all Byzantine members
 //! combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange
-//! only their own. Requests, comparisons and their budgets are kept per peer (R33), so no peer can
+//! only their own. Requests, comparisons and their budgets are kept per peer (R31), so no peer can
 //! cancel or hold up what another offers.
 
 mod completeness;
@@ -81,7 +81,7 @@ pub(crate) struct Values {
     /// Time at which the last local set was signed, and the neighbours that have confirmed it.
     signed_at: Option<Mono>,
     confirmed: BTreeSet<MemberId>,
-    /// For members that have returned with newer values, the lowest set that may be shown (R24).
+    /// For members that have returned with newer values, the lowest set that may be shown (R33).
     required: BTreeMap<MemberId, Required>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
@@ -90,7 +90,7 @@ pub(crate) struct Values {
     equivocations: BTreeMap<MemberId, u64>,
 }
 
-/// The set that a returned member's values are waiting for (R24).
+/// The set that a returned member's values are waiting for (R33).
 #[derive(Debug)]
 struct Required {
     /// The lowest sequence number that may be shown.
@@ -121,34 +121,34 @@ pub(crate) struct ValuesContext<'a> {
     pub(crate) now: Mono,
 }
 
-/// Returns the rate limit that peers apply to each owner (R21).
+/// Returns the rate limit that peers apply to each owner (R29).
 fn owner_limit(members: &Membership) -> RateLimit {
     let period = Duration::from_secs(members.byzantine_max());
     RateLimit { burst: VALUES_BURST, tokens: members.params().values_rate.into(), period }
 }
 
-/// Returns the rate limit for publishing local changes (R21).
+/// Returns the rate limit for publishing local changes (R29).
 fn publish_limit(members: &Membership) -> RateLimit {
     let owner = owner_limit(members);
     RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
 }
 
 impl SetStore {
-    /// Returns `true` if a new set of `id` may be fetched (R21).
+    /// Returns `true` if a new set of `id` may be fetched (R29).
     fn may_fetch(&self, id: &MemberId, ctx: &ValuesContext<'_>) -> bool {
         ctx.members.ix(id).is_some() && !self.is_rate_limited(id, owner_limit(ctx.members), ctx.now)
     }
 }
 
 impl ValuesContext<'_> {
-    /// Returns the rate limit for serving a peer (R22): its comparisons, and twice all stored data.
+    /// Returns the rate limit for serving a peer (R30): its comparisons, and twice all stored data.
     /// [`Values::put`] adds each change.
     fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
         let walks = self.walk_limit();
         RateLimit { burst: walks.burst + stored_bytes as u64 * 2, ..walks }
     }
 
-    /// Returns the rate limit for comparisons (R22).
+    /// Returns the rate limit for comparisons (R30).
     fn walk_limit(&self) -> RateLimit {
         let burst = VALUES_BURST + VALUES_WALK_BURST * self.members.len() as u64;
         RateLimit::per_second(burst, VALUES_WALK_RATE)
@@ -177,7 +177,7 @@ impl Values {
         }
     }
 
-    /// Returns the number of the set that holds the current values, for the next note (R24). If
+    /// Returns the number of the set that holds the current values, for the next note (R33). If
     /// that set is not signed yet, it will be, even if the pending changes cancel out.
     pub(crate) fn promise(&mut self, me: MemberId, run: u64, now: Mono) -> Option<u64> {
         if self.local.expire(now) {
@@ -191,12 +191,12 @@ impl Values {
         Some(self.local.promise(last))
     }
 
-    /// Returns the time until the rate limit allows the pending changes to be signed (R21).
+    /// Returns the time until the rate limit allows the pending changes to be signed (R29).
     pub(crate) fn delay(&self, members: &Membership, now: Mono) -> Duration {
         self.local.next_signature(publish_limit(members)).map_or(Duration::ZERO, |at| at.since(now))
     }
 
-    /// Signs a new set if the values have changed and the rate limit allows it (R23). Its sequence
+    /// Signs a new set if the values have changed and the rate limit allows it (R32). Its sequence
     /// number is at least `epoch`, which no earlier run has reached, and exceeds that of any set
     /// stored by peers. Returns the hash of the set and the size of the change.
     pub(crate) fn publish(
@@ -216,7 +216,7 @@ impl Values {
         if !is_due && !self.local.has_withdrawals() {
             return None;
         }
-        // Only withdrawals bypass the rate limit (R21).
+        // Only withdrawals bypass the rate limit (R29).
         let pairs: Vec<_> =
             if is_due { self.local.iter().collect() } else { self.pairs_after_withdrawals(&me) };
 
@@ -255,7 +255,7 @@ impl Values {
     }
 
     /// Returns the last signed pairs, with the withdrawn values emptied. Their keys stay, because
-    /// removed keys accumulate until a change is sent as a full set (R20).
+    /// removed keys accumulate until a change is sent as a full set (R28).
     fn pairs_after_withdrawals(&self, me: &MemberId) -> Vec<(&str, &[u8])> {
         let signed = self.store.get(me).into_iter().flat_map(ValueSet::iter);
         signed
@@ -291,7 +291,7 @@ impl Values {
     }
 
     /// Stores a set, and lets each peer download the change. With a fixed rate instead, the changes
-    /// of some owners could use up the budget for those of others (R33).
+    /// of some owners could use up the budget for those of others (R31).
     fn put(&mut self, set: ValueSet, cost: usize, limit: RateLimit, ctx: &ValuesContext<'_>) {
         self.store.put(set.head().owner(), set, cost, limit, ctx.now);
         for served in self.served.values_mut() {
@@ -301,7 +301,7 @@ impl Values {
 
     // ---- announcements and requests ----
 
-    /// Pushes the change since this member's set number `base` to all ring neighbours (R22).
+    /// Pushes the change since this member's set number `base` to all ring neighbours (R30).
     pub(crate) fn push(&self, base: u64, ctx: &mut ValuesContext<'_>) {
         let Some(set) = self.store.get(&ctx.me) else { return };
         let frame = Frame::ValuesPush(base, set.change_since(base)).encode();
@@ -355,7 +355,7 @@ impl Values {
         }
     }
 
-    /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later
+    /// Queues a request for the set of `id`, unless its owner is over its rate limit (R29). A later
     /// comparison then finds the newest version.
     fn add_request(
         &mut self,
@@ -370,7 +370,7 @@ impl Values {
     }
 
     /// Sends a peer the changes it is missing, subject to its rate limit. Otherwise echoes its
-    /// version, so that every request has a response (R33).
+    /// version, so that every request has a response (R31).
     fn serve(
         &mut self,
         to: MemberId,
@@ -466,7 +466,7 @@ impl Values {
     /// Returns the set if its signature must be verified.
     ///
     /// If a delta does not match the hash, the full set is requested from the same peer to
-    /// determine who is at fault (R20). If a correct delta would have matched, the peer sent a bad
+    /// determine who is at fault (R28). If a correct delta would have matched, the peer sent a bad
     /// one. Otherwise the owner signed a set that does not derive from the previous one, and is
     /// charged for the full set.
     pub(crate) fn on_change(
@@ -548,7 +548,7 @@ impl Values {
         if id == ctx.me {
             planted!(OldRunKept => return false);
             // An earlier run or another process with this member's key signed the set, so it must
-            // be superseded (R23).
+            // be superseded (R32).
             self.local.on_foreign(number);
             return false;
         }
@@ -568,7 +568,7 @@ impl Values {
         self.overdue.on_set(&id, number);
 
         // A correct member rarely uses more than half of its limit. A peer may be replaying old
-        // sets one by one, so query a random neighbour, which probably has the newest (R22).
+        // sets one by one, so query a random neighbour, which probably has the newest (R30).
         let half_limit = RateLimit { burst: limit.burst / 2, ..limit };
         if self.store.is_rate_limited(&id, half_limit, ctx.now) {
             let index = ctx.rng.below(ctx.neighbours.len() as u64) as usize;
@@ -656,7 +656,7 @@ impl Values {
 
     // ---- completeness ----
 
-    /// Waits for the set that a live member has named in a note or an answer (R33). It is overdue
+    /// Waits for the set that a live member has named in a note or an answer (R31). It is overdue
     /// at `deadline`.
     pub(crate) fn expect(&mut self, owner: MemberId, number: u64, deadline: Mono) {
         if number > self.number(&owner) {
@@ -691,7 +691,7 @@ impl Values {
 
     // ---- maintenance and queries ----
 
-    /// Drops the values of a removed member (R24).
+    /// Drops the values of a removed member (R33).
     pub(crate) fn remove(&mut self, id: &MemberId) {
         self.required.remove(id);
         self.on_gone(id);
@@ -702,7 +702,7 @@ impl Values {
     }
 
     /// Hides the stored set of a member that has restarted or is live again, if its `note` shows
-    /// that the set is out of date (R24).
+    /// that the set is out of date (R33).
     ///
     /// [`Values::carried_over`] returns that set with the deadline `until`, which later notes do
     /// not extend.
@@ -751,7 +751,7 @@ impl Values {
     }
 
     /// Iterates over a member's keys and values, sorted by key. A set from before the member's
-    /// current `run`, or from before its return, counts as empty (R24).
+    /// current `run`, or from before its return, counts as empty (R33).
     pub(crate) fn of(
         &self,
         id: &MemberId,
@@ -766,7 +766,7 @@ impl Values {
         own.into_iter().flatten().chain(others.into_iter().flatten())
     }
 
-    /// Returns the hidden set of a returned member, and the time until which it may be used (R24).
+    /// Returns the hidden set of a returned member, and the time until which it may be used (R33).
     pub(crate) fn carried_over(&self, id: &MemberId) -> Option<(Mono, &ValueSet)> {
         Some((self.required.get(id)?.until, self.store.get(id)?))
     }

@@ -1,4 +1,4 @@
-//! Notices when a set that its owner has named does not arrive (R33).
+//! Notices when a set that its owner has named does not arrive (R31).
 //!
 //! Probes need no link, but values do. A member can therefore stay live while its stored values
 //! grow old.
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r33_set_is_overdue_from_its_first_deadline_until_it_arrives() {
+    fn r31_set_is_overdue_from_its_first_deadline_until_it_arrives() {
         let mut overdue = Overdue::default();
         let owner = MemberId([1; 32]);
 

@@ -1,4 +1,4 @@
-//! The local member's values, and the schedule for signing them (R21, R23).
+//! The local member's values, and the schedule for signing them (R29, R32).
 
 use crate::{
     Mono,
@@ -21,7 +21,7 @@ pub(super) struct LocalValues {
     /// Whether a new set must be signed, because the pairs changed or peers have a set that this
     /// run did not sign.
     is_stale: bool,
-    /// The number under which a note has announced the next set, which must then be signed (R24).
+    /// The number under which a note has announced the next set, which must then be signed (R33).
     promised: Option<u64>,
     /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
@@ -87,7 +87,7 @@ impl LocalValues {
                 continue;
             };
 
-            // Lifetimes are not signed, so a new lifetime alone is not a change (R23).
+            // Lifetimes are not signed, so a new lifetime alone is not a change (R32).
             has_changed |= self.pairs.get(&key).is_none_or(|stored| {
                 stored.value != value || stored.is_withdrawable != is_withdrawable
             });
@@ -119,7 +119,7 @@ impl LocalValues {
         has_changed
     }
 
-    /// Records that peers have a set for this member that this run did not sign (R23).
+    /// Records that peers have a set for this member that this run did not sign (R32).
     pub(super) fn on_foreign(&mut self, number: u64) {
         self.foreign = self.foreign.max(number);
         self.is_stale = true;
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn r23_values_expire_locally_and_refresh_without_traffic() {
+    fn r32_values_expire_locally_and_refresh_without_traffic() {
         let mut own = LocalValues::default();
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
 
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn r18_oversized_change_is_rejected_up_front() {
+    fn r26_oversized_change_is_rejected_up_front() {
         let mut own = LocalValues::default();
         let too_large = Err(Refused::TooLarge { limit: VALUES_MAX });
         let half = VALUES_MAX / 2;

@@ -1,4 +1,4 @@
-//! Requests for value sets (R33).
+//! Requests for value sets (R31).
 //!
 //! All state is kept per peer. The only effect that a peer has on another peer's offer is to delay
 //! it once, by at most Δ/4, so that a set is not normally fetched twice.
@@ -38,7 +38,7 @@ pub(super) struct Request {
     /// The local version when the request was sent.
     pub(super) base: SetVersion,
     pub(super) is_announced: bool,
-    /// The version of a delta that did not match its signed hash. The full set was requested (R20).
+    /// The version of a delta that did not match its signed hash. The full set was requested (R28).
     pub(super) failed_delta: Option<SetVersion>,
     pub(super) since: Mono,
 }
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn r33_useless_responses_delay_another_offer_only_once() {
+    fn r31_useless_responses_delay_another_offer_only_once() {
         let mut requests = Requests::default();
         let [owner, attacker, correct] = [9, 1, 2].map(id);
         requests.add(owner, attacker, None, at(0));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn r33_unresponsive_peers_block_only_their_own_requests() {
+    fn r31_unresponsive_peers_block_only_their_own_requests() {
         let mut requests = Requests::default();
         for (peer, owner) in (1..6).flat_map(|peer| (0..20).map(move |at| (peer, peer * 20 + at))) {
             requests.add(id(owner), id(peer), None, at(0));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn r33_peers_share_a_long_download() {
+    fn r31_peers_share_a_long_download() {
         let mut requests = Requests::default();
         for (peer, owner) in (1..3).flat_map(|peer| (10..50).map(move |owner| (peer, owner))) {
             requests.add(id(owner), id(peer), None, at(0));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn r22_announcement_during_a_request_is_fetched_afterwards() {
+    fn r30_announcement_during_a_request_is_fetched_afterwards() {
         let mut requests = Requests::default();
         requests.add(id(9), id(1), None, at(0));
         assert_eq!(asked(&mut requests, 0), [id(1)]);

@@ -22,7 +22,7 @@ pub(super) struct SetStore {
     tree: Trie,
     /// Total size of all sets.
     bytes: usize,
-    /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot
+    /// Per-member rate limit state for changes (R29). Outlives the set, so that a member cannot
     /// reset its limit by letting its note expire.
     spent: BTreeMap<MemberId, TokenBucket>,
 }
@@ -50,7 +50,7 @@ impl SetStore {
         self.bytes
     }
 
-    /// Returns `true` if a member has exhausted its rate limit for changes (R21).
+    /// Returns `true` if a member has exhausted its rate limit for changes (R29).
     pub(super) fn is_rate_limited(&self, id: &MemberId, limit: RateLimit, now: Mono) -> bool {
         self.spent.get(id).is_some_and(|spent| !spent.has(1, limit, now))
     }
@@ -134,7 +134,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r21_rate_limit_outlives_set_of_expired_member() {
+    fn r29_rate_limit_outlives_set_of_expired_member() {
         let mut signer = P256Signer::from_scalar(&[5; 32]).expect("valid scalar");
         let set = ValueSet::sign(
             &network(RINGS),

@@ -76,7 +76,7 @@ pub(crate) struct Want {
     /// Epoch of the sender's stored note, or 0 if it has none.
     pub(crate) epoch: u64,
     /// Truncated hash of that note. If two notes share an epoch, the sender's note may be the one
-    /// with the higher hash (R12).
+    /// with the higher hash (R24).
     pub(crate) note: IdPrefix,
     /// Whether the certificate is also requested.
     pub(crate) certificate: bool,
@@ -129,7 +129,7 @@ pub(crate) struct AdvertisedSet {
 pub(crate) struct Hello {
     pub(crate) minor: u16,
     pub(crate) features: u64,
-    /// Epoch at which the receiver is skippable in the sender's view (R3), or 0 if it is not.
+    /// Epoch at which the receiver is skippable in the sender's view (R4), or 0 if it is not.
     pub(crate) skippable_at: u64,
 }
 
@@ -145,7 +145,7 @@ pub(crate) enum Frame<'a> {
     /// Redirects the receiver to other members, whose records are available on request.
     Redirect(Vec<Summary>),
     /// The sender's wall clock in milliseconds. Sent in response to a note with a bad timestamp, or
-    /// to [`Frame::ClockRequest`] (R9).
+    /// to [`Frame::ClockRequest`] (R20).
     Clock(u64),
     /// Requests the receiver's wall clock.
     ClockRequest,
@@ -155,14 +155,14 @@ pub(crate) enum Frame<'a> {
     Revocations(&'a [u8]),
     /// Response indicating that the sender has no newer records for these members.
     UpToDate(Vec<IdPrefix>),
-    /// Names members that have failed the sender's test (R36).
+    /// Names members that have failed the sender's test (R16).
     Alarm(Vec<IdPrefix>),
     /// Advertises the versions of the sender's value sets.
     ValuesAnnounce(Vec<AdvertisedSet>),
     /// Advertises the versions of the sender's value sets and requests newer ones.
     ValuesWant(Vec<AdvertisedSet>),
     Values(Change<'a>),
-    /// A change to the sender's own values, and the number of the set to which it applies (R22).
+    /// A change to the sender's own values, and the number of the set to which it applies (R30).
     ValuesPush(u64, Change<'a>),
     ValuesWalkRequest(WalkRequest),
     ValuesWalkResponse(WalkResponse),
@@ -172,7 +172,7 @@ pub(crate) enum Frame<'a> {
 pub(crate) struct Saved<'a> {
     pub(crate) lists: Vec<&'a [u8]>,
     pub(crate) bundles: Vec<Bundle<'a>>,
-    /// Whether the view was confirmed by enough contacts (R16).
+    /// Whether the view was confirmed by enough contacts (R9).
     pub(crate) is_confirmed: bool,
     /// Whether the member left a network that had other members.
     pub(crate) has_left_peers: bool,
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn r11_duplicates_and_empty_bundles_are_rejected() {
+    fn r23_duplicates_and_empty_bundles_are_rejected() {
         let id = [1; 8];
         let node = (Prefix::ROOT, ShortHash([1; 16]));
         let summary = Summary { id, leaf: [2; 8] };

@@ -181,7 +181,7 @@ impl Client {
         Ok(())
     }
 
-    /// Waits up to 30 s for the member to join the network (R16). Once it has joined,
+    /// Waits up to 30 s for the member to join the network (R9). Once it has joined,
     /// its view matches the network's, and members that crashed earlier are not mistaken for live
     /// members.
     ///
@@ -616,7 +616,7 @@ impl Client {
         self.default_topic().open_stream(to)
     }
 
-    /// Installs a renewed certificate (DER) with the same id and key (R14), for use on new links
+    /// Installs a renewed certificate (DER) with the same id and key (R18), for use on new links
     /// and in other members' records. The certificate is stored in the data directory, if any. Not
     /// needed with automatic renewal; see [`Builder::ca`](self::Builder::ca).
     ///

@@ -49,7 +49,7 @@ impl Client {
 ///
 /// # Update rate
 /// A change normally reaches all members within a second. It creates work for all of them, however,
-/// so each member has a budget (R21): a burst of 16 KiB, refilled at 1 kB/s in a network of up to
+/// so each member has a budget (R29): a burst of 16 KiB, refilled at 1 kB/s in a network of up to
 /// 19 members and at 10 B/s among 1,000. A change costs its size plus 768 bytes. **That is a burst
 /// of about 19 small changes, and then one per second among 10 members, or one per 90 s among
 /// 1,000.** Further changes, to any key, are coalesced and delayed; [`Scheduled::delay`] says by

@@ -356,7 +356,7 @@ impl<R: Runtime> Driver<R> {
         }
 
         if self.is_online() {
-            // Process received responses before firing the timers that they cancel (R4).
+            // Process received responses before firing the timers that they cancel (R5).
             now = self.receive(now);
             self.wake(now);
         }
@@ -428,7 +428,7 @@ impl<R: Runtime> Driver<R> {
     /// Passes received datagrams to the node. Returns the updated time.
     fn receive(&mut self, mut now: Now) -> Now {
         // The budget grows with the slowdown. A slow member would otherwise spend its turns on
-        // retransmissions whose acknowledgements are waiting in its socket (R34).
+        // retransmissions whose acknowledgements are waiting in its socket (R25).
         let budget = DATAGRAMS_PER_TURN * self.node.view().params().slowdown as usize;
 
         for count in 1..=budget {

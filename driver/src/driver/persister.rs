@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn r14_root_is_saved_before_its_certificate() {
+    fn r18_root_is_saved_before_its_certificate() {
         let dir = tempfile::tempdir().expect("create temp dir");
         let (tasks, done) = Tasks::immediate();
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));

@@ -182,7 +182,7 @@ impl<S: Socket> BufferedSocket<S> {
         self.failures.fault(now)
     }
 
-    /// Sends a probe (R27), leaving half of the socket's send buffer to other traffic.
+    /// Sends a probe (R10), leaving half of the socket's send buffer to other traffic.
     pub(crate) fn send_probe(&mut self, to: SocketAddr, bytes: &[u8], now: Mono) {
         if self.socket.is_congested() {
             let probe = Datagrams { to: self.mapped(to), local: None, bytes, segment: bytes.len() };
@@ -196,7 +196,7 @@ impl<S: Socket> BufferedSocket<S> {
         self.send(Path { to, local: None }, bytes, None);
     }
 
-    /// Answers a probe (R27).
+    /// Answers a probe (R10).
     pub(crate) fn send_answer(&mut self, path: Path, bytes: &[u8], reply: Reply, now: Mono) {
         if self.admits(reply, now) {
             self.send(path, bytes, None);

@@ -146,7 +146,7 @@ pub fn request(
     request_enrolment(&System, invite, key, None, addr, now)
 }
 
-/// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R14).
+/// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R18).
 /// Writes nothing to disk.
 ///
 /// # Errors

@@ -47,7 +47,7 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
     /// Opens a TCP connection to `host:port`. The lookup, the handshake and all reads and writes share `timeout`.
     fn connect(&self, addr: &str, timeout: Duration) -> io::Result<Box<dyn Connection>>;
 
-    /// Probes members as their peers do (R27). Returns `true` if any answers, and fails if none can be sent to.
+    /// Probes members as their peers do (R10). Returns `true` if any answers, and fails if none can be sent to.
     fn probe(&self, targets: &[Target], network: &NetworkParams) -> io::Result<bool>;
 
     /// Returns an environment variable.

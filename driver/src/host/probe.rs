@@ -1,6 +1,6 @@
 //! Checks whether a member answers at the addresses that it advertises.
 //!
-//! The CA sends the same probe as a member (R27), so an answer proves who is at the address. This also reveals
+//! The CA sends the same probe as a member (R10), so an answer proves who is at the address. This also reveals
 //! problems that the member cannot see itself, such as an address behind a NAT or a firewall.
 #![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 

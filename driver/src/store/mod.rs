@@ -3,7 +3,7 @@
 //! ```text
 //! root.pem cert.pem key.pem   the identity (see [`ifrit_node::pki`])
 //! lock                        locked while the directory is in use; contains the process id
-//! epoch   epoch.old           upper bound on the epochs that may have been used (R15)
+//! epoch   epoch.old           upper bound on the epochs that may have been used (R19)
 //! records records.old         the last saved view
 //! contacts                    addresses provided by the CA at enrolment
 //! version                     directory format version; any other format is refused
@@ -377,7 +377,7 @@ impl Store {
     /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently
     /// with your event loop, call this before the member sends anything. Otherwise, the member
     /// could use an epoch that is not yet on disk, be killed, and restart within a second, before
-    /// the clock has passed the ceiling. It would then reuse that epoch for a different note (R15).
+    /// the clock has passed the ceiling. It would then reuse that epoch for a different note (R19).
     ///
     /// # Errors
     /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every

@@ -49,7 +49,7 @@ fn saved_state_round_trips() {
 }
 
 #[test]
-fn r15_epoch_ceiling_never_decreases() {
+fn r19_epoch_ceiling_never_decreases() {
     let dir = temp_dir();
     let mut store = open(dir.path());
     store.save(&Save::EpochCeiling(500)).expect("failed to save");
@@ -212,7 +212,7 @@ fn start_and_kill(dir: &Path, now: Wall) -> u64 {
 }
 
 #[test]
-fn r15_restart_after_immediate_kill_never_reuses_epoch() {
+fn r19_restart_after_immediate_kill_never_reuses_epoch() {
     let dir = temp_dir();
 
     // Restart within the same millisecond, after the clock has gone backwards, and a day later.

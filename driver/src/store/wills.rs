@@ -1,4 +1,4 @@
-//! Saving wills, and publishing one after the process has exited (R25).
+//! Saving wills, and publishing one after the process has exited (R21).
 
 use super::{StoreError, check_unused};
 use crate::host::{self, Host};
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn r25_will_of_running_member_is_not_published() {
+    fn r21_will_of_running_member_is_not_published() {
         let dir = tempfile::tempdir().expect("failed to create temp dir");
         let wills = ByCause::from([(Cause::Other.to_string(), "00".to_owned())]);
         let content = Content { pid: 7, to: Vec::new(), wills };

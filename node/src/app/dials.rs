@@ -1,5 +1,5 @@
 //! Queues the requests and streams that wait for a link, or for their share of one. The core decides how to
-//! open a link (R12).
+//! open a link (R24).
 
 use super::api::{RequestId, StreamId};
 use crate::{

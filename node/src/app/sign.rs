@@ -44,7 +44,7 @@ impl AppSigner {
         self.me
     }
 
-    /// Signs the wills that supersede this member's note (R25).
+    /// Signs the wills that supersede this member's note (R21).
     pub(crate) fn wills(&self, note: &Note) -> Vec<(Cause, Signed)> {
         note.wills(&mut self.key.clone()).collect()
     }

@@ -192,7 +192,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// overflow the receive buffers when a whole cluster starts.
 pub(crate) const DIALS_MAX: usize = 4;
 /// Time after which a pending dial no longer counts towards [`DIALS_MAX`], so that dead addresses
-/// and peers that stall their handshake do not delay other dials. It grows with the slowdown (R34).
+/// and peers that stall their handshake do not delay other dials. It grows with the slowdown (R25).
 pub(crate) const DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
 /// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`]: all addresses
 /// of 64 members, or 7 MB.
@@ -317,10 +317,10 @@ pub const FIRST_CHECK_IN_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Time after which a node warns that the result of an output has not been reported. It exceeds
 /// the timeouts of a request to the CA.
 pub(crate) const RESULT_TIMEOUT: Duration = Duration::from_secs(45);
-/// Number of members notified when this member's process exits (R25). Only one correct member needs
+/// Number of members notified when this member's process exits (R21). Only one correct member needs
 /// to receive the will.
 pub(crate) const WILL_CONTACTS: usize = 8;
-/// Time for which a member that started alone keeps dialling its former contacts (R16). It equals
+/// Time for which a member that started alone keeps dialling its former contacts (R9). It equals
 /// the default lease, after which any other member is forgotten too.
 pub(crate) const FORMER_CONTACT_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of addresses tried per seed.

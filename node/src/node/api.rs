@@ -48,13 +48,13 @@ pub enum Input<'a> {
 /// State to write to disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Save {
-    /// Exclusive upper bound on the epochs that the member may use from now on (R15).
+    /// Exclusive upper bound on the epochs that the member may use from now on (R19).
     EpochCeiling(u64),
     /// The view, for [`PersistedState::records`](ifrit_core::PersistedState::records).
     Records(Vec<u8>),
     /// The member's renewed certificate, DER-encoded.
     Certificate(Vec<u8>),
-    /// Wills to send to other members if this process exits without leaving gracefully (R25).
+    /// Wills to send to other members if this process exits without leaving gracefully (R21).
     Wills(Wills),
     /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must
     /// be saved before any certificate issued by that root.

@@ -51,7 +51,7 @@ use std::{
 };
 
 /// Time for which a peer's packet proves that a local address is reachable. On a LAN, some peer
-/// audits a member about every 10 s (R35).
+/// audits a member about every 10 s (R15).
 const REACHED_RETENTION: Duration = Duration::from_secs(60);
 
 /// An owned [`Output`], queued for the next [`Node::poll`].
@@ -126,7 +126,7 @@ pub struct Node {
     /// While draining, the time at which the neighbours are next asked to confirm the values.
     confirm_at: Option<Mono>,
     stopped: bool,
-    /// Epoch and number of contacts for which wills were last signed (R25).
+    /// Epoch and number of contacts for which wills were last signed (R21).
     wills_signed_for: Option<(u64, usize)>,
     /// The local address at which a live member's packet last arrived outside a link, and when.
     reached: Option<(IpAddr, Mono)>,
@@ -336,7 +336,7 @@ impl Node {
         Ok(())
     }
 
-    /// Returns `true` for a relay request that was not addressed to this host (R37). Behind a NAT, its address
+    /// Returns `true` for a relay request that was not addressed to this host (R17). Behind a NAT, its address
     /// is not the advertised one, but the one at which it accepts links.
     fn is_misdirected(&self, local: Option<IpAddr>, packet: &[u8]) -> bool {
         let is_own = |ip| {

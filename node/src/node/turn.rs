@@ -53,7 +53,7 @@ impl Node {
     }
 
     /// Fires the core's expired timers, at most once per turn. This follows the input, so that an
-    /// answer that has already arrived counts (R28). For the same reason, a timer that has expired
+    /// answer that has already arrived counts (R11). For the same reason, a timer that has expired
     /// since the input is no cause to wake the core.
     fn wake_core(&mut self, now: Now) -> bool {
         let Some(input_at) = self.wake_until.take() else { return false };

@@ -1,4 +1,4 @@
-//! Wills: notes signed in advance that report how this process exited (R25).
+//! Wills: notes signed in advance that report how this process exited (R21).
 
 use crate::app::AppSigner;
 use ifrit_core::{

@@ -1,4 +1,4 @@
-//! Schedules certificate renewals (R14) and check-ins with the CA.
+//! Schedules certificate renewals (R18) and check-ins with the CA.
 //!
 //! **Renewal.** A member renews its certificate at a random point between one half and two thirds
 //! of its lifetime. Members that enrolled together therefore do not renew together, and the CA may
@@ -91,7 +91,7 @@ pub(crate) struct MemberStatus {
     pub(crate) is_settled: bool,
     /// The revision of the last role change that the certificate does not reflect.
     pub(crate) role_change: Option<u64>,
-    /// The timeout for silent contacts (R16), if the member is still joining and has a link.
+    /// The timeout for silent contacts (R9), if the member is still joining and has a link.
     pub(crate) joins_within: Option<Duration>,
 }
 

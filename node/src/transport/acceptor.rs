@@ -90,7 +90,7 @@ impl Default for Acceptor {
 }
 
 impl Acceptor {
-    /// Gives handshakes longer to complete while the local member is slow (R34).
+    /// Gives handshakes longer to complete while the local member is slow (R25).
     pub(crate) fn set_slowdown(&mut self, slowdown: u32) {
         self.grace = (HALF_OPEN_GRACE * slowdown).min(HANDSHAKE_TIMEOUT / 2);
     }

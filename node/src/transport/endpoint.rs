@@ -41,7 +41,7 @@ impl Endpoint {
         Ok(Self { quic, client, setup, origin, now: origin })
     }
 
-    /// Uses this certificate for new links (R14). Existing links keep the old one.
+    /// Uses this certificate for new links (R18). Existing links keep the old one.
     pub(crate) fn set_certificate(&mut self, certificate: &[u8]) -> Result<(), rustls::Error> {
         let server = self.setup.server(certificate)?;
         self.client = self.setup.client(certificate)?;

@@ -178,7 +178,7 @@ impl Transport {
             let Some(from) = link.active_member() else { continue };
 
             self.counters.pings_in += 1;
-            // A relay forwards the probes of all observers, each of which has its own share (R37).
+            // A relay forwards the probes of all observers, each of which has its own share (R17).
             let is_admitted = carries_packet(&bytes) || link.admits_ping(at);
             if is_admitted && self.events.pings() < PINGS_WAITING_MAX {
                 self.events.push(LinkEvent::Datagram { from, bytes: bytes.to_vec() });

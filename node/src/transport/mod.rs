@@ -135,7 +135,7 @@ impl Transport {
         &mut self.acceptor
     }
 
-    /// Gives handshakes longer to complete while the local member is slow (R34).
+    /// Gives handshakes longer to complete while the local member is slow (R25).
     pub(crate) fn set_slowdown(&mut self, slowdown: u32) {
         self.acceptor.set_slowdown(slowdown);
         self.dialer.set_slowdown(slowdown);
@@ -278,12 +278,12 @@ impl Transport {
         is_sent
     }
 
-    /// Sends one of the core's probes, which need no link (R27).
+    /// Sends one of the core's probes, which need no link (R10).
     pub(crate) fn send_core_probe(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.packets.push_probe(to, bytes);
     }
 
-    /// Sends the answer to a probe that arrived at `local` (R27).
+    /// Sends the answer to a probe that arrived at `local` (R10).
     pub(crate) fn send_core_answer(
         &mut self,
         to: SocketAddr,

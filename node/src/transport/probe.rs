@@ -1,6 +1,6 @@
 //! Seed probes: small packets that check whether any member is at an address whose last dial failed.
 //!
-//! An unanswered dial costs six padded packets (7.4 kB), and a seed that is down is dialled for good. R27's
+//! An unanswered dial costs six padded packets (7.4 kB), and a seed that is down is dialled for good. R10's
 //! probe cannot take their place, because it must name the member. Responses are not authenticated;
 //! that is left to the handshake. They are stateless and no larger than the probe, so probes cannot
 //! be used for amplification or memory exhaustion.

@@ -1,4 +1,4 @@
-//! Completeness (R17, R35): a crashed member is down in every correct view within the audit bound, and
+//! Completeness (R36, R15): a crashed member is down in every correct view within the audit bound, and
 //! only a young run lists it again.
 //!
 //! This assumes a secret key and a running observer. Rings, masks, leases, gossip, other members' clocks

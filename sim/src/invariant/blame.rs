@@ -1,5 +1,5 @@
-//! A correct member never reports another correct member for misbehaviour (R10) or for a
-//! self-inflicted note flood (R12).
+//! A correct member never reports another correct member for misbehaviour (R22) or for a
+//! self-inflicted note flood (R24).
 //!
 //! A revoked member's reports do not count. Nobody tells it about a later root, so to it, the
 //! certificates under that root are foreign.

@@ -1,4 +1,4 @@
-//! A member's queues and caches stay within their limits, regardless of what its peers send (R11).
+//! A member's queues and caches stay within their limits, regardless of what its peers send (R23).
 //! Checks 64 members per second, round-robin.
 
 use super::{Findings, Invariant};

@@ -1,4 +1,4 @@
-//! Every member in a view has a certificate that this network's CA issued for its id (R14).
+//! Every member in a view has a certificate that this network's CA issued for its id (R18).
 
 use super::{
     Finding,

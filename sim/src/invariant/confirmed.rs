@@ -1,4 +1,4 @@
-//! A new member with too few contacts never reports its view as confirmed (R16), because a single
+//! A new member with too few contacts never reports its view as confirmed (R9), because a single
 //! Byzantine contact could advertise only its colluders.
 
 use super::{Findings, Invariant};

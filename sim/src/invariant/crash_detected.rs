@@ -1,12 +1,12 @@
-//! The speed of the rings (R17): a crashed member is down in every correct view within the detection bound,
-//! and does not reappear (R5, R6). This assumes that on some enabled ring, its closest predecessor
+//! The speed of the rings (R36): a crashed member is down in every correct view within the detection bound,
+//! and does not reappear (R1, R6). This assumes that on some enabled ring, its closest predecessor
 //! that cannot be skipped is correct, and that throughout the bound this monitor and the observer
 //! were running and could [talk](crate::world::History::could_talk).
 //!
 //! Without such a monitor, only the [audit bound](super::audit_bound) applies.
 //!
 //! A member that left or was revoked needs no monitor. During a partition, a revocation only
-//! applies on the sides that have the revocation list (R14).
+//! applies on the sides that have the revocation list (R18).
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, Snapshot};

@@ -1,4 +1,4 @@
-//! A member starts a round of dials to each peer at most once every 5 s (R12), apart from dials to seeds, so a Byzantine
+//! A member starts a round of dials to each peer at most once every 5 s (R24), apart from dials to seeds, so a Byzantine
 //! note cannot direct a flood of packets at one member. Checked every ten seconds.
 
 use super::{Findings, Invariant};

@@ -1,4 +1,4 @@
-//! A correct member disables a ring only in response to an accusation (R3) that
+//! A correct member disables a ring only in response to an accusation (R4) that
 //! targets the member's current epoch on that ring, and skips only members that are
 //! not live in the accused's view, are themselves accused (validly or not), or have recently
 //! started or changed state.

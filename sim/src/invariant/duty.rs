@@ -5,7 +5,7 @@
 //! Checks one observer per second, round-robin. The run must have been undisturbed for twice the
 //! detection bound, and the crash must be at least that old, because Byzantine members can exit at
 //! any time. Both the observer and the accuser must be healthy: a member with a skewed clock
-//! rejects current notes (R9) and keeps stale epochs for its peers.
+//! rejects current notes (R20) and keeps stale epochs for its peers.
 
 use super::{
     Findings, Invariant,

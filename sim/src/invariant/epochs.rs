@@ -1,5 +1,5 @@
-//! Epochs never decrease, either in an observer's view or across a member's own restarts (R12,
-//! R15), unless its disk was erased. Checks the views of at most 64 observers, round-robin.
+//! Epochs never decrease, either in an observer's view or across a member's own restarts (R24,
+//! R19), unless its disk was erased. Checks the views of at most 64 observers, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};

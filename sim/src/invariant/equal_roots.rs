@@ -1,4 +1,4 @@
-//! Digests are equal if and only if the records and states are equal (R13). Compares two pairs of
+//! Digests are equal if and only if the records and states are equal (R8). Compares two pairs of
 //! members with consecutive indices per second.
 
 use super::{Findings, Invariant};
@@ -37,7 +37,7 @@ fn revocation_lists(view: &View<'_>) -> Vec<Hash> {
 }
 
 /// Per-member data covered by a digest: certificate, note and valid accusations. While a member is joining,
-/// its digest covers the parked accusations too (R16).
+/// its digest covers the parked accusations too (R9).
 #[derive(Debug, PartialEq)]
 struct Record<'a> {
     certificate: Option<&'a [u8]>,

@@ -1,4 +1,4 @@
-//! Accuracy (R17): no correct member reports a correct, running member as down, unless an
+//! Accuracy (R36): no correct member reports a correct, running member as down, unless an
 //! assumption failed between the two while the observer was testing it. [`Excuse`] lists the
 //! assumptions. Attackers, clocks, rings, gossip and the observer's own pauses are not among them.
 //!

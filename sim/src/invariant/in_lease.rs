@@ -1,4 +1,4 @@
-//! No note in a correct view outlives its lease (R9), measured by the true time and allowing for
+//! No note in a correct view outlives its lease (R20), measured by the true time and allowing for
 //! the observer's clock error.
 
 use super::{

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SMALL: usize = 8 * 1024;
 /// A small request may wait a round trip for stream credit, and two in each direction for the send window.
 const ROUND_TRIPS: u32 = 6;
-/// Time to open a link past a silent address, or to check a link that has been idle (R12, R38).
+/// Time to open a link past a silent address, or to check a link that has been idle (R24, R35).
 const DIAL: Duration = Duration::from_secs(1);
 /// Bytes that a link carries per round trip: a quarter of its send window, which allows for slow start.
 const BYTES_PER_ROUND_TRIP: usize = 64 * 1024;

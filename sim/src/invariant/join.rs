@@ -1,4 +1,4 @@
-//! A member that starts obtains a correct view in bounded time, whatever attackers do (R16, R30).
+//! A member that starts obtains a correct view in bounded time, whatever attackers do (R9, R13).
 //! Given one correct contact that has joined and that it can [talk](crate::world::History::could_talk)
 //! to:
 //!
@@ -6,8 +6,8 @@
 //! - 5 s later, it lists every correct member that the contact listed and that it can talk to, and
 //!   no crashed member that was down for the contact.
 //!
-//! If CPU time is limited, both bounds grow with the slowdown (R34). Without packets, a test needs a
-//! dial, which may have to wait a second after one to an old address (R12).
+//! If CPU time is limited, both bounds grow with the slowdown (R25). Without packets, a test needs a
+//! dial, which may have to wait a second after one to an old address (R24).
 //!
 //! A member has synced once it has a note for the current run of every correct member that the
 //! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.

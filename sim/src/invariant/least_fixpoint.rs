@@ -1,5 +1,5 @@
 //! A view's state (valid accusations, skippable members and running timers) is the least fixpoint of its
-//! records (R1, R2, R4). Recomputes the fixpoint for four members per second, round-robin.
+//! records (R2, R3, R5). Recomputes the fixpoint for four members per second, round-robin.
 
 use super::{
     Findings, Invariant,
@@ -107,7 +107,7 @@ impl LeastFixpoint {
 
     /// Computes the least set S of down members in which each has a valid
     /// accusation that skips only members that are in S, unknown, or not live for another reason
-    /// (R2).
+    /// (R3).
     fn least_fixpoint(
         &self,
         snapshot: &Snapshot<'_>,

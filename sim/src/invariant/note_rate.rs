@@ -1,10 +1,10 @@
-//! Byzantine members cannot force correct members to issue an unbounded number of notes (R3, R12):
+//! Byzantine members cannot force correct members to issue an unbounded number of notes (R4, R24):
 //! a correct member issues at most one note every Δ/2, with a burst of four. In an undisturbed run,
 //! at most 2·k·N accusations are rebutted in ten minutes: two per ring and correct member, the
 //! second of which disables the ring.
 //!
 //! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are
-//! skipped, because such a member may have to rebut indefinitely (R17).
+//! skipped, because such a member may have to rebut indefinitely (R36).
 
 use super::{Findings, Invariant, ring_order::RingOrder};
 use crate::world::snapshot::Snapshot;

@@ -1,4 +1,4 @@
-//! Byzantine members cannot force correct members to send unbounded traffic (R3, R12, R13, R36). See
+//! Byzantine members cannot force correct members to send unbounded traffic (R4, R24, R8, R16). See
 //! "Traffic that attackers can provoke" in PROTOCOL.md for a breakdown of the bound.
 //!
 //! Only the bytes that members choose to send are counted, excluding transport headers and
@@ -75,7 +75,7 @@ impl Invariant for Provoked {
         let after = totals(snapshot);
 
         // Each attacker can use up its quotas at its suppliers, its ring neighbours and all other
-        // members (R13).
+        // members (R8).
         let supply = SERVED_MIN.max(1536 * members as u64);
         let reserve = SERVED_MIN.max(1024 * members as u64);
         let suppliers = if self.has_newcomers { 1.0 } else { per_member(params.contacts as u64) };
@@ -84,7 +84,7 @@ impl Invariant for Provoked {
             + neighbours * budget(SERVED_BURST, SERVED_RATE)
             + budget(SERVED_BURST_NON_NEIGHBOUR, SERVED_RATE_NON_NEIGHBOUR);
 
-        // Each attacker can sign notes (R12) and provoke rebuttals (R3), each with an accusation.
+        // Each attacker can sign notes (R24) and provoke rebuttals (R4), each with an accusation.
         // This is capped at the number of records actually accepted.
         let notes = f64::from(NOTE_BUCKET) + span / params.note_refill().as_secs_f64();
         let rebuttals =
@@ -92,7 +92,7 @@ impl Invariant for Provoked {
         let records = per_member(after.records_accepted.saturating_sub(before.records_accepted))
             .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
-        // Each member named in an alarm costs a probe and an answer, at most once per rest (R36).
+        // Each member named in an alarm costs a probe and an answer, at most once per rest (R16).
         let rests = 1.0 + span / params.alarm_rest(members as usize, true).as_secs_f64();
         let checks = per_member(named_in_alarms(snapshot)).min(members * rests);
         let alarms = checks * 2.0 * PROBE_LEN as f64;

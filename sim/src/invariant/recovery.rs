@@ -1,4 +1,4 @@
-//! Recovery (R17): once faults have stopped, the cluster works as if they had never happened.
+//! Recovery (R36): once faults have stopped, the cluster works as if they had never happened.
 //!
 //! - From then on, a greeting to a member that has just been reported up succeeds.
 //! - [`BOUND`] later, all running members are ready, list each other, and have each other's values.
@@ -32,7 +32,7 @@ pub(super) struct Recovery {
     checked: Option<Mono>,
     /// Number of failed greetings that have been judged.
     judged: usize,
-    /// Per owner, the last time at which its values were waiting for their budget (R21).
+    /// Per owner, the last time at which its values were waiting for their budget (R29).
     delayed: BTreeMap<usize, Mono>,
     /// Members already reported, so that each is reported only once.
     reported: BTreeSet<usize>,

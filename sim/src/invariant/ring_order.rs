@@ -43,7 +43,7 @@ impl RingOrder {
 pub(super) type Row = (u8, Vec<usize>);
 
 impl RingOrder {
-    /// Returns the rings on which Byzantine members directly precede `of`. As in R1, members that
+    /// Returns the rings on which Byzantine members directly precede `of`. As in R2, members that
     /// may legitimately be down are skipped.
     pub(super) fn byzantine_predecessors(&self, snapshot: &Snapshot<'_>, of: usize) -> Vec<Row> {
         let facts = &snapshot.truth.facts;
@@ -78,13 +78,13 @@ pub(super) fn state(world: &World, view: &View<'_>, member: usize) -> Option<Sta
     view.state_of(&world.id(member))
 }
 
-/// Returns `true` if the member is known in `view` and accusations may not skip it (R1).
+/// Returns `true` if the member is known in `view` and accusations may not skip it (R2).
 pub(super) fn is_monitor(world: &World, view: &View<'_>, member: usize) -> bool {
     view.note(&world.id(member)).is_some() && !view.is_skippable(&world.id(member))
 }
 
 /// Returns `true` if every member in `between` is skippable in `view`, which makes the accuser the closest
-/// predecessor (R1).
+/// predecessor (R2).
 pub(super) fn is_clear(
     world: &World,
     view: &View<'_>,

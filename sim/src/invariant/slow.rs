@@ -1,4 +1,4 @@
-//! A member reports when all of its pings take longer than Δ/2 (R4). Without this report, there
+//! A member reports when all of its pings take longer than Δ/2 (R5). Without this report, there
 //! would be no indication of why members go down.
 
 use super::{Findings, Invariant};

@@ -1,8 +1,8 @@
-//! Checks the premise of completeness (R17): records spread between correct members that can
+//! Checks the premise of completeness (R36): records spread between correct members that can
 //! [talk](crate::world::History::could_talk). Accuracy does not depend on it.
 //!
 //! - A note, or one that supersedes it, reaches every member within `Params::note_spread`.
-//!   Otherwise a monitor could stop on an accusation that is not valid elsewhere (R4).
+//!   Otherwise a monitor could stop on an accusation that is not valid elsewhere (R5).
 //! - A valid accusation against a crashed member takes at most Δ longer.
 //!
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
@@ -138,7 +138,7 @@ impl Sample {
 }
 
 /// Returns `true` if a partition cuts every path of ring neighbours between two members on one side. Their
-/// rings close only once the other side is skippable (R17, condition 2).
+/// rings close only once the other side is skippable (R36, condition 2).
 fn is_path_partitioned(snapshot: &Snapshot<'_>, from: usize, to: usize) -> bool {
     let mut edges = Vec::new();
     for member in (0..snapshot.world.len()).filter(|member| snapshot.truth.connected(from, *member))
@@ -161,7 +161,7 @@ fn is_path_partitioned(snapshot: &Snapshot<'_>, from: usize, to: usize) -> bool 
 }
 
 /// Returns the view of `member` if it has not paused since `since`, and had by then had a detection
-/// bound to establish its links (R13, R16).
+/// bound to establish its links (R8, R9).
 fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Option<View<'a>> {
     let truth = snapshot.truth;
     let is_steady = truth.is_awake(member, since) && truth.is_steady(member, since - truth.grace);
@@ -169,7 +169,7 @@ fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Op
 }
 
 /// Returns `true` if `id` is no longer a member in `view`, or its certificate or lease is about to
-/// expire. Each member then removes it according to its own clock (R9).
+/// expire. Each member then removes it according to its own clock (R20).
 fn is_ending(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
     let lease_end = view.member(id).map(|member| Wall(member.epoch) + snapshot.params.lease);
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew * 2;
@@ -187,7 +187,7 @@ fn has_valid_accusation(view: &View<'_>, id: &MemberId) -> bool {
 }
 
 /// Returns `true` if an accusation against `id` has been valid since `since` and none of the
-/// records it depends on has been superseded (R4).
+/// records it depends on has been superseded (R5).
 fn is_accused(view: &View<'_>, id: &MemberId, since: Mono) -> bool {
     let is_old_enough = |accusation: &StoredAccusation| {
         accusation.valid && accusation.since.is_some_and(|start| start <= since)
@@ -196,7 +196,7 @@ fn is_accused(view: &View<'_>, id: &MemberId, since: Mono) -> bool {
 }
 
 /// Returns `true` if `view` has `note` or a note that supersedes it: one with a higher epoch, or
-/// the same epoch and a lower hash (R12).
+/// the same epoch and a lower hash (R24).
 fn has_note(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId, note: &[u8]) -> bool {
     let precedence = |bytes| {
         let note = Note::parse(bytes, snapshot.world.pki().params())

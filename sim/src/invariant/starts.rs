@@ -1,4 +1,4 @@
-//! A member starts unless it is revoked, or its certificate is not valid on its clock (R14). One that
+//! A member starts unless it is revoked, or its certificate is not valid on its clock (R18). One that
 //! has not started would otherwise pass for crashed in all other checks.
 
 use super::{Findings, Invariant};

@@ -1,5 +1,5 @@
 //! Once a crashed member is down in every view, it is not reported as up unless it signs a new note
-//! (R6, R16). This also applies to observers that start later.
+//! (R6, R9). This also applies to observers that start later.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};

@@ -1,10 +1,10 @@
 //! A correct member is not missing from the view of a correct observer for longer than the bound
-//! (R17, R30), provided that:
+//! (R36, R13), provided that:
 //!
 //! - the two could [talk](crate::world::History::could_talk) throughout, and for one detection
 //!   bound before, in which a healed network reconnects;
-//! - the member's certificate is valid on the observer's clock (R14);
-//! - a chain of correct contacts connects them (R16).
+//! - the member's certificate is valid on the observer's clock (R18);
+//! - a chain of correct contacts connects them (R9).
 
 use super::{
     Findings, Invariant,

@@ -1,5 +1,5 @@
 //! Every accusation that a correct member reports and still considers valid is indeed valid in that
-//! member's view: it comes from the closest predecessor on an enabled ring (R1). In runs with more
+//! member's view: it comes from the closest predecessor on an enabled ring (R2). In runs with more
 //! than 1,000 members, about 1,000 observers are checked.
 
 use super::{

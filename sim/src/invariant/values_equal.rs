@@ -1,4 +1,4 @@
-//! Members agree on values (R18 to R23, R33), also while Byzantine members attack:
+//! Members agree on values (R26 to R32, R31), also while Byzantine members attack:
 //!
 //! - Two members that store the same version of a correct owner's set have the same values. Each
 //!   second, 4 pairs of members with consecutive indices are compared for 32 owners.
@@ -73,7 +73,7 @@ impl ValuesEqual {
         for reader in 0..snapshot.world.len() {
             let Some(view) = snapshot.correct_view(reader) else { continue };
 
-            // A stored set can still be hidden from the application (R24).
+            // A stored set can still be hidden from the application (R33).
             let stored = view.values_number(&id);
             let is_hidden =
                 stored == latest && own.values_delay().is_zero() && !are_equal(&own, &view, &id);
@@ -220,7 +220,7 @@ fn check_pair(snapshot: &Snapshot<'_>, first: usize, second: usize, findings: &m
 }
 
 /// Returns the number of the stored set of `owner`, and whether that set is outdated. A view hides
-/// an outdated set, but keeps its number (R24).
+/// an outdated set, but keeps its number (R33).
 fn version(view: &View<'_>, owner: &MemberId) -> (u64, bool) {
     let number = view.values_number(owner);
     let is_stale = view.member(owner).is_some_and(|member| number < member.run);

@@ -1,4 +1,4 @@
-//! Sends the messages of `send` entries, and checks what arrives (R26).
+//! Sends the messages of `send` entries, and checks what arrives (R34).
 
 use crate::world::World;
 use ifrit_core::{Mono, Refused};

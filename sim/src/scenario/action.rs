@@ -55,7 +55,7 @@ impl At {
 pub enum Action {
     /// Crashes processes.
     Crash(Selector),
-    /// Crashes processes, after which their hosts send their wills (R25).
+    /// Crashes processes, after which their hosts send their wills (R21).
     Kill(Selector),
     /// Stops processes without leaving. Full nodes close their links first.
     Stop(Selector),
@@ -221,7 +221,7 @@ pub enum Action {
         /// Size of the value in bytes.
         bytes: u64,
     },
-    /// Makes members send one-way messages, as fast as back-pressure allows (R26).
+    /// Makes members send one-way messages, as fast as back-pressure allows (R34).
     Send {
         /// The senders.
         members: Selector,

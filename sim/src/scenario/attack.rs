@@ -45,9 +45,9 @@ pub enum Act {
     },
     /// Sends a copy of the last frame of the n-th type that the attacker's core has sent or received.
     Copy(usize),
-    /// Raises an alarm about these members (R36).
+    /// Raises an alarm about these members (R16).
     Alarm(Vec<usize>),
-    /// Asks for more relayed probes of this member than the attacker's share allows (R37).
+    /// Asks for more relayed probes of this member than the attacker's share allows (R17).
     RelayFlood(usize),
     /// Gets and sends a certificate that was issued almost an hour ago.
     Certificate {
@@ -81,7 +81,7 @@ pub enum Epoch {
     Far,
     /// The last.
     Same,
-    /// The last, with a lower hash, which makes the note the newest (R12).
+    /// The last, with a lower hash, which makes the note the newest (R24).
     SameAndNewest,
     /// The one before the last.
     Older,

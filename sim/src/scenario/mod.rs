@@ -194,7 +194,7 @@ pub struct LinkConditions {
     pub bandwidth: Option<u64>,
     /// Number of packets that a member's socket holds while the member is paused or busy.
     pub receive_buffer: Option<usize>,
-    /// Whether bare cores can send packets without a link (R27). Over TCP, they cannot.
+    /// Whether bare cores can send packets without a link (R10). Over TCP, they cannot.
     #[serde(skip_serializing_if = "bool::clone")]
     pub packets: bool,
     /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.

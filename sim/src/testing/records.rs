@@ -40,7 +40,7 @@ impl World {
         self.pki().note(&self.scalar(member), fields)
     }
 
-    /// Returns the will of `member` for `cause`, as stored by its host (R25).
+    /// Returns the will of `member` for `cause`, as stored by its host (R21).
     pub fn will(&self, member: usize, cause: Cause) -> Vec<u8> {
         let view = self.member(member).view();
         let note = view.note(&view.me()).expect("member has a note");

@@ -3,7 +3,7 @@
 //! All members of a converged world have the same records. A single view is therefore built from
 //! every member's first note, and all members start from it simultaneously, copying only the parts
 //! that they change. They join through contacts in that view, as after a restart, and connect to
-//! their ring neighbours. This takes one ping interval (R5), and [`World::now`] returns the
+//! their ring neighbours. This takes one ping interval (R1), and [`World::now`] returns the
 //! time at which it finished.
 //!
 //! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are

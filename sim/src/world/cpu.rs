@@ -157,7 +157,7 @@ struct CurrentEvent {
 #[derive(Debug)]
 pub(super) struct Processors {
     cpu: Cpu,
-    /// The longest time to answer a packet that the guarantees allow (R17).
+    /// The longest time to answer a packet that the guarantees allow (R36).
     answer_time_max: Duration,
     /// Time at which each core of the shared machine becomes free. Empty if each member has its own
     /// core.
@@ -315,7 +315,7 @@ impl Processors {
         self.charge(total.checked_sub(before).unwrap_or(total));
     }
 
-    /// Takes the run-queue delay of a member, as its driver would read it from the OS (R34).
+    /// Takes the run-queue delay of a member, as its driver would read it from the OS (R25).
     pub(super) fn take_delay(&mut self, node: usize) -> Duration {
         core::mem::take(&mut self.processes[node].delay)
     }

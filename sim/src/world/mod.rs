@@ -128,13 +128,13 @@ pub struct Setup {
     /// Whether identical records and hash trees are shared between members. Only affects memory use
     /// and speed.
     pub is_sharing: bool,
-    /// Whether bare cores can send packets without a link (R27).
+    /// Whether bare cores can send packets without a link (R10).
     pub has_packets: bool,
     /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
     pub has_idle_timeout: bool,
     /// Whether each member advertises an address at which nothing responds, before its real one.
     pub has_silent_address: bool,
-    /// Whether members audit each other and raise alarms (R35, R36), as real members always do.
+    /// Whether members audit each other and raise alarms (R15, R16), as real members always do.
     pub has_audits: bool,
     /// The real CA with which [clients](Stack::Client) enrol, or `None` if they are handed their certificates.
     pub ca: Option<CaSetup>,
@@ -178,7 +178,7 @@ impl Setup {
         self
     }
 
-    /// Disables audits and alarms (R35, R36), which would conceal faults of the rings.
+    /// Disables audits and alarms (R15, R16), which would conceal faults of the rings.
     pub fn without_audits(mut self) -> Self {
         self.has_audits = false;
         self

@@ -153,7 +153,7 @@ pub(super) struct IdleWakeups {
 #[derive(Debug, PartialEq)]
 pub(super) struct Progress {
     counters: Counters,
-    /// A timeout changes only this number (R4).
+    /// A timeout changes only this number (R5).
     skippable: usize,
 }
 

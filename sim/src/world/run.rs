@@ -52,7 +52,7 @@ impl World {
         self.schedule.schedule_work();
     }
 
-    /// Tells a member how long it has waited for a CPU, as its driver would (R34). Its actions are
+    /// Tells a member how long it has waited for a CPU, as its driver would (R25). Its actions are
     /// drained after the event that has waited.
     fn report_run_queue_delay(&mut self, node: usize) {
         let delay = self.schedule.take_run_queue_delay(node);
@@ -478,7 +478,7 @@ impl World {
         self.net.send_udp(&mut self.schedule, node, packet, count);
     }
 
-    /// Sends a packet that needs no link (R27) on behalf of `node`.
+    /// Sends a packet that needs no link (R10) on behalf of `node`.
     pub fn send_packet(&mut self, node: usize, to: SocketAddr, bytes: &[u8]) {
         self.journal.on_action(&[self.now().0, 11, node as u64], bytes);
         let count = self.processes[node].packets_sent;
@@ -616,7 +616,7 @@ impl World {
         self.with_node(from, |node, now| node.send_raw(now, to, lane, bytes));
     }
 
-    /// Sends a will to `to` from a process without a key (R25). A rejected will is dropped.
+    /// Sends a will to `to` from a process without a key (R21). A rejected will is dropped.
     pub fn send_will(&mut self, to: usize, will: &[u8]) {
         let from = self.processes[to].addr;
         match self.setup.stack {

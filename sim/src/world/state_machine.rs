@@ -62,7 +62,7 @@ pub(super) fn member_of(machine: &dyn StateMachine) -> Option<&Protocol> {
 pub type Spawn = fn(ProcessInit) -> Option<Box<dyn StateMachine>>;
 
 /// Starts a real member. Returns `None` if it refuses to start, as an agent would: because it is
-/// revoked (R14), or its certificate is not valid according to its clock.
+/// revoked (R18), or its certificate is not valid according to its clock.
 ///
 /// # Panics
 /// Panics if the core rejects the generated configuration for any other reason.

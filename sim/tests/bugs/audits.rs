@@ -1,4 +1,4 @@
-//! Scripts for audits, alarms and relays (R35 to R37).
+//! Scripts for audits, alarms and relays (R15 to R17).
 
 use crate::{
     isolated::s,
@@ -40,7 +40,7 @@ fn raise_alarm(world: &mut World, observer: usize) {
     world.inject_frame(world.along(0, observer, 1), observer, Lane::Records, &frame);
 }
 
-/// R35: an observer finds a crash without any help.
+/// R15: an observer finds a crash without any help.
 fn lone_observer() -> Result<(), String> {
     let (mut world, observer) = without_gossip();
     world.crash(VICTIM);
@@ -48,7 +48,7 @@ fn lone_observer() -> Result<(), String> {
     check(!world.sees_live(observer, VICTIM), "the crash stayed hidden")
 }
 
-/// R35: notes that were signed before a crash delay its report only once.
+/// R15: notes that were signed before a crash delay its report only once.
 fn withheld_notes() -> Result<(), String> {
     let (mut world, observer) = without_gossip();
     let notes: Vec<_> = (1..=15).map(|index| world.note(VICTIM, index * 20, |_| {})).collect();
@@ -63,7 +63,7 @@ fn withheld_notes() -> Result<(), String> {
     check(!world.sees_live(observer, VICTIM), "withheld notes hid the crash")
 }
 
-/// R36: alarms spread a crash that no accusation reports, long before every observer's own audit.
+/// R16: alarms spread a crash that no accusation reports, long before every observer's own audit.
 fn one_correct_monitor() -> Result<(), String> {
     let mut world = World::converged(Setup::new(40, 1).rings(7));
     let monitors: Vec<usize> = (0..7).map(|ring| world.along(ring, VICTIM, -1)).collect();
@@ -75,7 +75,7 @@ fn one_correct_monitor() -> Result<(), String> {
     check(world.all_see(VICTIM, State::Down), "the crash is not known to all")
 }
 
-/// R36: a false alarm does not use up the true one.
+/// R16: a false alarm does not use up the true one.
 fn alarm_during_rest() -> Result<(), String> {
     let (mut world, observer) = without_gossip();
     raise_alarm(&mut world, observer);
@@ -87,7 +87,7 @@ fn alarm_during_rest() -> Result<(), String> {
     check(!world.sees_live(observer, VICTIM), "the second alarm was lost")
 }
 
-/// R36: repeating an alarm causes no more checks.
+/// R16: repeating an alarm causes no more checks.
 fn false_alarms() -> Result<(), String> {
     let (mut world, observer) = without_gossip();
     let answers = |world: &World| world.member(VICTIM).counters().answer_batches;
@@ -100,7 +100,7 @@ fn false_alarms() -> Result<(), String> {
     check(answers(&world) - before < 10, "every alarm caused a check")
 }
 
-/// R37: two members that cannot reach each other stay listed.
+/// R17: two members that cannot reach each other stay listed.
 fn broken_pair() -> Result<(), String> {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let observer = world.along(0, VICTIM, 6);

@@ -1,4 +1,4 @@
-//! Scripts for probes, tests and their verdicts (R27 to R31).
+//! Scripts for probes, tests and their verdicts (R10 to R14).
 
 use crate::names::Bug;
 use crate::{
@@ -36,7 +36,7 @@ impl Interceptor for Replayer {
     }
 }
 
-/// R27: an answer passes only the test for which it was signed.
+/// R10: an answer passes only the test for which it was signed.
 fn replayed_answer() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.corrupt(3, Box::new(Replayer::default()));
@@ -45,7 +45,7 @@ fn replayed_answer() -> Result<(), String> {
     check(world.all_see(3, State::Down), "a replayed answer kept its signer up")
 }
 
-/// R28: a member that pauses for the patience passes a test that starts during the pause.
+/// R11: a member that pauses for the patience passes a test that starts during the pause.
 fn pause_during_test() -> Result<(), String> {
     let mut world = converged(12, 1);
     let since = world.now();
@@ -55,7 +55,7 @@ fn pause_during_test() -> Result<(), String> {
     check(world.removals(since).is_empty(), "a tolerated pause caused a removal")
 }
 
-/// R30: a newcomer never lists a member that crashed before it started.
+/// R13: a newcomer never lists a member that crashed before it started.
 fn join_after_crash() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
     world.crash(3);
@@ -69,7 +69,7 @@ fn join_after_crash() -> Result<(), String> {
     check(!seen.any(|seen| is_up(&seen.notice)), "newcomer listed the crashed member")
 }
 
-/// R31: a member that loses most of its packets stays down, although some of its answers arrive.
+/// R14: a member that loses most of its packets stays down, although some of its answers arrive.
 fn lossy_member() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.net.conditions.member_loss_ppm[3] = 1_000_000;
@@ -99,7 +99,7 @@ fn is_delivered(
     is_queued && world.observations_since(since).iter().any(|seen| is_accepted(&seen.notice))
 }
 
-/// R38: the core replaces a link that has died silently, although its peer stays up.
+/// R35: the core replaces a link that has died silently, although its peer stays up.
 fn forgotten_connection() -> Result<(), String> {
     let mut world = without_idle_timeout();
     world.net.sever(0, 1);
@@ -111,7 +111,7 @@ fn forgotten_connection() -> Result<(), String> {
     )
 }
 
-/// R38: a note from a new run ends the link to the earlier one at once.
+/// R35: a note from a new run ends the link to the earlier one at once.
 fn link_to_earlier_run() -> Result<(), String> {
     let mut world = without_idle_timeout();
     world.run_for(s(6));

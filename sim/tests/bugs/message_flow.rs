@@ -33,7 +33,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::StrangersRefused, "non_neighbour_accuses", non_neighbour_accuses),
 ];
 
-/// R3: a member renews its note when a peer reports it down. A peer that does so constantly must
+/// R4: a member renews its note when a peer reports it down. A peer that does so constantly must
 /// not exhaust the renewals available to other peers.
 fn per_peer_renewals() -> Result<(), String> {
     let mut world = converged(20, 1);
@@ -136,7 +136,7 @@ fn announces_and_stalls() -> Result<(), String> {
     Ok(())
 }
 
-/// R9: a clock that is a year ahead does not expire any leases.
+/// R20: a clock that is a year ahead does not expire any leases.
 fn clock_year_ahead() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.skew(3, 365 * 24 * 3_600_000);
@@ -158,7 +158,7 @@ impl Interceptor for LinkFlapper {
     }
 }
 
-/// R12: a reachable member is redialled after 5 s, no matter how often its links close.
+/// R24: a reachable member is redialled after 5 s, no matter how often its links close.
 fn flapping_links() -> Result<(), String> {
     let (mut world, every) = (converged(20, 1), s(20));
     world.corrupt(3, Box::new(LinkFlapper(every)));
@@ -180,7 +180,7 @@ impl Interceptor for HelloOnly {
     }
 }
 
-/// R16: a newcomer gives up on a contact that sends no records after 2Δ, well before the 4Δ after
+/// R9: a newcomer gives up on a contact that sends no records after 2Δ, well before the 4Δ after
 /// which it would join anyway.
 fn stalling_contact() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });

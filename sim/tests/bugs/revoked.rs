@@ -37,7 +37,7 @@ fn submit(world: &mut World, list: &Revocations) -> Result<(), String> {
     world.command(0, command).map_err(|refused| refused.to_string())
 }
 
-/// R14: an older list never replaces a newer one.
+/// R18: an older list never replaces a newer one.
 fn older_list() -> Result<(), String> {
     let mut world = converged(12, 1);
     let newer = world.pki().revoke(9, &[world.id(2), world.id(5)]);
@@ -51,7 +51,7 @@ fn older_list() -> Result<(), String> {
     check(world.member(4).counters().new_records == before, "older list was accepted")
 }
 
-/// R14: a later list that omits a member does not readmit it.
+/// R18: a later list that omits a member does not readmit it.
 fn omitted_entry() -> Result<(), String> {
     let mut world = converged(12, 1);
     for (sequence, member) in [(8, 2), (9, 5)] {
@@ -62,7 +62,7 @@ fn omitted_entry() -> Result<(), String> {
     check(world.member(4).view().revocations().contains(&world.id(2)), "member was readmitted")
 }
 
-/// R14: the proof reaches a revoked member before its link is closed.
+/// R18: the proof reaches a revoked member before its link is closed.
 fn revoked_while_offline() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.crash(2);
@@ -74,7 +74,7 @@ fn revoked_while_offline() -> Result<(), String> {
     check(world.member(2).view().revocations().sequence() == 9, "revoked member was not notified")
 }
 
-/// R14: a new root must be signed by the current root, not by another root with the same name.
+/// R18: a new root must be signed by the current root, not by another root with the same name.
 fn unauthorised_root() -> Result<(), String> {
     // With ideal signatures, an unknown key cannot sign at all.
     let mut world = World::converged(Setup { crypto: Crypto::Real, ..Setup::new(12, 1).rings(7) });
@@ -106,7 +106,7 @@ fn rogue_ca(world: &World) -> Authority {
         .expect("validity period is valid")
 }
 
-/// R14: members ignore a revoked member's records, regardless of which peer forwards them.
+/// R18: members ignore a revoked member's records, regardless of which peer forwards them.
 fn revoked_records_ignored() -> Result<(), String> {
     let mut world = converged(12, 1);
     let note = world.note(2, 1, |_| {});

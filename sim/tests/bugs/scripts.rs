@@ -95,7 +95,7 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
         .find_map(|(m, a, b)| triple(m, a, b))
 }
 
-/// R2: two members become skippable through accusations that skip a third. When the third
+/// R3: two members become skippable through accusations that skip a third. When the third
 /// member returns, the remaining accusations form a cycle, which keeps neither skippable.
 fn cycle() -> Result<(), String> {
     let try_seed = |seed| {
@@ -112,7 +112,7 @@ fn cycle() -> Result<(), String> {
     for accusation in &accusations[1..] {
         harness.send_accusation(*accusation);
     }
-    // An accusation that skips a member may start ageing late (R4).
+    // An accusation that skips a member may start ageing late (R5).
     harness.world.run_for(span + harness.world.params().delta * 4);
     check(
         [a, b].iter().all(|node| harness.is_skippable(*node)),
@@ -126,7 +126,7 @@ fn cycle() -> Result<(), String> {
     )
 }
 
-/// R2: of two accusers on the same ring, the closer one wins regardless of arrival order.
+/// R3: of two accusers on the same ring, the closer one wins regardless of arrival order.
 fn two_accusers() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     let (closest, farther) = (harness.before(2, 3, 1), harness.before(2, 3, 2));
@@ -139,7 +139,7 @@ fn two_accusers() -> Result<(), String> {
     check(kept == [closest], format!("expected {closest} to win over {farther}, but kept {kept:?}"))
 }
 
-/// R3: an accusation that skips live, unaccused members needs no rebuttal and does not disable any
+/// R4: an accusation that skips live, unaccused members needs no rebuttal and does not disable any
 /// ring.
 fn no_rebuttal_needed() -> Result<(), String> {
     let mut world = converged(20, 1);
@@ -156,7 +156,7 @@ fn no_rebuttal_needed() -> Result<(), String> {
     check(world.member(3).counters().rebuttals == 0, "member rebutted unnecessarily")
 }
 
-/// R3: at most t rings are disabled, regardless of the number of accusers.
+/// R4: at most t rings are disabled, regardless of the number of accusers.
 fn more_than_t_rings() -> Result<(), String> {
     let mut world = converged(20, 2);
     for _ in 0..10 {
@@ -170,7 +170,7 @@ fn more_than_t_rings() -> Result<(), String> {
     Ok(())
 }
 
-/// R3: a member that is accused every Δ rebuts each accusation within Δ.
+/// R4: a member that is accused every Δ rebuts each accusation within Δ.
 fn repeated_accusations() -> Result<(), String> {
     let mut world = converged(20, 1);
     for round in 0..5 {
@@ -184,7 +184,7 @@ fn repeated_accusations() -> Result<(), String> {
     Ok(())
 }
 
-/// R4: the rebuttal timeout is the same everywhere, however short an observer's round trips are.
+/// R5: the rebuttal timeout is the same everywhere, however short an observer's round trips are.
 fn fast_network() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     harness.world.run_for(s(5));
@@ -194,7 +194,7 @@ fn fast_network() -> Result<(), String> {
     check(left > harness.world.params().patience, format!("timer fires after only {left:?}"))
 }
 
-/// R4: a rebuttal that is still queued by the rate limiter when the timer expires is processed
+/// R5: a rebuttal that is still queued by the rate limiter when the timer expires is processed
 /// first.
 fn queued_rebuttal() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
@@ -219,7 +219,7 @@ fn queued_rebuttal() -> Result<(), String> {
     check(!harness.becomes_skippable(3, s(1)), "timer fired although the rebuttal was queued")
 }
 
-/// R4: the time for which the observer was paused does not count, because the rebuttal may be in its
+/// R5: the time for which the observer was paused does not count, because the rebuttal may be in its
 /// backlog.
 fn paused_observer() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
@@ -229,7 +229,7 @@ fn paused_observer() -> Result<(), String> {
     check(!harness.becomes_skippable(3, span + ms(100)), "accusation aged during the pause")
 }
 
-/// R4: a rebuttal cancels the timer.
+/// R5: a rebuttal cancels the timer.
 fn rebutted_in_time() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     harness.send_accusation((0, harness.before(0, 3, 1), 3));
@@ -239,7 +239,7 @@ fn rebutted_in_time() -> Result<(), String> {
     check(!harness.becomes_skippable(3, span), "timer fired after the rebuttal")
 }
 
-/// R4: a member that has just signed a note gets extra time, because rate limits may delay its next
+/// R5: a member that has just signed a note gets extra time, because rate limits may delay its next
 /// one.
 fn accused_after_note() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
@@ -252,7 +252,7 @@ fn accused_after_note() -> Result<(), String> {
     check(harness.becomes_skippable(3, params.delta), "accusation never aged")
 }
 
-/// R4: a skipped member that keeps signing notes may look live to the accused, so an accusation that
+/// R5: a skipped member that keeps signing notes may look live to the accused, so an accusation that
 /// skips it ages only once it stops.
 fn skipped_member_signs_notes() -> Result<(), String> {
     let world = converged(20, 1);
@@ -276,7 +276,7 @@ fn skipped_member_signs_notes() -> Result<(), String> {
     check(harness.becomes_skippable(3, span), "accusation never aged")
 }
 
-/// R9: a note from the future is accepted, so that its owner cannot choose which clocks reject it.
+/// R20: a note from the future is accepted, so that its owner cannot choose which clocks reject it.
 fn future_note() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     let epoch = (harness.world.wall() + harness.world.params().max_clock_skew * 2).0;
@@ -335,7 +335,7 @@ impl Interceptor for TricklingContact {
     }
 }
 
-/// R4: an incomplete view may lack the members between an accuser and its victim, so accusations do
+/// R5: an incomplete view may lack the members between an accuser and its victim, so accusations do
 /// not age in it.
 fn trickling_contact() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
@@ -380,7 +380,7 @@ impl Interceptor for CloseAndCrash {
     }
 }
 
-/// R5: without a link, a failed dial counts as a failed ping.
+/// R1: without a link, a failed dial counts as a failed ping.
 fn crash_without_links() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.corrupt(3, Box::new(CloseAndCrash));
@@ -445,7 +445,7 @@ impl Interceptor for NeverRebuts {
     }
 }
 
-/// R3: a member that is down but still pinging is notified over its existing links.
+/// R4: a member that is down but still pinging is notified over its existing links.
 fn down_and_pinging() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.corrupt(3, Box::new(NeverRebuts));
@@ -465,7 +465,7 @@ fn down_and_pinging() -> Result<(), String> {
     )
 }
 
-/// R9: a note is rejected once its lease has expired.
+/// R20: a note is rejected once its lease has expired.
 fn expired_lease() -> Result<(), String> {
     const GONE: usize = 20;
     let mut setup = Setup::new(GONE, 1).rings(7);
@@ -493,7 +493,7 @@ fn expired_lease() -> Result<(), String> {
     check(harness.world.sees(Harness::OBSERVER, GONE).is_none(), "expired note was accepted")
 }
 
-/// R10, R12: a copy of a note with an invalid signature neither taints the valid note nor consumes
+/// R22, R24: a copy of a note with an invalid signature neither taints the valid note nor consumes
 /// its owner's rate limit. Several attackers send the observer such copies of a member's next note
 /// before the genuine note arrives.
 fn garbage() -> Result<(), String> {
@@ -531,7 +531,7 @@ impl Interceptor for LinkCloser {
     }
 }
 
-/// R12: a member is dialled at most once every 5 s.
+/// R24: a member is dialled at most once every 5 s.
 fn redial_rate() -> Result<(), String> {
     const SECONDS: u64 = 30;
     let mut world = converged(20, 1);
@@ -548,7 +548,7 @@ fn redial_rate() -> Result<(), String> {
     )
 }
 
-/// R12: of two notes with the same epoch, the one with the lower hash wins regardless of arrival
+/// R24: of two notes with the same epoch, the one with the lower hash wins regardless of arrival
 /// order.
 fn two_notes() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
@@ -571,7 +571,7 @@ impl Interceptor for NeverPushes {
     }
 }
 
-/// R13: syncs that yield updates are not charged to the budget.
+/// R8: syncs that yield updates are not charged to the budget.
 fn productive_syncs() -> Result<(), String> {
     let mut world = converged(2, 1);
     world.corrupt(1, Box::new(NeverPushes));
@@ -590,7 +590,7 @@ fn productive_syncs() -> Result<(), String> {
     Ok(())
 }
 
-/// R14: a certificate with a different key belongs to a different member.
+/// R18: a certificate with a different key belongs to a different member.
 fn different_key() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     let (wall, id) = (harness.world.wall(), harness.world.id(3));
@@ -605,7 +605,7 @@ fn different_key() -> Result<(), String> {
     )
 }
 
-/// R15: a member that receives a newer note with its own id and key moves to a higher epoch.
+/// R19: a member that receives a newer note with its own id and key moves to a higher epoch.
 fn foreign_note() -> Result<(), String> {
     let mut world = converged(12, 1);
     let (foreign, sender) =

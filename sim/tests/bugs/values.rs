@@ -35,7 +35,7 @@ fn all_have(world: &World, owner: usize, value: Option<&[u8]>) -> bool {
     world.correct().into_iter().filter(|node| *node != owner).all(has_value)
 }
 
-/// R18: members reject values that a relay has modified.
+/// R26: members reject values that a relay has modified.
 fn tampering_relay() -> Result<(), String> {
     let mut world = converged(16, 1);
     for attacker in [2, 5, 8, 11] {
@@ -51,7 +51,7 @@ fn tampering_relay() -> Result<(), String> {
     check(is_intact, "some members stored values that were never published")
 }
 
-/// R23: members discard the values of an earlier run.
+/// R32: members discard the values of an earlier run.
 fn restart_clears_values() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.publish(3, "a", Some(b"1"));
@@ -62,7 +62,7 @@ fn restart_clears_values() -> Result<(), String> {
     world.restart(3);
     world.run_for(s(30));
     check(all_have(&world, 3, None), "values from the previous run were not discarded")?;
-    // R24 hides the previous run's set even if it is never replaced.
+    // R33 hides the previous run's set even if it is never replaced.
     check(number(&world) > before, "the set of the previous run was not replaced")
 }
 
@@ -93,7 +93,7 @@ fn rejoining_owner() -> Result<(), String> {
     world.restart(29);
     world.publish(29, "name", Some(b"web"));
     world.run_for(s(1) / 100);
-    // A run that is young by the newcomer's clock would be listed without an answer (R30).
+    // A run that is young by the newcomer's clock would be listed without an answer (R13).
     world.skew(30, 1000);
     complete_with_owner(&mut world)
 }

@@ -1,4 +1,4 @@
-//! R5: dials are no evidence for a monitor.
+//! R1: dials are no evidence for a monitor.
 
 use super::victim::{DialOutcome, Victim};
 use ifrit_core::{Notification, params::Params};
@@ -22,7 +22,7 @@ fn time_to_accusation(dials: DialOutcome) -> Option<Duration> {
 }
 
 #[test]
-fn r5_outcome_of_a_dial_does_not_affect_the_accusation() {
+fn r1_outcome_of_a_dial_does_not_affect_the_accusation() {
     let params = Params::derive(&Victim::with_members(0).ca.root().params);
     let failed = time_to_accusation(DialOutcome::Fail).expect("the probes are unanswered");
 

@@ -87,10 +87,10 @@ fn queue_is_bounded_when_peer_never_reads() {
     );
 }
 
-/// R11: valid records that arrive faster than the victim can verify them are queued. The queue is
+/// R23: valid records that arrive faster than the victim can verify them are queued. The queue is
 /// bounded in bytes, even if it holds few records.
 #[test]
-fn r11_verification_backlog_applies_backpressure() {
+fn r23_verification_backlog_applies_backpressure() {
     // A member that has not joined yet accepts new members from any peer.
     let mut victim = Victim::with_seeds(1);
     let attacker = victim.peer(3);
@@ -185,13 +185,13 @@ fn forged_note_for_victim_is_misbehaviour() {
     let middle = bytes.len() - 40;
     bytes[middle] ^= 0x55;
     victim.frame(&attacker, &records(&[bundle])).expect("frame is accepted");
-    assert!(!victim.has_link(&attacker), "R10: an invalid signature closes the link");
+    assert!(!victim.has_link(&attacker), "R22: an invalid signature closes the link");
 }
 
 /// A member on the minority side of a partition gets almost no responses. It must still rebut
 /// accusations, because other members accept them.
 #[test]
-fn r3_isolated_member_rebuts_accusation() {
+fn r4_isolated_member_rebuts_accusation() {
     let mut victim = Victim::with_members(20);
     let mut attackers: Vec<TestPeer> = (1..=20).map(|n| victim.peer(n)).collect();
     for attacker in &attackers {
@@ -242,7 +242,7 @@ fn stale_notes_are_not_queued() {
 
 /// Each of these frames compresses to almost nothing on the wire.
 #[test]
-fn r11_duplicate_entries_or_empty_bundle_close_link() {
+fn r23_duplicate_entries_or_empty_bundle_close_link() {
     let frames = [
         records(&[Bundle::of(victim::id(3))]),
         wire::want(&[victim::id(5); 256]),
@@ -259,7 +259,7 @@ fn r11_duplicate_entries_or_empty_bundle_close_link() {
 /// The combined frames of all attackers use a bounded share of a CPU core, while a low-volume peer
 /// is served immediately.
 #[test]
-fn r11_work_is_bounded_for_all_frame_kinds() {
+fn r23_work_is_bounded_for_all_frame_kinds() {
     let mut victim = Victim::with_members(60);
     let mut attackers = victim.neighbours(6);
     let correct = attackers.remove(0);
@@ -318,7 +318,7 @@ fn r11_work_is_bounded_for_all_frame_kinds() {
 /// A page of records is charged even if it exceeds the budget. Otherwise, every request would look
 /// it up and compress it again.
 #[test]
-fn r13_requests_over_budget_skip_lookup() {
+fn r8_requests_over_budget_skip_lookup() {
     let (mut victim, attacker) = victim_and_attacker(300, 2000);
     for _ in 0..1000 {
         victim.send_with_retry(&attacker, &want(1..=255));

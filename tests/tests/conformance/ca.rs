@@ -55,7 +55,7 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
     D::within("network stop", network.stop()).await;
 }
 
-pub(crate) async fn r16_new_member_does_not_wait_for_departed_members<D: Driver>() {
+pub(crate) async fn r9_new_member_does_not_wait_for_departed_members<D: Driver>() {
     let network = ifrit_ca::testing::network(D::RUNTIME, 6, |_, builder| builder);
     let network: Network = D::within("network start", network).await.expect("network starts");
     let (_remaining, leavers) = network.members().split_first().expect("network has six members");

@@ -1,4 +1,4 @@
-//! Certificate renewal and revocation in a running network (R14).
+//! Certificate renewal and revocation in a running network (R18).
 
 use crate::{
     cluster::{Cluster, local_spec, state_of},
@@ -40,7 +40,7 @@ async fn certificate(client: &Client) -> Vec<u8> {
     own.expect("member is running").expect("view contains the local certificate")
 }
 
-pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
+pub(crate) async fn r18_stream_survives_automatic_renewal<D: Driver>() {
     let ((_dir, ca), dirs) =
         (start_ca().await, [(); 2].map(|()| tempfile::tempdir().expect("temp dir is created")));
     let one = D::builder()
@@ -98,7 +98,7 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
     }
 }
 
-pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
+pub(crate) async fn r18_stream_survives_root_rotation<D: Driver>() {
     let ((_dir, ca), dirs) =
         (start_ca().await, [(); 3].map(|()| tempfile::tempdir().expect("temp dir is created")));
     let first_invite = invite(&ca).await;
@@ -161,7 +161,7 @@ pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
     }
 }
 
-pub(crate) async fn r14_revocation_propagates_and_persists<D: Driver>() {
+pub(crate) async fn r18_revocation_propagates_and_persists<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let revoked = cluster.members.pop().expect("cluster has three members");
     let id = revoked.id();

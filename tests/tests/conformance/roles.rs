@@ -76,7 +76,7 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
     }
 }
 
-pub(crate) async fn r14_revoked_member_is_not_ready_and_owns_no_keys<D: Driver>() {
+pub(crate) async fn r18_revoked_member_is_not_ready_and_owns_no_keys<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let revoked = cluster.members.pop().expect("cluster has three members");
     let list = cluster.revoke(1, &[revoked.id()]);

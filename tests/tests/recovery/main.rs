@@ -67,14 +67,14 @@ fn assert_identity(name: &str, seed: u64) {
 }
 
 #[test]
-fn r14_identities_survive_random_histories() {
+fn r18_identities_survive_random_histories() {
     for seed in 0..10 {
         assert_identity(&generated_name(Some("identity"), seed), seed);
     }
 }
 
 #[test]
-fn r14_identities_survive_known_incidents() {
+fn r18_identities_survive_known_incidents() {
     for (name, _) in BUNDLED.iter().filter(|(_, text)| text.contains("\n[ca]\n")) {
         assert_identity(name, 1);
     }

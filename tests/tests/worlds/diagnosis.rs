@@ -65,7 +65,7 @@ fn packet_loss_is_reported_until_it_ends() {
 }
 
 #[test]
-fn r5_packet_loss_is_no_longer_reported_30_s_after_its_end() {
+fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
     let mut net = Network::new(1);
     let members = net.start(12, member);
     let warning = |net: &mut Network| {

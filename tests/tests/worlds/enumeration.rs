@@ -82,19 +82,19 @@ fn harmful(plans: &[String]) -> Vec<String> {
 
 /// Found by the search: after a crash loop, the only monitor had no link and was not allowed to dial.
 #[test]
-fn r5_dial_backoff_does_not_delay_detection() {
+fn r1_dial_backoff_does_not_delay_detection() {
     assert_harmless("570100000.00000000a0.d200000044");
 }
 
 /// Found by the search: the only monitor paused once, and kept the long timeouts of that moment.
 #[test]
-fn r34_timeout_of_a_dial_falls_with_the_slowdown() {
+fn r25_timeout_of_a_dial_falls_with_the_slowdown() {
     let plan = "131380001.d100000001.0202200003.k020000000.0210020102.l020000060";
     assert_harmless(plan);
 }
 
 /// Found by the search: a dial from before the last restart was still running, and prevented another.
 #[test]
-fn r5_delayed_dial_does_not_extend_the_detection_bound() {
+fn r1_delayed_dial_does_not_extend_the_detection_bound() {
     assert_harmless("622904100.d500000002.c010000000.k000000000");
 }

@@ -117,11 +117,11 @@ fn members_do_not_spin_under_churn() {
     world.converge_within(SECOND * 60);
 }
 
-/// R16: a remembered contact without an address cannot respond, so joining does not wait for it.
-/// R5: a missing link counts as a failed ping, so that member is still declared down when it
+/// R9: a remembered contact without an address cannot respond, so joining does not wait for it.
+/// R1: a missing link counts as a failed ping, so that member is still declared down when it
 /// crashes.
 #[test]
-fn r16_contact_without_address_does_not_block_joining() {
+fn r9_contact_without_address_does_not_block_joining() {
     let mut world = World::converged(spin_checked(4, 5, 3));
     world.command(1, Command::SetAddrs(Vec::new())).unwrap();
     world.run_for(SECOND * 70);
@@ -132,9 +132,9 @@ fn r16_contact_without_address_does_not_block_joining() {
     world.converge_within(SECOND * 60);
 }
 
-/// R5: a member without an address stays linked to its monitors by dialling them.
+/// R1: a member without an address stays linked to its monitors by dialling them.
 #[test]
-fn r5_member_without_address_stays_live() {
+fn r1_member_without_address_stays_live() {
     let mut world = World::converged(spin_checked(9, 6, 5));
     world.command(1, Command::SetAddrs(Vec::new())).unwrap();
     world.converge_within(SECOND * 10);

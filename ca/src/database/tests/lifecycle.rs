@@ -74,7 +74,7 @@ fn name_is_unique_until_its_holder_is_gone() {
 }
 
 #[test]
-fn r14_expired_certificate_renews_only_within_the_grace_period() {
+fn r18_expired_certificate_renews_only_within_the_grace_period() {
     let (_dir, ca) = temp_ca();
     ca.set_grace(DAY).expect("write succeeds");
     let lasting = member(&ca, &Grant::default(), NOW);
@@ -92,14 +92,14 @@ fn r14_expired_certificate_renews_only_within_the_grace_period() {
 }
 
 #[test]
-fn r9_lifetime_must_cover_the_clock_skew() {
+fn r20_lifetime_must_cover_the_clock_skew() {
     let (_dir, ca) = temp_ca();
     assert!(matches!(ca.set_lifetime(MINUTE * 39), Err(CaError::ShortLifetime(_))));
     ca.set_lifetime(MINUTE * 40).expect("lifetime is four times the skew");
 }
 
 #[test]
-fn r14_restored_ca_recognises_its_certificates_and_merges_its_revocations() {
+fn r18_restored_ca_recognises_its_certificates_and_merges_its_revocations() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let grant = Grant::default().with_role("db");
@@ -125,7 +125,7 @@ fn r14_restored_ca_recognises_its_certificates_and_merges_its_revocations() {
 }
 
 #[test]
-fn r16_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
+fn r9_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
     let (dir, _ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let invite = invite(&restored, 9);
@@ -135,7 +135,7 @@ fn r16_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
 }
 
 #[test]
-fn r16_restore_over_the_existing_file_is_detected() {
+fn r9_restore_over_the_existing_file_is_detected() {
     let (dir, ca) = temp_ca();
     drop(ca);
     let path = dir.path().join(DATABASE_FILE);
@@ -151,7 +151,7 @@ fn r16_restore_over_the_existing_file_is_detected() {
 }
 
 #[test]
-fn r14_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
+fn r18_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let online = member(&ca, &Grant::default(), NOW);
@@ -181,7 +181,7 @@ fn invite_that_a_restore_reopened_does_not_duplicate_a_name() {
 }
 
 #[test]
-fn r14_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
+fn r18_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
     let (dir, ca) = temp_ca();
     let (_copy, thief) = backup(&dir);
     let known = member(&ca, &Grant::default(), NOW);
@@ -216,7 +216,7 @@ fn r14_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
 }
 
 #[test]
-fn r14_timing_change_keeps_certificates_and_blocks_no_rotation() {
+fn r18_timing_change_keeps_certificates_and_blocks_no_rotation() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let (_, certificate) = member(&ca, &Grant::default(), NOW);
@@ -236,7 +236,7 @@ fn r14_timing_change_keeps_certificates_and_blocks_no_rotation() {
 }
 
 #[test]
-fn r14_revocations_are_unlimited_and_survive_a_rotation() {
+fn r18_revocations_are_unlimited_and_survive_a_rotation() {
     let (_dir, ca) = temp_ca();
     let id = |n: usize| MemberId(ifrit_core::crypto::hash(b"", &[&n.to_be_bytes()]));
     for page in 0..2 {
@@ -359,7 +359,7 @@ fn unrelated_change_by_a_restored_ca_does_not_undo_a_withdrawal() -> Result<(), 
 }
 
 #[test]
-fn r14_repeated_revocation_outlasts_a_lifetime_that_was_raised_after_the_backup()
+fn r18_repeated_revocation_outlasts_a_lifetime_that_was_raised_after_the_backup()
 -> Result<(), Refusal> {
     let (dir, ca) = temp_ca();
     ca.set_lifetime(DAY)?;
@@ -385,7 +385,7 @@ fn longer_grace_period_does_not_duplicate_a_name() -> Result<(), Refusal> {
 }
 
 #[test]
-fn r14_certificate_from_the_future_is_superseded_once_it_is_valid() {
+fn r18_certificate_from_the_future_is_superseded_once_it_is_valid() {
     let (_dir, ca) = temp_ca();
     let skew = ca.root().params.max_clock_skew();
     let holder = member(&ca, &Grant::default(), NOW + HOUR);
@@ -403,7 +403,7 @@ fn r14_certificate_from_the_future_is_superseded_once_it_is_valid() {
 }
 
 #[test]
-fn r14_new_roles_supersede_a_certificate_from_a_clock_that_was_slightly_ahead() {
+fn r18_new_roles_supersede_a_certificate_from_a_clock_that_was_slightly_ahead() {
     let (_dir, ca) = temp_ca();
     let holder = member(&ca, &Grant::default(), NOW + MINUTE * 15);
     let (_, first) = &holder;
@@ -413,7 +413,7 @@ fn r14_new_roles_supersede_a_certificate_from_a_clock_that_was_slightly_ahead() 
 }
 
 #[test]
-fn r14_revocation_is_listed_again_once_the_clock_is_set_back() {
+fn r18_revocation_is_listed_again_once_the_clock_is_set_back() {
     let (_dir, ca) = temp_ca();
     let [(_, revoked), (key, other)] = [(); 2].map(|()| member(&ca, &Grant::default(), NOW));
     let is_listed = || ca.revocations().expect("lists are readable").contains(&revoked.id);
@@ -450,7 +450,7 @@ fn enrolment_with_the_clock_behind_can_be_repeated_while_the_invite_is_open() {
 }
 
 #[test]
-fn r14_no_certificate_outlasts_one_from_the_future_that_supersedes_it() {
+fn r18_no_certificate_outlasts_one_from_the_future_that_supersedes_it() {
     let (_dir, ca) = temp_ca();
     ca.set_lifetime(HOUR).expect("the lifetime is long enough");
     let holder = member(&ca, &Grant::default(), NOW + HOUR);
@@ -464,7 +464,7 @@ fn r14_no_certificate_outlasts_one_from_the_future_that_supersedes_it() {
 }
 
 #[test]
-fn r14_certificate_from_the_future_does_not_limit_those_from_the_next_root() {
+fn r18_certificate_from_the_future_does_not_limit_those_from_the_next_root() {
     let (_dir, ca) = temp_ca();
     let holder = member(&ca, &Grant::default(), NOW + DAY * 60);
     let (_, postdated) = &holder;
@@ -611,7 +611,7 @@ fn lineage_of_roots_is_kept() {
 }
 
 #[test]
-fn r14_renewal_is_valid_at_the_moment_when_a_certificate_from_the_future_becomes_valid() {
+fn r18_renewal_is_valid_at_the_moment_when_a_certificate_from_the_future_becomes_valid() {
     let (_dir, ca) = temp_ca();
     let skew = ca.root().params.max_clock_skew();
     let holder = member(&ca, &Grant::default(), NOW + HOUR);
@@ -679,7 +679,7 @@ fn roles_that_no_longer_fit_after_a_restore_block_no_renewal() -> Result<(), Ref
 }
 
 #[test]
-fn r14_revocation_outlasts_a_certificate_from_the_future_that_a_restore_has_lost()
+fn r18_revocation_outlasts_a_certificate_from_the_future_that_a_restore_has_lost()
 -> Result<(), Refusal> {
     let (dir, ca) = temp_ca();
     let holder = member(&ca, &Grant::default(), NOW);

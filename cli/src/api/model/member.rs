@@ -184,7 +184,7 @@ pub(crate) struct AccusationRow {
     #[serde(flatten)]
     #[schema(value_type = EvidenceSchema)]
     pub(crate) evidence: Evidence,
-    /// Whether the accusation is valid in the agent's view (R1).
+    /// Whether the accusation is valid in the agent's view (R2).
     pub(crate) valid: bool,
     pub(crate) valid_for_ms: Option<u64>,
 }

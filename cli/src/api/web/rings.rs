@@ -34,7 +34,7 @@ struct Point {
     id: String,
     name: Option<String>,
     state: &'static str,
-    /// Whether the member accepts accusations on this ring (R3).
+    /// Whether the member accepts accusations on this ring (R4).
     enabled: bool,
 }
 

@@ -359,7 +359,7 @@ async fn foreign_token(token: Option<PlatformToken>, me: MemberId) {
     }
 }
 
-/// Feeds the API's event log until the CA revokes (R14) or replaces this member, or its event loop exits.
+/// Feeds the API's event log until the CA revokes (R18) or replaces this member, or its event loop exits.
 async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopReason {
     while let Some(event) = events.next().await {
         log.push(EventRow::from(&event).stamped());

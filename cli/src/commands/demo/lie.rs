@@ -139,7 +139,7 @@ mod tests {
         let [victim] = network.pick();
         let lie = Lie::forge(&victim, &network).await?;
 
-        // R3: a member still reacts to an accusation against its previous note.
+        // R4: a member still reacts to an accusation against its previous note.
         for value in ["first", "second"] {
             let epoch = victim.client.query(|node| node.view().epoch()).await?;
             victim.client.set_tag("note", value).await?;

@@ -108,7 +108,7 @@ impl Harness {
 }
 
 #[test]
-fn r12_silent_address_delays_the_next_only_briefly() {
+fn r24_silent_address_delays_the_next_only_briefly() {
     let mut harness = Harness::new(&[1, 2, 3]);
     harness.answer(3);
     harness.run(7_000, Harness::demand);
@@ -122,7 +122,7 @@ fn r12_silent_address_delays_the_next_only_briefly() {
 }
 
 #[test]
-fn r12_demand_starts_one_round_per_second_and_learns_the_reason() {
+fn r24_demand_starts_one_round_per_second_and_learns_the_reason() {
     let mut harness = Harness::new(&[1, 2]);
     harness.failure = Some(LinkError::Refused);
     harness.run(1_500, Harness::demand);
@@ -132,7 +132,7 @@ fn r12_demand_starts_one_round_per_second_and_learns_the_reason() {
 }
 
 #[test]
-fn r12_demand_outlasts_an_older_round() {
+fn r24_demand_outlasts_an_older_round() {
     let mut harness = Harness::new(&[1]);
     harness.maintain();
     harness.run(7_990, |_| {});
@@ -144,7 +144,7 @@ fn r12_demand_outlasts_an_older_round() {
 }
 
 #[test]
-fn r12_move_replaces_the_round_without_failing_its_callers() {
+fn r24_move_replaces_the_round_without_failing_its_callers() {
     let mut harness = Harness::new(&[1]);
     harness.demand();
     harness.run(300, |_| {});
@@ -157,7 +157,7 @@ fn r12_move_replaces_the_round_without_failing_its_callers() {
 }
 
 #[test]
-fn r12_no_demand_answer_or_note_ends_a_penalty() {
+fn r24_no_demand_answer_or_note_ends_a_penalty() {
     let mut harness = Harness::new(&[1]);
     for _ in 0..2 {
         let dials = harness.dials.len();
@@ -178,7 +178,7 @@ fn r12_no_demand_answer_or_note_ends_a_penalty() {
 }
 
 #[test]
-fn r12_note_flood_causes_probes_but_no_dials() {
+fn r24_note_flood_causes_probes_but_no_dials() {
     let mut harness = Harness::new(&[1]);
     harness.failure = Some(LinkError::Authentication);
     harness.run(60_000, |harness| {
@@ -192,7 +192,7 @@ fn r12_note_flood_causes_probes_but_no_dials() {
 }
 
 #[test]
-fn r12_answer_ends_the_backoff() {
+fn r24_answer_ends_the_backoff() {
     let mut harness = Harness::new(&[1]);
     harness.failure = Some(LinkError::TimedOut);
     for blocked in 1..=2 {
@@ -206,7 +206,7 @@ fn r12_answer_ends_the_backoff() {
 }
 
 #[test]
-fn r12_redials_are_rate_limited_when_peer_closes_links() {
+fn r24_redials_are_rate_limited_when_peer_closes_links() {
     let mut harness = Harness::new(&[1]);
     harness.run(60_000, |harness| {
         harness.maintain();
@@ -218,14 +218,14 @@ fn r12_redials_are_rate_limited_when_peer_closes_links() {
 }
 
 #[test]
-fn r12_member_without_an_address_fails_at_once() {
+fn r24_member_without_an_address_fails_at_once() {
     let mut harness = Harness::new(&[]);
     harness.demand();
     assert_eq!(harness.failures(), vec![(0, LinkError::NoAddress)]);
 }
 
 #[test]
-fn r12_member_that_keeps_moving_cannot_keep_a_demand_open() {
+fn r24_member_that_keeps_moving_cannot_keep_a_demand_open() {
     let mut harness = Harness::new(&[1, 2]);
     harness.demand();
     harness.run(60_000, |harness| {
@@ -240,7 +240,7 @@ fn r12_member_that_keeps_moving_cannot_keep_a_demand_open() {
 }
 
 #[test]
-fn r12_proven_address_stays_first_however_old_the_answer_is() {
+fn r24_proven_address_stays_first_however_old_the_answer_is() {
     let mut harness = Harness::new(&[1, 2]);
     harness.answer(2);
     harness.ms = 3_600_000;

@@ -1,15 +1,15 @@
-//! Accusation ages and timeouts (R4).
+//! Accusation ages and timeouts (R5).
 //!
 //! An accusation's *age* starts when it becomes valid, and restarts whenever one of its
 //! dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout,
 //! [`Accusations::on_timeout`] makes the member skippable. Time before the join is not
-//! counted, and a slow member waits longer (R34).
+//! counted, and a slow member waits longer (R25).
 
 use super::{Accusations, Context, Slot, Suspicion, skips::skipped_by};
 use crate::{Mono, membership::Ix, params::Params};
 use alloc::vec::Vec;
 
-/// Returns the earliest time at which an accusation may start to age. Rate limits (R12)
+/// Returns the earliest time at which an accusation may start to age. Rate limits (R24)
 /// can delay the records that follow a recent note:
 /// * After a note from the accused, its next note is delayed by Δ/2, and accusations against it
 ///   are announced rather than pushed.
@@ -65,7 +65,7 @@ impl Accusations {
         }
         let (at, ix) = self.timers.first()?;
 
-        // The stored timers do not include the slowdown (R34).
+        // The stored timers do not include the slowdown (R25).
         let extension = params.stretch(params.rebuttal_timeout) - params.rebuttal_timeout;
         Some((*at + extension, *ix))
     }
@@ -77,7 +77,7 @@ impl Accusations {
             return;
         }
 
-        mark!(R4Down);
+        mark!(R5Down);
         self.rank += 1;
         self.set_rank(ix, Some(self.rank), ctx);
         self.judge_pending(ctx);

@@ -1,4 +1,4 @@
-//! Handling of accusations while the local member is joining (R16).
+//! Handling of accusations while the local member is joining (R9).
 //!
 //! Most accusations that a newcomer receives skip members that are skippable in other views but not
 //! yet in its own. Waiting for one rebuttal timeout per layer could take hours. The newcomer parks
@@ -19,7 +19,7 @@ impl Accusations {
     }
 
     /// Completes the join. The accused members that have stayed `silent` become skippable, if an
-    /// accusation supports that (R2). The parked accusations against the others, which a contact
+    /// accusation supports that (R3). The parked accusations against the others, which a contact
     /// may have fabricated, are dropped.
     pub(in crate::membership) fn end_joining(
         &mut self,
@@ -40,7 +40,7 @@ impl Accusations {
             }
 
             if is_silent && !suspicion.is_timed_out() {
-                mark!(R16Silent);
+                mark!(R9Silent);
                 suspicion.rank = Some(UNSUPPORTED);
                 suspicion.pushed_valid = true;
                 self.timed_out.insert(ix, ctx.now);

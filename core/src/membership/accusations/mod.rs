@@ -1,4 +1,4 @@
-//! The stored accusations, and which members they make skippable (R1, R2, R4).
+//! The stored accusations, and which members they make skippable (R2, R3, R5).
 //!
 //! [`skips`] decides whether an accusation is valid, [`ages`] when a valid one makes its accused
 //! skippable, and [`support`] whether that member stays skippable. In debug builds, [`oracle`]
@@ -80,11 +80,11 @@ pub(super) struct Accusations {
     timers: BTreeSet<(Mono, Ix)>,
     /// Members whose accusations must be re-evaluated.
     unjudged: BTreeSet<Ix>,
-    /// Highest rank assigned so far (R2, see [`support`]).
+    /// Highest rank assigned so far (R3, see [`support`]).
     rank: u64,
-    /// Skippable members that may have lost their support (R2).
+    /// Skippable members that may have lost their support (R3).
     unsupported: BTreeSet<Ix>,
-    /// Time since which ages have been paused (R4).
+    /// Time since which ages have been paused (R5).
     paused_since: Option<Mono>,
     /// Whether the local member is joining, in which case every accusation is stored (see
     /// [`joining`]).
@@ -125,7 +125,7 @@ impl Accusations {
 
     // ---- new accusations ----
 
-    /// Checks an accusation against R1 and R2, without verifying its signature.
+    /// Checks an accusation against R2 and R3, without verifying its signature.
     pub(super) fn check(&self, accusation: &Accusation, records: &Records) -> AccusationCheck {
         let Some(accused) = records.roster().ix(&accusation.accused) else {
             return AccusationCheck::NotAccusable;
@@ -133,15 +133,15 @@ impl Accusations {
 
         let note = &records.peer(accused).note;
         if accusation.epoch < note.epoch() {
-            mark!(R1Stale);
+            mark!(R2Stale);
             return AccusationCheck::Stale;
         }
         if accusation.epoch > note.epoch() {
-            mark!(R1Future);
+            mark!(R2Future);
             return AccusationCheck::Future;
         }
         if !skips::is_ring_enabled(accused, accusation.ring, records) {
-            mark!(R1Disabled);
+            mark!(R2Disabled);
             return AccusationCheck::RingDisabled;
         }
         if note.leaving() {
@@ -149,7 +149,7 @@ impl Accusations {
         }
 
         let Some(accuser) = records.roster().ix(&accusation.accuser) else {
-            mark!(R1UnknownAccuser);
+            mark!(R2UnknownAccuser);
             return AccusationCheck::UnknownAccuser;
         };
 
@@ -163,7 +163,7 @@ impl Accusations {
         if self.is_joining || self.may_become_valid(accusation.ring, accuser, accused, records) {
             AccusationCheck::Fresh
         } else {
-            mark!(R1Blocked);
+            mark!(R2Blocked);
             AccusationCheck::Blocked
         }
     }
@@ -187,9 +187,9 @@ impl Accusations {
 
         match suspicion.slots.get_mut(at).filter(|stored| stored.ring == ring) {
             Some(stored) => {
-                // The closer accuser wins (R2). The age restarts, because the accused has not seen
-                // this accusation yet (R4).
-                mark!(R2Closer);
+                // The closer accuser wins (R3). The age restarts, because the accused has not seen
+                // this accusation yet (R5).
+                mark!(R3Closer);
                 slot.valid = stored.valid;
                 *stored = slot;
             }
@@ -215,7 +215,7 @@ impl Accusations {
 
     /// Handles the first of the two steps that apply a new note. In this step, the records show the
     /// note's owner as present even if it is leaving. That invalidates every accusation that skips
-    /// the owner, so their ages restart (R4).
+    /// the owner, so their ages restart (R5).
     ///
     /// Returns the accusations against the owner, which are no longer stored.
     pub(super) fn on_present(
@@ -249,7 +249,7 @@ impl Accusations {
     }
 
     /// Drops the accusations against and by a member that is about to be removed from the records
-    /// (R1). Call [`Accusations::judge_pending`] once it has been.
+    /// (R2). Call [`Accusations::judge_pending`] once it has been.
     pub(super) fn on_removing(&mut self, ix: Ix, ctx: &mut Context<'_>) {
         self.drop_suspicion(ix);
         self.timed_out.remove(&ix);
@@ -412,10 +412,10 @@ impl Accusations {
             ctx.tree.invalidate(accused);
         }
         if !slot.valid && !is_valid {
-            mark!(R2Parked);
+            mark!(R3Parked);
         }
         if slot.valid && !is_valid {
-            // The monitors may have to ping the accused again (R5), or replace the accusation (R6).
+            // The monitors may have to ping the accused again (R1), or replace the accusation (R6).
             ctx.changes.mark_changed(accused);
         }
 
@@ -428,7 +428,7 @@ impl Accusations {
     }
 }
 
-/// Returns the reason why `new` does not replace `stored`, or `None` if it does (R2). The
+/// Returns the reason why `new` does not replace `stored`, or `None` if it does (R3). The
 /// closest accuser wins; between two accusations by the same accuser, the lower hash wins.
 fn reason_to_discard(
     new: &Accusation,
@@ -461,9 +461,9 @@ fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
     let needs_push = |slot: &&mut Slot| slot.valid && (!slot.is_pushed || is_timed_out);
     let Some(slot) = suspicion.slots.iter_mut().find(needs_push) else { return };
 
-    mark!(R1Valid);
+    mark!(R2Valid);
     if cfg!(ifrit_bug) && skips::between(&slot.accusation, ctx.records).next().is_some() {
-        mark!(R1OverOut);
+        mark!(R2OverOut);
     }
 
     slot.is_pushed = true;

@@ -41,16 +41,16 @@ impl Accusations {
                     slot.accusation.epoch, epoch,
                     "accusations for other epochs must be dropped"
                 );
-                assert_eq!(slot.valid, self.recompute_validity(*ix, slot, records), "R1");
+                assert_eq!(slot.valid, self.recompute_validity(*ix, slot, records), "R2");
                 assert_eq!(
                     slot.since.is_some(),
                     slot.valid,
-                    "R4: exactly the valid accusations age"
+                    "R5: exactly the valid accusations age"
                 );
             }
 
             let timer = timer_of(suspicion, ctx.params);
-            assert_eq!(suspicion.timer, timer, "R4: the timer is a function of the accusations");
+            assert_eq!(suspicion.timer, timer, "R5: the timer is a function of the accusations");
         }
 
         let is_suspect = |ix: &Ix| self.is_suspected(*ix) && !self.is_skippable(*ix, records);
@@ -65,10 +65,10 @@ impl Accusations {
         let timers = self.suspicions.values().filter(|suspicion| suspicion.timer.is_some());
         assert_eq!(self.timers.len(), timers.count(), "`timers` is out of date");
 
-        assert!(self.timed_out().eq(self.least_fixpoint(records)), "R2: no circular support");
+        assert!(self.timed_out().eq(self.least_fixpoint(records)), "R3: no circular support");
     }
 
-    /// Decides R1 by comparing the position of every member, without walking the ring.
+    /// Decides R2 by comparing the position of every member, without walking the ring.
     fn recompute_validity(&self, accused: Ix, slot: &Slot, records: &Records) -> bool {
         let note = &records.peer(accused).note;
         let accuser = &slot.accusation.accuser;
@@ -85,7 +85,7 @@ impl Accusations {
                 .all(|(id, ix)| !is_between(id) || self.is_skippable(ix, records))
     }
 
-    /// Computes the least fixpoint of R2: the smallest set containing every skippable member with a
+    /// Computes the least fixpoint of R3: the smallest set containing every skippable member with a
     /// valid accusation that skips only members that are in the set or have left.
     fn least_fixpoint(&self, records: &Records) -> BTreeSet<Ix> {
         let mut least = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! The skip rules: decisions that depend on the members between an accuser and its accused (R1).
+//! The skip rules: decisions that depend on the members between an accuser and its accused (R2).
 //!
 //! An accusation *skips* those members. A member is *skippable* if it has left, or an accusation
 //! against it has timed out. That follows from the records alone, whether or not the member is

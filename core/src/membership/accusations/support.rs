@@ -1,6 +1,6 @@
-//! Determines which skippable members stay skippable (R2).
+//! Determines which skippable members stay skippable (R3).
 //!
-//! R2 requires the least fixpoint: a member is skippable only for reasons that can be derived from
+//! R3 requires the least fixpoint: a member is skippable only for reasons that can be derived from
 //! a state in which no member is skippable. This module maintains the fixpoint incrementally. Each
 //! skippable member has a *rank*, its position in the derivation order. Its *support* is a valid
 //! accusation that skips only members of lower rank, so two members cannot keep each other
@@ -30,7 +30,7 @@ impl Accusations {
     /// Recomputes the least fixpoint for the members that may have lost their support. Those outside
     /// it are no longer skippable.
     pub(super) fn recompute_support(&mut self, ctx: &mut Context<'_>) {
-        mark!(R2Refound);
+        mark!(R3Refound);
         let mut unsupported = self.withdraw_support(ctx.records);
 
         loop {
@@ -52,7 +52,7 @@ impl Accusations {
         }
 
         for ix in unsupported {
-            mark!(R2Unsupported);
+            mark!(R3Unsupported);
             self.set_rank(ix, None, ctx);
         }
     }

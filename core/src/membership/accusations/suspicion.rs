@@ -8,7 +8,7 @@ use alloc::{sync::Arc, vec::Vec};
 pub(crate) struct Suspicion {
     /// At most one slot per ring, ordered by ring.
     pub(crate) slots: Vec<Slot>,
-    /// Position in the derivation order if the member is skippable, or `None` otherwise (R2, see
+    /// Position in the derivation order if the member is skippable, or `None` otherwise (R3, see
     /// [`support`](super::support)).
     pub(super) rank: Option<u64>,
     /// Time at which the member becomes skippable.
@@ -17,21 +17,21 @@ pub(crate) struct Suspicion {
     pub(super) pushed_valid: bool,
 }
 
-/// The accusation from the closest accuser against one member on one ring (R2).
+/// The accusation from the closest accuser against one member on one ring (R3).
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
     /// The accusation's ring, duplicated here because it is the lookup key.
     pub(crate) ring: u8,
     pub(super) accuser: Ix,
     pub(crate) accusation: Arc<Accusation>,
-    /// Whether the accusation is valid under R1. If not, it is *parked*: kept because it may become
+    /// Whether the accusation is valid under R2. If not, it is *parked*: kept because it may become
     /// valid.
     pub(crate) valid: bool,
     /// Whether `valid` must be recomputed.
     pub(super) unjudged: bool,
     /// Whether the accusation has been pushed while it was valid (R7).
     pub(super) is_pushed: bool,
-    /// Time from which the age is measured (R4), or `None` while the accusation is not valid.
+    /// Time from which the age is measured (R5), or `None` while the accusation is not valid.
     pub(crate) since: Option<Mono>,
 }
 
@@ -63,7 +63,7 @@ impl Suspicion {
         self.slots.iter_mut().find(|slot| slot.ring == ring)
     }
 
-    /// Returns the oldest ageing accusation (R4).
+    /// Returns the oldest ageing accusation (R5).
     pub(crate) fn oldest(&self) -> Option<&Slot> {
         self.slots.iter().filter(|slot| slot.since.is_some()).min_by_key(|slot| slot.since)
     }

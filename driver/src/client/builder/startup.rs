@@ -490,7 +490,7 @@ impl StateSource {
         // process repeatedly.
         identity.check_dates(now)?;
 
-        // The initial epoch reservation must be on disk before the member sends anything (R15).
+        // The initial epoch reservation must be on disk before the member sends anything (R19).
         // Later saves run in the background.
         if let Some(store) = &mut store {
             store.reserve(clock.now().wall)?;

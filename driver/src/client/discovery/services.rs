@@ -196,7 +196,7 @@ struct Claims {
 struct Peer {
     id: MemberId,
     presence: Presence,
-    /// Whether it is live, but its latest values are overdue (R33).
+    /// Whether it is live, but its latest values are overdue (R31).
     is_overdue: bool,
     /// If its records are from its previous run, the time at which they expire.
     restarting_until: Option<Mono>,
@@ -270,7 +270,7 @@ fn read_member(view: &View<'_>, id: MemberId, now: Mono) -> (Peer, Option<Record
         return (unknown, None);
     };
 
-    // After a restart, the previous run's values stand in for a limited time (R24).
+    // After a restart, the previous run's values stand in for a limited time (R33).
     let carried_over = view.carried_over_values(&id).filter(|(until, _)| now < *until);
     let (restarting_until, previous_values) = carried_over.unzip();
     let values = view.values(&id).chain(previous_values.into_iter().flatten());

@@ -123,7 +123,7 @@ fn certificate_with_modified_fields_is_rejected() {
 /// Anyone can sign with the root's key in an open network, so its revocation lists cannot be
 /// trusted.
 #[test]
-fn r14_open_network_rejects_revocations() {
+fn r18_open_network_rejects_revocations() {
     use ifrit_core::{
         Command, Config, Input, Mono, Now, PersistedState, Protocol, Refused, RngSeed, Seeds,
         records::{RevocationEntry, RevocationFields},

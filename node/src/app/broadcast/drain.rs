@@ -67,7 +67,7 @@ impl Published {
 pub(crate) struct Quorum {
     /// The connected ring neighbours.
     pub(crate) neighbours: Vec<MemberId>,
-    /// Number of neighbours of which at least one is assumed to be correct (R16).
+    /// Number of neighbours of which at least one is assumed to be correct (R9).
     pub(crate) contacts: usize,
     /// Number of other members that may be running.
     pub(crate) peers: usize,

@@ -18,7 +18,7 @@
 //! A request covers a range, so throughput does not depend on the round-trip time. If a relay falls
 //! Δ/8 behind the author's rate limit, the request is sent to another relay. A relay that sends
 //! invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified
-//! broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed.
+//! broadcasts count (R22). Broadcasts that are no longer stored anywhere are reported as missed.
 //! This happens when later broadcasts of the run have arrived and the gap is not filled within Δ,
 //! or within 4Δ if a trusted neighbour still offers the missing ones. A restarted member waits up
 //! to 10Δ for its links, because neighbours that have restarted too store nothing older. If an
@@ -626,7 +626,7 @@ impl BroadcastState {
         }
 
         // The author may have left the view since the request, which is not the relay's fault
-        // (R10).
+        // (R22).
         if !validator.knows(&run_id.author) || !has_capacity {
             return;
         }

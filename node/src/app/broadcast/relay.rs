@@ -161,7 +161,7 @@ impl Relay {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
 
-        // The epoch of the next note identifies the run: no earlier or later run uses it (R15).
+        // The epoch of the next note identifies the run: no earlier or later run uses it (R19).
         let run = io.view.epoch().saturating_add(1);
         let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);

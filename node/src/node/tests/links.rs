@@ -1,4 +1,4 @@
-//! Messages, requests and streams get their links from the core, and so behave alike (R12).
+//! Messages, requests and streams get their links from the core, and so behave alike (R24).
 
 use super::*;
 use crate::{StreamError, StreamEvent, Target, limits::IDLE_TIMEOUT};

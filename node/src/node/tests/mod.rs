@@ -418,7 +418,7 @@ fn seeds_can_be_replaced() {
     world.until(|world| world.all_live(2));
 }
 
-/// R11: the work per turn is bounded, so pings are handled promptly however much traffic is queued.
+/// R23: the work per turn is bounded, so pings are handled promptly however much traffic is queued.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn flood_on_any_lane_does_not_lengthen_turn() {

@@ -1,4 +1,4 @@
-//! Attacks on relays (R37), over real links.
+//! Attacks on relays (R17), over real links.
 
 use super::*;
 use ifrit_core::internals::{ExternalProbe, PING_LIMIT};
@@ -35,7 +35,7 @@ fn datagrams_at_target(world: &World) -> u64 {
 }
 
 #[test]
-fn r37_request_to_a_broadcast_address_is_not_relayed() {
+fn r17_request_to_a_broadcast_address_is_not_relayed() {
     let mut world = settled(3);
 
     let mut relayed = |first_nonce: u16, local: IpAddr| {
@@ -53,7 +53,7 @@ fn r37_request_to_a_broadcast_address_is_not_relayed() {
 }
 
 #[test]
-fn r37_limit_on_pings_does_not_narrow_the_shares_of_observers() {
+fn r17_limit_on_pings_does_not_narrow_the_shares_of_observers() {
     let mut world = settled(6);
     let before = datagrams_at_target(&world);
 

@@ -1,4 +1,4 @@
-//! R14: root rotation on running nodes, including the TLS layer.
+//! R18: root rotation on running nodes, including the TLS layer.
 
 use super::*;
 use crate::pki::identity::generate_key;
@@ -48,7 +48,7 @@ fn has_renewed(world: &World, n: u8, next: &Authority) -> bool {
 }
 
 #[test]
-fn r14_members_adopt_new_root_renew_and_reconnect() {
+fn r18_members_adopt_new_root_renew_and_reconnect() {
     let mut world = World::joined(3);
     let next = next_authority(&world);
 
@@ -75,7 +75,7 @@ fn r14_members_adopt_new_root_renew_and_reconnect() {
 }
 
 #[test]
-fn r14_returning_member_learns_new_root_from_peers() {
+fn r18_returning_member_learns_new_root_from_peers() {
     let mut world = World::joined(3);
     let next = next_authority(&world);
 
@@ -99,7 +99,7 @@ fn r14_returning_member_learns_new_root_from_peers() {
 }
 
 #[test]
-fn r14_newcomer_with_new_root_joins_via_outdated_members() {
+fn r18_newcomer_with_new_root_joins_via_outdated_members() {
     let mut world = World::joined(2);
     let next = next_authority(&world);
     world.start_as(identity(&next, 3), 3, &[1]);
@@ -107,7 +107,7 @@ fn r14_newcomer_with_new_root_joins_via_outdated_members() {
 }
 
 #[test]
-fn r14_root_not_signed_by_former_root_is_rejected() {
+fn r18_root_not_signed_by_former_root_is_rejected() {
     let mut world = World::joined(2);
 
     // The attacker's root has the same network id and differs only in its key.
@@ -134,7 +134,7 @@ fn r14_root_not_signed_by_former_root_is_rejected() {
 }
 
 #[test]
-fn r14_revocations_persist_when_root_arrives_before_list() {
+fn r18_revocations_persist_when_root_arrives_before_list() {
     let mut world = World::joined(2);
     let root = world.authority.root();
     let entry = RevocationEntry { id: id(9), until: START + HOUR * 9 };
@@ -159,7 +159,7 @@ fn r14_revocations_persist_when_root_arrives_before_list() {
 }
 
 #[test]
-fn r14_certificate_starting_after_root_expiry_is_rejected() {
+fn r18_certificate_starting_after_root_expiry_is_rejected() {
     let mut world = World::joined(1);
 
     // Shortly before the former root expires, a holder of its key issues a certificate that starts
@@ -186,7 +186,7 @@ fn r14_certificate_starting_after_root_expiry_is_rejected() {
 }
 
 #[test]
-fn r14_new_root_is_persisted_before_new_certificate() {
+fn r18_new_root_is_persisted_before_new_certificate() {
     let mut world = World::joined(1);
     let next = next_authority(&world);
     let now = world.at();

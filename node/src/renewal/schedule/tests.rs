@@ -112,7 +112,7 @@ fn spread(times: &[Duration]) -> Duration {
 }
 
 #[test]
-fn r14_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
+fn r18_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
     let due: Vec<_> =
         (0..20).map(|seed| schedule(DAY, seed).renewal(ISSUED).since(ISSUED)).collect();
     assert!(due.iter().all(|due| (DAY / 2..=DAY * 2 / 3).contains(due)), "{due:?}");
@@ -120,14 +120,14 @@ fn r14_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
 }
 
 #[test]
-fn r14_failed_renewal_is_retried_within_30_s_however_long_the_fault_lasts() {
+fn r18_failed_renewal_is_retried_within_30_s_however_long_the_fault_lasts() {
     let attempts = failed_renewals(schedule(DAY, 1), Duration::ZERO, DAY * 2);
     let mut waits = attempts.windows(2).map(|pair| pair[1] - pair[0]);
     assert!(waits.all(|wait| (FAILED_INTERVAL / 2..Duration::from_secs(30)).contains(&wait)));
 }
 
 #[test]
-fn r14_failed_renewals_of_a_large_cluster_reach_the_ca_ten_times_per_second() {
+fn r18_failed_renewals_of_a_large_cluster_reach_the_ca_ten_times_per_second() {
     let mut schedule = schedule(DAY, 1);
     let (now, kind) = next_request(&mut schedule, DAY, settled(10_000));
     assert_eq!(kind, CaRequestKind::Renew);
@@ -138,7 +138,7 @@ fn r14_failed_renewals_of_a_large_cluster_reach_the_ca_ten_times_per_second() {
 }
 
 #[test]
-fn r14_certificate_is_renewed_at_once_after_a_second_rotation() {
+fn r18_certificate_is_renewed_at_once_after_a_second_rotation() {
     let ca = authority();
     let identity = identity(&ca, DAY * 90);
     let first = successor(&ca, ROTATED, DAY * 30);
@@ -153,12 +153,12 @@ fn r14_certificate_is_renewed_at_once_after_a_second_rotation() {
 }
 
 #[test]
-fn r14_certificate_is_renewed_at_once_after_a_rotation_that_is_dated_in_the_future() {
+fn r18_certificate_is_renewed_at_once_after_a_rotation_that_is_dated_in_the_future() {
     assert!(rotated(DAY * 30, 1).needs_renewal(ISSUED + DAY));
 }
 
 #[test]
-fn r14_retries_are_steady_after_a_rotation_that_is_dated_past_the_certificate() {
+fn r18_retries_are_steady_after_a_rotation_that_is_dated_past_the_certificate() {
     let ca = authority();
     let identity = identity(&ca, DAY);
     let der = identity.certificate.der().to_vec();
@@ -171,7 +171,7 @@ fn r14_retries_are_steady_after_a_rotation_that_is_dated_past_the_certificate() 
 }
 
 #[test]
-fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
+fn r18_renewals_are_spread_over_the_first_half_of_a_rotation() {
     let overlap = DAY * 7;
     let due: Vec<_> = (0..20)
         .map(|seed| rotated(overlap, seed).renewal(ISSUED + ROTATED).since(ISSUED + ROTATED))
@@ -182,7 +182,7 @@ fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
 }
 
 #[test]
-fn r14_retries_are_frequent_during_a_short_rotation_and_steady_afterwards() {
+fn r18_retries_are_frequent_during_a_short_rotation_and_steady_afterwards() {
     let overlap = Duration::from_secs(60);
     let attempts = failed_renewals(rotated(overlap, 1), ROTATED, ROTATED + overlap + HOUR);
 
@@ -192,7 +192,7 @@ fn r14_retries_are_frequent_during_a_short_rotation_and_steady_afterwards() {
 }
 
 #[test]
-fn r14_only_a_newer_certificate_is_installed() {
+fn r18_only_a_newer_certificate_is_installed() {
     let mut schedule = schedule(HOUR, 1);
     let same = schedule.identity.certificate.clone();
     let mut later = identity(&authority(), DAY).certificate;
@@ -310,7 +310,7 @@ fn member_without_contacts_checks_in_soon_and_then_backs_off() {
 }
 
 #[test]
-fn r14_renewal_is_repeated_until_the_new_roles_supersede_the_old_ones() {
+fn r18_renewal_is_repeated_until_the_new_roles_supersede_the_old_ones() {
     let ca = authority();
     let identity = identity(&ca, DAY * 90);
     let (key, id) = (identity.signer.public_key(), identity.id());

@@ -1,8 +1,8 @@
 //! Replays all previously received accusations.
 //!
 //! *Goal*: accuse a member again long after its rebuttal, using a correct member's signature.
-//! *Defence*: an accusation applies to a single epoch, and the rebuttal has a higher epoch (R1).
-//! Each frame is charged to its sender (R11).
+//! *Defence*: an accusation applies to a single epoch, and the rebuttal has a higher epoch (R2).
+//! Each frame is charged to its sender (R23).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, record_log::RecordLog},

@@ -2,7 +2,7 @@
 //! answer to everybody, also with the nonces of the probes that it has received itself.
 //!
 //! *Goal*: pass the tests of a crashed member on its behalf. *Defence*: the signature covers a nonce
-//! that the observer chose for one probe to that member (R27).
+//! that the observer chose for one probe to that member (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: none; this models faulty hardware. It must neither corrupt other members' views nor
 //! cause them to blame a third member. *Defence*: signatures, strict decoding, and closing the link
-//! to the sender (R10).
+//! to the sender (R22).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: delay the genuine rebuttal past the timeout by exhausting the victim's rate limit or
 //! displacing its next note. *Defence*: only notes with a valid signature count against the rate
-//! limit, and pending notes are stored per link (R12). An invalid signature closes the link.
+//! limit, and pending notes are stored per link (R24). An invalid signature closes the link.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

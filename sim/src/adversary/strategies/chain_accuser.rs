@@ -1,7 +1,7 @@
 //! Accuses every member on every ring, starting with its own successor.
 //!
 //! *Goal*: become the closest predecessor of every member, which would work if accused members were
-//! skipped on the rings. *Defence*: only members that are not live are skipped (R1). An invalid
+//! skipped on the rings. *Defence*: only members that are not live are skipped (R2). An invalid
 //! accusation costs no signature check.
 
 use crate::{

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: make a note outlive its lease and its owner, or stop a member that trusts its
 //! neighbours' clocks from renewing its note. *Defence*: a lease never outlasts the certificate,
-//! and members never adjust their clocks based on a peer's report (R9).
+//! and members never adjust their clocks based on a peer's report (R20).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -3,7 +3,7 @@
 //!
 //! *Goal*: make every ping trigger a full sync, crowding out productive syncs. *Defence*: a sync
 //! that yields no updates is charged to the peer. After three such syncs, further syncs back off
-//! from 1 s to 60 s, and each has a deadline (R13).
+//! from 1 s to 60 s, and each has a deadline (R8).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,9 +2,9 @@
 //! about it or addressed to it.
 //!
 //! *Goal*: remove the victim from every view, or leave only Byzantine members in the victim's view.
-//! *Defence*: with at most t colluders, the victim rebuts and disables their rings (R3), and its
-//! other neighbours forward its notes (R7, R13). With t+1 colluders around one victim there is no
-//! guarantee (R17): the victim has to keep rebutting.
+//! *Defence*: with at most t colluders, the victim rebuts and disables their rings (R4), and its
+//! other neighbours forward its notes (R7, R8). With t+1 colluders around one victim there is no
+//! guarantee (R36): the victim has to keep rebutting.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -68,7 +68,7 @@ impl Interceptor for Eclipse {
             ctx.send_records_to_others(&[accusations]);
         }
 
-        // Claim that the victim is skippable at this epoch, which makes it sign a note (R3).
+        // Claim that the victim is skippable at this epoch, which makes it sign a note (R4).
         let epoch = ctx.sees(&victim).map_or(0, |seen| seen.epoch);
         ctx.send_frame(victim, Lane::Urgent, hello(epoch));
     }

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: make every member verify and forward each note, since all are new and valid, and change
 //! the ring neighbours each time. *Defence*: only one note per member is forwarded every Δ/2,
-//! namely the pending note with the highest epoch (R12).
+//! namely the pending note with the highest epoch (R24).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

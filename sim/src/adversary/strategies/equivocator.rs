@@ -2,7 +2,7 @@
 //!
 //! *Goal*: make views diverge permanently. *Defence*: of two notes with the same epoch, the one
 //! with the lower hash wins in every view. All accusations are then re-evaluated, and the rate
-//! limit bounds how often that happens (R12).
+//! limit bounds how often that happens (R24).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -3,8 +3,8 @@
 //!
 //! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the
 //! accuser's ring. It may disable t rings, and the probability that it has more than t Byzantine
-//! predecessors is only ε (R3). An accusation is only valid if it comes from the closest
-//! predecessor (R1).
+//! predecessors is only ε (R4). An accusation is only valid if it comes from the closest
+//! predecessor (R2).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: make correct members spend their bandwidth on checks, or use up a budget that the alarm about a
 //! real crash needs. *Defence*: alarms cause one check per member and rest, and an alarm that comes too
-//! early is deferred rather than dropped (R36).
+//! early is deferred rather than dropped (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -3,7 +3,7 @@
 //!
 //! *Goal*: prevent a new member that trusts a single contact from discovering the correct members,
 //! or from joining at all. *Defence*: a new member requires several contacts that did not introduce
-//! each other, and drops any contact that provides no updates (R16).
+//! each other, and drops any contact that provides no updates (R9).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

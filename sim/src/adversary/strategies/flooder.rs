@@ -2,9 +2,9 @@
 //! records.
 //!
 //! *Goal*: keep peers so busy that they only process a rebuttal after the timeout. *Defence*: a
-//! known record costs no signature check (R10); each frame is charged to its sender, and reading is
-//! paused on a link that exceeds its work budget (R11); each member is served a limited number of
-//! bytes (R13); timers are paused during a flood (R4).
+//! known record costs no signature check (R22); each frame is charged to its sender, and reading is
+//! paused on a link that exceeds its work budget (R23); each member is served a limited number of
+//! bytes (R8); timers are paused during a flood (R5).
 
 use crate::{
     adversary::{BUNDLES_PER_FRAME, Param, Strategy, StrategyInput},

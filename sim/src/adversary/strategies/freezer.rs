@@ -2,7 +2,7 @@
 //! silent.
 //!
 //! *Goal*: keep a crashed member live for longer, by holding up the sync on each new link.
-//! *Defence*: neither the age of an accusation (R4) nor a test (R28) waits for a sync.
+//! *Defence*: neither the age of an accusation (R5) nor a test (R11) waits for a sync.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

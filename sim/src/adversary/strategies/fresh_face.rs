@@ -3,7 +3,7 @@
 //!
 //! *Goal*: make the accusation valid in every view except the victim's, where the accuser is
 //! unknown and no rebuttal is issued. *Defence*: a known member's note is never rejected because of
-//! its date (R9), and an accusation is no older than the newest note it depends on (R4).
+//! its date (R20), and an accusation is no older than the newest note it depends on (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

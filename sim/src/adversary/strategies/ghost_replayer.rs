@@ -2,7 +2,7 @@
 //!
 //! *Goal*: make new members treat crashed members as live. Enough of these ghosts would mask the
 //! real members. *Defence*: a note is valid for one lease, during which all members store and serve
-//! the latest records (R9). A new member queries several contacts (R16).
+//! the latest records (R20). A new member queries several contacts (R9).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,7 +1,7 @@
 //! Replies to pings but forwards nothing.
 //!
 //! *Goal*: stop updates from propagating. *Defence*: updates are sent to several random neighbours
-//! (R7), every ping carries a view digest that can trigger a sync (R13), and not all of the 2k ring
+//! (R7), every ping carries a view digest that can trigger a sync (R8), and not all of the 2k ring
 //! neighbours are Byzantine.
 
 use crate::{

@@ -3,7 +3,7 @@
 //!
 //! *Goal*: make a healthy member look as if it were flapping, or make the observers more tolerant of
 //! one that is. *Defence*: each observer damps a member only for tests that it has failed there
-//! (R31), and the number of probes in a test is fixed (R28).
+//! (R14), and the number of probes in a test is fixed (R11).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,7 +1,7 @@
 //! Reports to every peer that the peer is down in the attacker's view.
 //!
 //! *Goal*: exhaust every member's note renewals, so that a real partition takes minutes to heal.
-//! *Defence*: renewals are limited per peer, to a burst of two and then one every 10 minutes (R3).
+//! *Defence*: renewals are limited per peer, to a burst of two and then one every 10 minutes (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,7 +1,7 @@
 //! Sends random bytes and redials whenever a peer closes the link.
 //!
 //! *Goal*: cause a crash or unbounded work. *Defence*: frames are decoded strictly, limits are
-//! checked before any allocation, and the first invalid frame closes the link (R10). The cost of a
+//! checked before any allocation, and the first invalid frame closes the link (R22). The cost of a
 //! handshake limits further attempts.
 
 use crate::{

@@ -4,7 +4,7 @@
 //! *Goal*: be repeatedly declared down by only some members, so that their views of the rings
 //! diverge. If timers fired while the rebuttal was queued, a member would be removed despite
 //! rebutting in time. *Defence*: all queued records about a member are processed before its timer
-//! takes effect, even if that means waiting for the rate limit (R4, R12).
+//! takes effect, even if that means waiting for the rate limit (R5, R24).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

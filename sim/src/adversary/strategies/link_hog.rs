@@ -2,7 +2,7 @@
 //!
 //! *Goal*: leave no link capacity for new members and monitors. *Defence*: capacity is reserved for
 //! ring neighbours, unneeded links are evicted in favour of new ones, and each member is limited to
-//! one link (R5).
+//! one link (R1).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

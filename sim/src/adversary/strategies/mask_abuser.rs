@@ -5,7 +5,7 @@
 //! *Goal*: keep the crashed member in every view by disabling the rings of all its correct
 //! monitors. *Defence*: at most t of k rings may be disabled; disabling more is misbehaviour. One
 //! of the remaining t+1 rings has a correct monitor if at most t predecessors are Byzantine. Beyond
-//! that, alarms and audits find the crash (R35, R36).
+//! that, alarms and audits find the crash (R15, R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: keep a crashed member in every view.
 //! *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is
-//! correct (R5). If all are mute, an audit finds the crash (R35).
+//! correct (R1). If all are mute, an audit finds the crash (R15).
 
 use crate::{
     adversary::{Strategy, StrategyInput},

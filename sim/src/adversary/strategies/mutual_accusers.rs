@@ -3,8 +3,8 @@
 //!
 //! *Goal*: make views depend permanently on arrival order, which would work if the accuser's state
 //! mattered or accusations could support each other. *Defence*: the accuser's state is irrelevant,
-//! and the set of valid accusations is the least fixpoint (R2). The accused rebuts any accusation
-//! that may be valid in some view (R3).
+//! and the set of valid accusations is the least fixpoint (R3). The accused rebuts any accusation
+//! that may be valid in some view (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

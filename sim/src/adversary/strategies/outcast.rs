@@ -3,7 +3,7 @@
 //!
 //! *Goal*: remain a member, reinstate revoked members, and remove correct members with forged
 //! lists. *Defence*: a list must be signed by the root and be newer than the current list. Messages
-//! from a revoked member are ignored (R14).
+//! from a revoked member are ignored (R18).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -3,7 +3,7 @@
 //!
 //! *Goal*: stay in every view for minutes after crashing, which would work if the failed-ping
 //! threshold depended on the loss to the monitored member. *Defence*: the threshold depends on the
-//! median loss to all *other* members and never exceeds 16 failed pings (R5).
+//! median loss to all *other* members and never exceeds 16 failed pings (R1).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -4,7 +4,7 @@
 //!
 //! *Goal*: keep the newcomer from ever listing the accused members. They never learn of the parked
 //! accusations, so none of them rebuts. *Defence*: a newcomer tests every member, whatever is said
-//! about it (R30).
+//! about it (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

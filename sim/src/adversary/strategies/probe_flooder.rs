@@ -2,7 +2,7 @@
 //!
 //! *Goal*: keep the victim busy signing answers, or crowd out the probes of correct observers, so that
 //! it fails their tests. *Defence*: one signature answers a whole batch, and no probe is dropped or
-//! counted against a quota (R27).
+//! counted against a quota (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //! attackers accuse each other, so that every note starts a test at every member.
 //!
 //! *Goal*: aim the probes of the whole cluster at the victim. *Defence*: addresses that have never
-//! answered get one test per observer and ping interval, however many notes name them (R28).
+//! answered get one test per observer and ping interval, however many notes name them (R11).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -5,7 +5,7 @@
 //!
 //! *Goal*: use up the one push that each member makes per accused note (R7), so that the second
 //! accusation ages before the victim hears of it. *Defence*: the observer reports a member down only
-//! if its own probes go unanswered (R29).
+//! if its own probes go unanswered (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

@@ -3,7 +3,7 @@
 //!
 //! *Goal*: get the accused declared down, which would work if rebuttals had to pass through the
 //! attacker. *Defence*: rebuttals are pushed to several neighbours (R7); each ring neighbour is
-//! queried every Δ/2 for newer notes from accused members (R13); k rings provide 2k neighbours.
+//! queried every Δ/2 for newer notes from accused members (R8); k rings provide 2k neighbours.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: make all of the attacker's ring neighbours dial the victim indefinitely. *Defence*: a
 //! member gets one round of dials in 5 s at most, with increasing backoff, regardless of its note. A
-//! note has at most four addresses (R12).
+//! note has at most four addresses (R24).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: use up the relays, so that members that cannot reach each other report each other down, or use
 //! them to amplify a flood. *Defence*: every observer has its own share of a relay, which sends one packet
-//! for each that it receives (R37).
+//! for each that it receives (R17).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,11 +1,11 @@
 //! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's
 //! crash. The attacker pretends to have left and keeps accusing the correct members, so that the
 //! victim must rebut accusations that skip them. It never validly accuses the victim, and it signs
-//! a note every second to reset the age of all accusations that skip the attacker itself (R4).
+//! a note every second to reset the age of all accusations that skip the attacker itself (R5).
 //!
 //! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes
-//! the victim. *Defence*: only a valid accusation disables a ring (R3), and predecessors on disabled
-//! rings raise an alarm (R36).
+//! the victim. *Defence*: only a valid accusation disables a ring (R4), and predecessors on disabled
+//! rings raise an alarm (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

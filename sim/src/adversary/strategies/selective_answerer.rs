@@ -3,7 +3,7 @@
 //!
 //! *Goal*: be up in some correct views and down in others, so that they disagree on which
 //! accusations are valid and their digests never converge. *Defence*: validity depends on the records
-//! alone, and not on the outcome of a test (R1, R29).
+//! alone, and not on the outcome of a test (R2, R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

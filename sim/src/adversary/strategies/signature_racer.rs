@@ -2,7 +2,7 @@
 //!
 //! *Goal*: get the genuine rebuttal ignored and the accused declared down, which would work if a
 //! failed signature check blocklisted the body. *Defence*: a failure is cached only for that
-//! combination of body and signature, and closes the link to the sender (R10).
+//! combination of body and signature, and closes the link to the sender (R22).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,8 +1,8 @@
 //! Replays old notes, preferring those of accused members.
 //!
 //! *Goal*: revive old accusations, addresses and masks by replacing a note with an older one.
-//! *Defence*: epochs never decrease (R1, R15). An older note costs no signature check (R10), and
-//! each frame is charged to its sender (R11).
+//! *Defence*: epochs never decrease (R2, R19). An older note costs no signature check (R22), and
+//! each frame is charged to its sender (R23).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, record_log::RecordLog},

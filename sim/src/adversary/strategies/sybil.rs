@@ -1,7 +1,7 @@
 //! Introduces identities certified by a different CA that uses the same network id.
 //!
 //! *Goal*: create enough identities to surround a victim on every ring. *Defence*: a certificate
-//! must be signed by this network's root. Sending any other certificate is misbehaviour (R10) and
+//! must be signed by this network's root. Sending any other certificate is misbehaviour (R22) and
 //! closes the link.
 
 use crate::{

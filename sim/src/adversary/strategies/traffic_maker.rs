@@ -3,8 +3,8 @@
 //! all records from every peer.
 //!
 //! *Goal*: traffic amplification, where a few bytes from the attacker cause far more traffic at
-//! every other member. *Mitigation*: the victim disables the accuser's ring (R3), only one note per
-//! member is propagated every Δ/2 (R12), and all data that a peer requests is metered (R13).
+//! every other member. *Mitigation*: the victim disables the accuser's ring (R4), only one note per
+//! member is propagated every Δ/2 (R24), and all data that a peer requests is metered (R8).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -5,8 +5,8 @@
 //! victim. The colluder with the highest id keeps replaying the third note to the victim.
 //!
 //! *Goal*: keep the victim from processing the first note, since each replay consumes the owner's
-//! rate-limit token (R12). The farther attacker then sends an accusation that skips the nearer
-//! attacker, which needs no rebuttal in the victim's view (R3). *Defence*: pending notes are
+//! rate-limit token (R24). The farther attacker then sends an accusation that skips the nearer
+//! attacker, which needs no rebuttal in the victim's view (R4). *Defence*: pending notes are
 //! processed in order of precedence: by epoch, then by lowest hash.
 
 use crate::{

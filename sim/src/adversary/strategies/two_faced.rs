@@ -3,11 +3,11 @@
 //! departed to every member except the victim, and the farther attacker sends an accusation that
 //! skips the nearer attacker.
 //!
-//! *Goal*: make the accusation valid in every view in which the nearer attacker has left (R1),
-//! while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the
+//! *Goal*: make the accusation valid in every view in which the nearer attacker has left (R2),
+//! while the victim considers that attacker live and does not rebut (R4). The rate limit keeps the
 //! two sides from converging: each accepts one note per member every Δ/2, the one with the highest
-//! epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older
-//! than the newest note it depends on (R4).
+//! epoch, which always comes directly from the attacker (R24). *Defence*: an accusation is no older
+//! than the newest note it depends on (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

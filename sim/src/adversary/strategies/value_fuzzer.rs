@@ -3,7 +3,7 @@
 //! get. It also ignores half of the requests, and corrupts a few frames.
 //!
 //! *Goal*: find any sequence of frames that delays another member's values. *Defence*: requests,
-//! penalties and budgets are kept per peer (R33).
+//! penalties and budgets are kept per peer (R31).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

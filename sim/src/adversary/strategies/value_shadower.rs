@@ -4,7 +4,7 @@
 //!
 //! *Goal*: occupy a reader's requests, and make it penalise correct peers, so that it never obtains
 //! the real values. *Defence*: nothing that one peer sends cancels, delays or penalises a request
-//! to another (R33).
+//! to another (R31).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -2,7 +2,7 @@
 //!
 //! *Goal*: keep a newcomer from ever concluding that it has all values, which would work if it had
 //! to agree with every peer. *Defence*: a newcomer waits only for the sets that their owners have
-//! named, and for at most one detection bound (R33).
+//! named, and for at most one detection bound (R31).
 
 use crate::{
     adversary::{Strategy, StrategyInput},

@@ -444,7 +444,7 @@ impl Runner<'_> {
         views.clear(member, now);
         views.set(member, member, true, now);
 
-        // Without its disk, a member may start below its earlier epochs, until it hears of them (R15).
+        // Without its disk, a member may start below its earlier epochs, until it hears of them (R19).
         let fact = &mut truth.facts[member];
         let epoch = world.member(member).view().epoch();
         fact.first_epoch =
@@ -573,7 +573,7 @@ impl Runner<'_> {
         if span > self.state.params.patience {
             self.disturb(Some(paused.clone()), DisturbanceKind::Pause, Some(span));
         } else {
-            // A shorter pause is not a disturbance (R4), so these members stay eligible for other actions.
+            // A shorter pause is not a disturbance (R5), so these members stay eligible for other actions.
             paused.iter().for_each(|member| self.chooser.release(*member));
         }
         paused

@@ -64,7 +64,7 @@ pub fn generate(seed: u64) -> String {
     }
 
     if seed % 64 == 36 {
-        // Long enough for disabled rings to be enabled again (R3).
+        // Long enough for disabled rings to be enabled again (R4).
         text = text.replacen("until = \"80s\"", "until = \"700s\"", 1);
     }
 

@@ -138,7 +138,7 @@ impl Tap for NodeTap {
 }
 
 impl QuicNode {
-    /// Starts a node. Returns `None` if its persisted state shows that the CA has revoked it (R14).
+    /// Starts a node. Returns `None` if its persisted state shows that the CA has revoked it (R18).
     pub(super) fn start(
         config: NodeConfig,
         origin: Instant,

@@ -1,5 +1,5 @@
 //! The conditions that each member was in throughout a run, from which the assumptions of the
-//! guarantees are computed (R17).
+//! guarantees are computed (R36).
 
 use crate::world::net::{Impairment, PathEffect, PathFault};
 use core::time::Duration;

@@ -111,7 +111,7 @@ pub enum Removal {
     Legitimate,
     /// Both members are correct and running, but an assumption of the guarantee does not hold.
     Excused(Excuse),
-    /// The removal violates the guarantee (R17).
+    /// The removal violates the guarantee (R36).
     False,
 }
 
@@ -122,7 +122,7 @@ pub struct GroundTruth {
     pub facts: Vec<MemberFacts>,
     /// The detection bound. Views may remain wrong for this long after a disturbance ends.
     pub grace: Duration,
-    /// Time before a removal in which its test ran, allowing for a repeated volley (R28).
+    /// Time before a removal in which its test ran, allowing for a repeated volley (R11).
     test_window: Duration,
     /// The network conditions and long pauses so far.
     pub history: History,
@@ -142,7 +142,7 @@ pub struct GroundTruth {
     pub oneway: bool,
     /// Time until which messages may take longer than Δ.
     pub slow_until: Mono,
-    /// The highest slowdown (R34) so far among members with limited CPU time, or 1.
+    /// The highest slowdown (R25) so far among members with limited CPU time, or 1.
     pub slowdown: u32,
     /// What the operator of the real CA is owed.
     pub(crate) ledger: Ledger,

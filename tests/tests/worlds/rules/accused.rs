@@ -1,4 +1,4 @@
-//! R1, R3: false accusations are rebutted, and the accusers' rings are disabled.
+//! R2, R4: false accusations are rebutted, and the accusers' rings are disabled.
 
 use super::{converged, s};
 use ifrit_core::{Mono, Notification, view::State};
@@ -24,7 +24,7 @@ fn accuse_repeatedly(
 }
 
 #[test]
-fn r3_false_accusation_is_rebutted() {
+fn r4_false_accusation_is_rebutted() {
     for seed in 1..=5 {
         let mut world = converged(20, 7, seed);
         let victim = 3;
@@ -53,7 +53,7 @@ fn r3_false_accusation_is_rebutted() {
 }
 
 #[test]
-fn r3_accusation_reaches_accused_via_third_party() {
+fn r4_accusation_reaches_accused_via_third_party() {
     for seed in 1..=5 {
         let mut world = converged(20, 7, seed);
         let victim = 3;
@@ -75,7 +75,7 @@ fn r3_accusation_reaches_accused_via_third_party() {
 }
 
 #[test]
-fn r3_member_accused_on_t_rings_stays_live_and_monitored() {
+fn r4_member_accused_on_t_rings_stays_live_and_monitored() {
     let mut world = converged(20, 7, 2);
     let victim = 3;
     let attackers: Vec<_> = (0..3).map(|ring| (ring, world.along(ring, victim, -1))).collect();
@@ -94,7 +94,7 @@ fn r3_member_accused_on_t_rings_stays_live_and_monitored() {
 }
 
 #[test]
-fn r3_more_than_t_accusers_do_not_remove_member() {
+fn r4_more_than_t_accusers_do_not_remove_member() {
     let mut world = converged(20, 7, 3);
     let victim = 3;
     let attackers: Vec<_> = (0..7).map(|ring| (ring, world.along(ring, victim, -1))).collect();
@@ -106,7 +106,7 @@ fn r3_more_than_t_accusers_do_not_remove_member() {
 }
 
 #[test]
-fn r1_accusation_skipping_live_members_is_invalid() {
+fn r2_accusation_skipping_live_members_is_invalid() {
     let mut world = converged(20, 7, 4);
     let victim = 3;
     let attacker = world.along(2, victim, -3);
@@ -124,7 +124,7 @@ fn r1_accusation_skipping_live_members_is_invalid() {
 }
 
 #[test]
-fn r1_accusation_on_disabled_ring_is_ignored() {
+fn r2_accusation_on_disabled_ring_is_ignored() {
     let mut world = converged(20, 7, 5);
     let victim = 3;
     let attacker = world.along(2, victim, -1);
@@ -145,7 +145,7 @@ fn r1_accusation_on_disabled_ring_is_ignored() {
 }
 
 #[test]
-fn r3_rebuttal_propagates_under_loss() {
+fn r4_rebuttal_propagates_under_loss() {
     for seed in 1..=3 {
         let mut world = converged(20, 7, seed);
         world.net.conditions.loss_ppm = 200_000;
@@ -157,10 +157,10 @@ fn r3_rebuttal_propagates_under_loss() {
     }
 }
 
-/// R3: t attackers that continuously accuse their successors on every ring trigger only a few
+/// R4: t attackers that continuously accuse their successors on every ring trigger only a few
 /// rebuttals, and none once their rings are disabled.
 #[test]
-fn r3_rebuttals_forced_by_t_attackers_are_bounded() {
+fn r4_rebuttals_forced_by_t_attackers_are_bounded() {
     const MEMBERS: usize = 24;
     let (t, k) = (3, 7);
     let mut world = converged(MEMBERS, k, 1);

@@ -1,4 +1,4 @@
-//! Audits, alarms and relays (R35 to R37): no attacker hides a crash, and no cluster pays with a
+//! Audits, alarms and relays (R15 to R17): no attacker hides a crash, and no cluster pays with a
 //! false report.
 
 use super::s;
@@ -42,7 +42,7 @@ fn notifications_about(world: &World, observer: usize, subject: usize) -> Vec<&N
 }
 
 #[test]
-fn r35_crash_is_reported_without_any_gossip_and_stays_reported() {
+fn r15_crash_is_reported_without_any_gossip_and_stays_reported() {
     for (seed, has_packets) in [(1, true), (2, true), (3, false)] {
         let mut world = World::converged(Setup { has_packets, ..Setup::new(12, seed).rings(3) });
         drop_all_frames(&mut world, 0..12);
@@ -59,7 +59,7 @@ fn r35_crash_is_reported_without_any_gossip_and_stays_reported() {
 
 /// Without gossip, only the monitor knows of its accusation. A distant member has to audit.
 #[test]
-fn r35_down_names_an_accusation_only_if_one_caused_it() {
+fn r15_down_names_an_accusation_only_if_one_caused_it() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let monitor = world.along(0, 0, -1);
     let stranger = world.along(0, 0, 6);
@@ -78,7 +78,7 @@ fn r35_down_names_an_accusation_only_if_one_caused_it() {
 
 /// An attacker releases, one by one, notes that a member signed before it crashed.
 #[test]
-fn r35_withheld_notes_only_delay_the_report() {
+fn r15_withheld_notes_only_delay_the_report() {
     let mut world = World::converged(shipped(10, 1));
     let notes: Vec<_> =
         (1..=40).map(|index| world.note(0, index * 20, |note| note.rebuttal = true)).collect();
@@ -93,7 +93,7 @@ fn r35_withheld_notes_only_delay_the_report() {
 }
 
 #[test]
-fn r35_member_that_failed_a_check_returns_without_a_note() {
+fn r15_member_that_failed_a_check_returns_without_a_note() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let observer = world.along(0, 0, 6);
     drop_all_frames(&mut world, 0..12);
@@ -109,7 +109,7 @@ fn r35_member_that_failed_a_check_returns_without_a_note() {
 }
 
 #[test]
-fn r35_checks_tolerate_pauses_and_loss() {
+fn r15_checks_tolerate_pauses_and_loss() {
     let mut world = World::converged(shipped(10, 1));
     let strategy = adversary::strategy("false-alarmer").unwrap();
     world.corrupt_all(strategy, &[9], &toml::Table::new()).unwrap();
@@ -124,7 +124,7 @@ fn r35_checks_tolerate_pauses_and_loss() {
 
 /// Only member 12 can reach both groups.
 #[test]
-fn r37_groups_stay_listed_through_a_single_bridge() {
+fn r17_groups_stay_listed_through_a_single_bridge() {
     for (seed, rings, loss_ppm) in [(1, 35, 0), (2, 35, 10_000), (3, 11, 0)] {
         let mut world = World::converged(shipped(13, seed).rings(rings));
         separate(&mut world, 0..6, 6..12);
@@ -136,7 +136,7 @@ fn r37_groups_stay_listed_through_a_single_bridge() {
 }
 
 #[test]
-fn r37_members_without_addresses_stay_listed_without_a_common_neighbour() {
+fn r17_members_without_addresses_stay_listed_without_a_common_neighbour() {
     let mut world = World::converged(Setup::new(24, 1).rings(1));
     for member in [0, world.along(0, 0, 12)] {
         world.command(member, Command::SetAddrs(Vec::new())).unwrap();
@@ -147,7 +147,7 @@ fn r37_members_without_addresses_stay_listed_without_a_common_neighbour() {
 }
 
 #[test]
-fn r37_relayed_member_is_reported_once_per_outage() {
+fn r17_relayed_member_is_reported_once_per_outage() {
     let mut world = World::converged(Setup::new(6, 1).rings(1));
     let observer = world.along(0, 0, 3);
 
@@ -163,7 +163,7 @@ fn r37_relayed_member_is_reported_once_per_outage() {
 }
 
 #[test]
-fn r37_relay_is_forgotten_long_before_the_next_audit() {
+fn r17_relay_is_forgotten_long_before_the_next_audit() {
     let mut world = World::converged(Setup::new(40, 1).rings(1));
     let observer = world.along(0, 0, 20);
     let is_relayed =
@@ -178,7 +178,7 @@ fn r37_relay_is_forgotten_long_before_the_next_audit() {
 }
 
 #[test]
-fn r37_newcomer_lists_members_that_only_relays_reach() {
+fn r17_newcomer_lists_members_that_only_relays_reach() {
     let mut world = World::converged(Setup { newcomers: 1, ..shipped(10, 1) });
     separate(&mut world, 10..11, 0..3);
     world.set_seeds(10, (3..10).collect());
@@ -188,7 +188,7 @@ fn r37_newcomer_lists_members_that_only_relays_reach() {
     assert!(world.run_until_condition(s(4), lists_all).is_some(), "{}", world.explain());
 }
 
-/// Sends `observer` an alarm about `subject`, on behalf of its successor (R36).
+/// Sends `observer` an alarm about `subject`, on behalf of its successor (R16).
 fn raise_alarm(world: &mut World, observer: usize, subject: usize) {
     let neighbour = world.along(0, observer, 1);
     let frame = alarm(&[world.id(subject)]);
@@ -210,7 +210,7 @@ fn leave_one_bridge(world: &mut World, observer: usize, bridge: usize, remote: &
 }
 
 #[test]
-fn r37_known_bridge_is_enough_among_many_members_despite_loss() {
+fn r17_known_bridge_is_enough_among_many_members_despite_loss() {
     let mut world = World::converged(shipped(100, 1).rings(1));
     let ring = world.ring(0);
     let observer = ring[0];
@@ -231,7 +231,7 @@ fn r37_known_bridge_is_enough_among_many_members_despite_loss() {
 
 /// The bridge also advertises an IPv6 address, which the observer cannot use.
 #[test]
-fn r37_relay_is_addressed_in_a_family_that_the_observer_has() {
+fn r17_relay_is_addressed_in_a_family_that_the_observer_has() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let [observer, subject, bridge] = [0, 4, 8].map(|position| world.ring(0)[position]);
 
@@ -252,7 +252,7 @@ fn r37_relay_is_addressed_in_a_family_that_the_observer_has() {
 }
 
 #[test]
-fn r37_member_without_an_address_returns_at_another_without_a_common_neighbour() {
+fn r17_member_without_an_address_returns_at_another_without_a_common_neighbour() {
     let mut world = World::converged(Setup::new(24, 1).rings(1));
     let (observer, subject) = (0, world.along(0, 0, 12));
     for member in [observer, subject] {
@@ -275,7 +275,7 @@ fn r37_member_without_an_address_returns_at_another_without_a_common_neighbour()
 }
 
 #[test]
-fn r37_relay_is_forgotten_if_only_the_second_address_works() {
+fn r17_relay_is_forgotten_if_only_the_second_address_works() {
     let mut world = World::converged(Setup::new(6, 1).rings(1));
     let observer = world.along(0, 0, 3);
 
@@ -297,7 +297,7 @@ fn r37_relay_is_forgotten_if_only_the_second_address_works() {
 }
 
 #[test]
-fn r35_expired_observer_reports_nobody_down() {
+fn r15_expired_observer_reports_nobody_down() {
     let mut world = World::converged(Setup { has_packets: false, ..Setup::new(6, 1) });
     world.renew_certificate(0, s(10));
 
@@ -307,7 +307,7 @@ fn r35_expired_observer_reports_nobody_down() {
 }
 
 #[test]
-fn r37_checks_tolerate_a_link_that_keeps_failing_briefly() {
+fn r17_checks_tolerate_a_link_that_keeps_failing_briefly() {
     for (down_ms, up_ms) in [(700, 300), (1700, 700), (1800, 400)] {
         let mut world = World::converged(shipped(10, 1));
         for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! R4, R5, R6: unresponsive members, and only those, go Down in every view.
+//! R5, R1, R6: unresponsive members, and only those, go Down in every view.
 
 use super::{converged, s, withheld::Silent};
 use ifrit_core::{Command, Mono, Notification, view::State};
@@ -28,7 +28,7 @@ fn await_detection(world: &mut World, gone: &[usize]) {
 
 /// Round trips take 600 ms, but pings time out after 150 ms and Δ assumes less than 300 ms.
 #[test]
-fn r4_slow_links_are_reported_and_accusations_stop() {
+fn r5_slow_links_are_reported_and_accusations_stop() {
     let mut world = converged(12, 23, 1);
     world.net.conditions.latency = world.net.conditions.latency.plus(Duration::from_millis(300));
     world.run_for(s(20));
@@ -49,7 +49,7 @@ fn r4_slow_links_are_reported_and_accusations_stop() {
 }
 
 #[test]
-fn r5_crashed_member_goes_down_everywhere() {
+fn r1_crashed_member_goes_down_everywhere() {
     for (members, rings) in [(2, 1), (3, 3), (7, 3), (20, 23)] {
         let mut world = converged(members, rings, 1);
 
@@ -63,7 +63,7 @@ fn r5_crashed_member_goes_down_everywhere() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r11_mass_join_or_crash_does_not_throttle_correct_members() {
+fn r23_mass_join_or_crash_does_not_throttle_correct_members() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
@@ -78,7 +78,7 @@ fn r11_mass_join_or_crash_does_not_throttle_correct_members() {
 }
 
 #[test]
-fn r5_five_simultaneous_crashes_are_detected() {
+fn r1_five_simultaneous_crashes_are_detected() {
     let mut world = converged(100, 23, 4);
     let gone = [10, 20, 30, 40, 50];
 
@@ -110,7 +110,7 @@ fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
 }
 
 #[test]
-fn r5_staggered_monitors_detect_crash_within_one_period() {
+fn r1_staggered_monitors_detect_crash_within_one_period() {
     let mut world = converged(60, 23, 2);
     let params = world.params();
     let bound = params.ping_period + params.quick_accusation_time() + params.ping_timeout;
@@ -134,7 +134,7 @@ fn r5_staggered_monitors_detect_crash_within_one_period() {
 }
 
 #[test]
-fn r5_queued_dials_do_not_cause_accusations() {
+fn r1_queued_dials_do_not_cause_accusations() {
     let mut world = World::new(Setup::new(40, 1));
     world.net.conditions.dial_delay = s(4);
 
@@ -152,7 +152,7 @@ fn r5_queued_dials_do_not_cause_accusations() {
 }
 
 #[test]
-fn r5_dial_started_before_restart_does_not_cause_accusation() {
+fn r1_dial_started_before_restart_does_not_cause_accusation() {
     // With many members and few rings, a member rarely dials its own monitors, so they must dial
     // it.
     let mut world = converged(40, 5, 1);
@@ -213,7 +213,7 @@ fn r7_push_reaches_all_members_without_digest_sync() {
 }
 
 #[test]
-fn r5_clock_skew_and_jumps_cause_no_removals() {
+fn r1_clock_skew_and_jumps_cause_no_removals() {
     let mut world = converged(30, 23, 3);
     for node in 0..30 {
         world.skew(node, node as i64 * 1013 - 9000);
@@ -230,7 +230,7 @@ fn r5_clock_skew_and_jumps_cause_no_removals() {
 }
 
 #[test]
-fn r1_simultaneous_crash_of_half_the_network_converges() {
+fn r2_simultaneous_crash_of_half_the_network_converges() {
     let mut world = converged(40, 23, 5);
 
     let gone: Vec<_> = (20..40).collect();
@@ -268,7 +268,7 @@ fn r6_crashed_member_stays_down_as_network_grows() {
 }
 
 #[test]
-fn r5_loss_causes_no_removals() {
+fn r1_loss_causes_no_removals() {
     for (loss_ppm, seed) in [(50_000, 1), (200_000, 2)] {
         let mut world = converged(30, 23, seed);
         world.net.conditions.loss_ppm = loss_ppm;
@@ -280,7 +280,7 @@ fn r5_loss_causes_no_removals() {
 }
 
 #[test]
-fn r5_crash_is_detected_under_loss() {
+fn r1_crash_is_detected_under_loss() {
     let mut world = converged(30, 23, 3);
     world.net.conditions.loss_ppm = 200_000;
     world.run_for(s(20));
@@ -295,7 +295,7 @@ fn r5_crash_is_detected_under_loss() {
 
 /// The observer pauses just after it has received a false accusation.
 #[test]
-fn r4_resumed_observer_removes_no_members() {
+fn r5_resumed_observer_removes_no_members() {
     let mut world = converged(20, 7, 7);
     let attacker = world.along(0, 3, -1);
     let observer = (0..20).find(|node| ![3, attacker].contains(node)).unwrap();
@@ -318,7 +318,7 @@ fn r4_resumed_observer_removes_no_members() {
 /// A late event after a pause must not count as another pause, or the simulated clock alone would
 /// stall the timers forever.
 #[test]
-fn r4_member_wakes_on_time_after_pause() {
+fn r5_member_wakes_on_time_after_pause() {
     let mut world = converged(12, 7, 1);
     world.pause(4, s(5));
     world.run_for(s(30));
@@ -331,7 +331,7 @@ fn r4_member_wakes_on_time_after_pause() {
 }
 
 #[test]
-fn r4_mass_pause_causes_no_removals_by_paused_members() {
+fn r5_mass_pause_causes_no_removals_by_paused_members() {
     let mut world = converged(20, 7, 8);
 
     let paused = world.now();
@@ -346,7 +346,7 @@ fn r4_mass_pause_causes_no_removals_by_paused_members() {
 }
 
 #[test]
-fn r11_silent_member_does_not_slow_neighbours() {
+fn r23_silent_member_does_not_slow_neighbours() {
     // Returns the time in which a new note reaches everybody else, and Δ.
     let spread = |has_silent_member: bool| {
         let mut world = converged(20, 7, 9);
@@ -372,7 +372,7 @@ fn r11_silent_member_does_not_slow_neighbours() {
 /// A member's accusations are ignored while its lease or certificate is about to expire. That
 /// window must not cover most of the lifetime.
 #[test]
-fn r9_crash_is_detected_in_time_with_short_certificates() {
+fn r20_crash_is_detected_in_time_with_short_certificates() {
     for lifetime in [60, 500, 3600] {
         let mut world = converged(10, 7, 1);
         for node in 0..10 {

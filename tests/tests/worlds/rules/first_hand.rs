@@ -1,4 +1,4 @@
-//! R27 to R31: only an observer's own probes decide what its application sees.
+//! R10 to R14: only an observer's own probes decide what its application sees.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -44,13 +44,13 @@ fn accuse(world: &mut World, victim: usize) {
 
 /// The paused members also lose whatever is sent to them, as with a full socket buffer.
 #[test]
-fn r29_no_correct_member_goes_down_without_gossip_under_pauses_and_loss() {
+fn r12_no_correct_member_goes_down_without_gossip_under_pauses_and_loss() {
     pause_without_gossip(520);
 }
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r29_no_correct_member_goes_down_whenever_its_pause_begins() {
+fn r12_no_correct_member_goes_down_whenever_its_pause_begins() {
     pause_without_gossip(40);
 }
 
@@ -86,7 +86,7 @@ fn pause_without_gossip(step_ms: usize) {
 }
 
 #[test]
-fn r29_member_that_stays_accused_is_reported_down_when_it_crashes() {
+fn r12_member_that_stays_accused_is_reported_down_when_it_crashes() {
     let mut world = converged(20, 7, 1);
     world.corrupt(0, Box::new(NoGossip));
     accuse(&mut world, 0);
@@ -124,18 +124,18 @@ fn newcomer_among_dead(live: usize, members: usize) {
 }
 
 #[test]
-fn r30_newcomer_lists_exactly_the_live_members() {
+fn r13_newcomer_lists_exactly_the_live_members() {
     newcomer_among_dead(10, 120);
 }
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r30_newcomer_lists_exactly_the_live_members_among_1000_dead() {
+fn r13_newcomer_lists_exactly_the_live_members_among_1000_dead() {
     newcomer_among_dead(30, 1030);
 }
 
 #[test]
-fn r30_members_that_cannot_reach_each_other_stay_live() {
+fn r13_members_that_cannot_reach_each_other_stay_live() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
     for other in [3, 4, 5] {
         world.net.conditions.cut(20, other);
@@ -160,7 +160,7 @@ fn r30_members_that_cannot_reach_each_other_stay_live() {
 
 /// A newcomer is cut off and paused just after it has learnt of a crashed member.
 #[test]
-fn r30_time_that_the_observer_was_frozen_lists_no_crashed_member() {
+fn r13_time_that_the_observer_was_frozen_lists_no_crashed_member() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(35) });
     world.set_seeds(12, vec![0, 1, 2]);
     world.crash(3);
@@ -199,7 +199,7 @@ impl Interceptor for Replayer {
 }
 
 #[test]
-fn r27_replayed_answer_passes_no_later_test() {
+fn r10_replayed_answer_passes_no_later_test() {
     let mut world = converged(12, 7, 1);
     world.corrupt(0, Box::new(Replayer::default()));
 
@@ -254,17 +254,17 @@ fn third_host_observers() -> usize {
 }
 
 #[test]
-fn r28_advertised_third_host_gets_one_test_per_observer_and_interval() {
+fn r11_advertised_third_host_gets_one_test_per_observer_and_interval() {
     println!("{} B/s without audits", reflected(third_host_observers(), false));
 }
 
 #[test]
-fn r28_advertised_third_host_also_gets_one_check_per_observer_and_rest() {
+fn r11_advertised_third_host_also_gets_one_check_per_observer_and_rest() {
     println!("{} B/s with audits", reflected(third_host_observers(), true));
 }
 
 #[test]
-fn r27_transport_without_packets_joins_and_detects_crashes() {
+fn r10_transport_without_packets_joins_and_detects_crashes() {
     let setup = Setup { has_packets: false, newcomers: 1, ..Setup::new(30, 1).rings(3) };
     let mut world = World::converged(setup);
     world.start(30);
@@ -293,7 +293,7 @@ impl Interceptor for IgnoresPackets {
 }
 
 #[test]
-fn r27_loop_that_ignores_packets_is_told() {
+fn r10_loop_that_ignores_packets_is_told() {
     for ignores in [false, true] {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(3, 1).rings(3) });
         if ignores {
@@ -310,7 +310,7 @@ fn r27_loop_that_ignores_packets_is_told() {
 }
 
 #[test]
-fn r29_restarted_member_stays_up_although_its_new_note_is_withheld() {
+fn r12_restarted_member_stays_up_although_its_new_note_is_withheld() {
     let mut world = converged(12, 7, 1);
     let (observer, victim) = (1, 0);
     let run = world.sees(observer, victim).unwrap().run;
@@ -326,7 +326,7 @@ fn r29_restarted_member_stays_up_although_its_new_note_is_withheld() {
 }
 
 #[test]
-fn r30_new_run_is_not_listed_under_the_note_of_the_previous_one() {
+fn r13_new_run_is_not_listed_under_the_note_of_the_previous_one() {
     let mut world = converged(12, 7, 1);
     world.crash(0);
     world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();
@@ -340,7 +340,7 @@ fn r30_new_run_is_not_listed_under_the_note_of_the_previous_one() {
 
 /// The notes were signed before the crash, but only the attacker received them.
 #[test]
-fn r17_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
+fn r36_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
     let (victim, attacker) = (0, 1);
     let mut world = converged(5, 35, 1);
     world.mark_byzantine(attacker);
@@ -359,7 +359,7 @@ fn r17_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
 }
 
 #[test]
-fn r29_one_bad_link_changes_no_other_view() {
+fn r12_one_bad_link_changes_no_other_view() {
     for is_two_way in [false, true] {
         let mut world = converged(12, 7, 1);
         let monitor = 0;
@@ -384,7 +384,7 @@ fn r29_one_bad_link_changes_no_other_view() {
 }
 
 #[test]
-fn r38_tolerated_pause_and_loss_end_no_link() {
+fn r35_tolerated_pause_and_loss_end_no_link() {
     let mut world = World::converged(Setup { has_idle_timeout: false, ..Setup::new(6, 1) });
     world.run_for(s(10));
     world.net.conditions.loss_ppm = 200_000;

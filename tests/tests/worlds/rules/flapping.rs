@@ -1,4 +1,4 @@
-//! R31: a member with poor connectivity stays down, and one that has recovered returns at once.
+//! R14: a member with poor connectivity stays down, and one that has recovered returns at once.
 
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, Notification, view::State};
@@ -38,7 +38,7 @@ fn healthy_removals(world: &World, since: Mono, unhealthy: &[usize]) -> Vec<(Mon
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r31_lossy_member_goes_down_at_most_once() {
+fn r14_lossy_member_goes_down_at_most_once() {
     for (members, seed) in [(20, 1), (50, 2), (100, 3)] {
         let mut world = converged(members, 23, seed);
         let start = world.now();
@@ -55,7 +55,7 @@ fn r31_lossy_member_goes_down_at_most_once() {
 }
 
 #[test]
-fn r31_member_that_comes_and_goes_is_reported_each_time() {
+fn r14_member_that_comes_and_goes_is_reported_each_time() {
     for members in [3, 4, 5, 9, 24] {
         let mut world = converged(members, 23, members as u64);
         let start = world.now();
@@ -76,7 +76,7 @@ fn r31_member_that_comes_and_goes_is_reported_each_time() {
 }
 
 #[test]
-fn r31_explanation_tells_when_a_member_goes_down_and_returns() {
+fn r14_explanation_tells_when_a_member_goes_down_and_returns() {
     let mut world = converged(12, 7, 1);
     let explain = |world: &World| world.member(0).view().explain(&world.id(1)).unwrap();
 
@@ -101,7 +101,7 @@ fn r31_explanation_tells_when_a_member_goes_down_and_returns() {
 }
 
 #[test]
-fn r31_members_return_after_each_network_outage() {
+fn r14_members_return_after_each_network_outage() {
     for members in [2, 3, 5, 9] {
         let mut world = converged(members, 23, 1);
         for _ in 0..3 {
@@ -114,11 +114,11 @@ fn r31_members_return_after_each_network_outage() {
 }
 
 #[test]
-fn r31_accusations_alone_cause_no_flapping() {
+fn r14_accusations_alone_cause_no_flapping() {
     let mut world = converged(20, 7, 4);
     let attackers: Vec<_> = (0..5).map(|ring| (ring, world.along(ring, 3, -1))).collect();
 
-    // With more than t accusers the victim must rebut forever (R17).
+    // With more than t accusers the victim must rebut forever (R36).
     for _ in 0..60 {
         for (ring, attacker) in &attackers {
             world.mark_byzantine(*attacker);
@@ -133,7 +133,7 @@ fn r31_accusations_alone_cause_no_flapping() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r31_members_return_after_each_heal_and_restart() {
+fn r14_members_return_after_each_heal_and_restart() {
     let halves = |members: usize| vec![(0..members / 2).collect::<Vec<_>>()];
     let cases = [
         (2, 3, halves(2)),
@@ -180,7 +180,7 @@ impl Interceptor for MuteTo {
 
 /// A member's connectivity recovers, but six of its successors no longer respond to its pings.
 #[test]
-fn r31_selectively_mute_attackers_do_not_block_recovery() {
+fn r14_selectively_mute_attackers_do_not_block_recovery() {
     let mut world = converged(40, 23, 5);
     let unhealthy = 7;
     let id = world.id(unhealthy);

@@ -1,4 +1,4 @@
-//! R16: members join, and views become complete and identical.
+//! R9: members join, and views become complete and identical.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -15,7 +15,7 @@ use ifrit_sim::{
 use std::{net::SocketAddr, time::Duration};
 
 #[test]
-fn r16_hundred_members_join_through_one_seed() {
+fn r9_hundred_members_join_through_one_seed() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
@@ -35,9 +35,9 @@ fn booted() -> World {
 }
 
 #[test]
-fn r16_bootstrap_load_is_spread_across_members() {
+fn r9_bootstrap_load_is_spread_across_members() {
     let mut world = booted();
-    // The cost of a join includes the links that are opened at their first ping (R5).
+    // The cost of a join includes the links that are opened at their first ping (R1).
     world.run_for(world.params().ping_interval());
 
     let mean = (0..100).map(|node| world.sent(node)).sum::<u64>() / 100;
@@ -51,14 +51,14 @@ fn r16_bootstrap_load_is_spread_across_members() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r13_syncs_are_deferred_while_records_arrive() {
+fn r8_syncs_are_deferred_while_records_arrive() {
     let world = booted();
     let syncs = (0..100).map(|node| world.member(node).counters().syncs).sum::<u64>() / 100;
     assert!(syncs < 10, "{syncs} syncs per member (17 if every mismatch triggered one)");
 }
 
 #[test]
-fn r16_successors_in_partial_view_are_not_dialled() {
+fn r9_successors_in_partial_view_are_not_dialled() {
     let world = booted();
     let links: usize = (0..100).map(|node| world.linked(node).len()).sum();
     let needed: usize = (0..100).map(|node| world.member(node).view().neighbours().count()).sum();
@@ -72,7 +72,7 @@ fn r16_successors_in_partial_view_are_not_dialled() {
 }
 
 #[test]
-fn r5_mutual_successors_dial_only_once() {
+fn r1_mutual_successors_dial_only_once() {
     // With 23 rings, every member directly follows every other member on some ring.
     let mut world = World::bootstrap(Setup::new(7, 1));
     world.converge_within(s(10));
@@ -89,7 +89,7 @@ fn r5_mutual_successors_dial_only_once() {
 
 /// The member advertises no address or a wrong one, and has the lowest or the highest id.
 #[test]
-fn r5_unreachable_member_dials_out() {
+fn r1_unreachable_member_dials_out() {
     for addrs in [vec![], vec![SocketAddr::from(([10, 9, 9, 9], 7000))]] {
         for is_highest in [false, true] {
             let mut world = World::new(Setup::new(7, 1));
@@ -112,7 +112,7 @@ fn r5_unreachable_member_dials_out() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r16_two_hundred_members_run_a_minute_without_removals() {
+fn r9_two_hundred_members_run_a_minute_without_removals() {
     let mut world = converged(200, 23, 2);
     world.run_for(s(60));
     assert!(world.has_converged(), "{}", world.explain());
@@ -120,7 +120,7 @@ fn r16_two_hundred_members_run_a_minute_without_removals() {
 }
 
 #[test]
-fn r16_lone_member_counts_as_joined() {
+fn r9_lone_member_counts_as_joined() {
     for rings in [1, 3, 23] {
         let world = converged(1, rings, 1);
         assert!(world.member(0).view().joined());
@@ -128,7 +128,7 @@ fn r16_lone_member_counts_as_joined() {
 }
 
 #[test]
-fn r16_small_networks_converge() {
+fn r9_small_networks_converge() {
     for members in 2..=8 {
         for (rings, seed) in [(3, 1), (23, 2)] {
             let mut world = converged(members, rings, seed);
@@ -145,7 +145,7 @@ fn r16_small_networks_converge() {
 }
 
 #[test]
-fn r16_member_joins_when_seed_starts_late() {
+fn r9_member_joins_when_seed_starts_late() {
     let mut world = World::new(Setup::new(3, 1).rings(3));
     world.start(1);
     world.start(2);
@@ -163,7 +163,7 @@ fn r16_member_joins_when_seed_starts_late() {
 }
 
 #[test]
-fn r16_unconfirmed_member_keeps_trying_other_seeds() {
+fn r9_unconfirmed_member_keeps_trying_other_seeds() {
     let mut world = World::new(Setup::new(4, 1).rings(7));
     world.start(0);
 
@@ -212,7 +212,7 @@ impl Interceptor for GreedyRequester {
 }
 
 #[test]
-fn r16_request_flood_does_not_delay_newcomer_for_long() {
+fn r9_request_flood_does_not_delay_newcomer_for_long() {
     let mut unconfirmed = 0;
     for seed in 1..=2 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(40, seed) }.rings(9));
@@ -260,7 +260,7 @@ impl Interceptor for Redirector {
 }
 
 #[test]
-fn r16_known_contacts_count_even_if_named_in_redirect() {
+fn r9_known_contacts_count_even_if_named_in_redirect() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (attacker, newcomer, others) = (1, 8, [2, 3]);
@@ -291,7 +291,7 @@ fn assign_contacts(world: &mut World, member: usize, contacts: &[usize], others:
 }
 
 #[test]
-fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
+fn r9_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 5, ..Setup::new(40, seed) });
         let (attackers, newcomer) = (40..44, 44);
@@ -333,7 +333,7 @@ fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
 }
 
 #[test]
-fn r16_majority_of_small_network_confirms_join() {
+fn r9_majority_of_small_network_confirms_join() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(40, 1) });
     for gone in 5..40 {
         world.start_leaving(gone);
@@ -352,7 +352,7 @@ fn r16_majority_of_small_network_confirms_join() {
 }
 
 #[test]
-fn r16_remembered_members_are_not_live_after_lone_restart() {
+fn r9_remembered_members_are_not_live_after_lone_restart() {
     let mut world = converged(4, 7, 1);
     world.run_for(s(10));
     for member in 0..4 {
@@ -386,7 +386,7 @@ fn r16_remembered_members_are_not_live_after_lone_restart() {
 }
 
 #[test]
-fn r16_newcomer_never_sees_previously_crashed_member_live() {
+fn r9_newcomer_never_sees_previously_crashed_member_live() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
     let (gone, newcomer) = (3, 12);
     world.crash(gone);
@@ -413,7 +413,7 @@ fn r16_newcomer_never_sees_previously_crashed_member_live() {
 }
 
 #[test]
-fn r16_member_with_dead_contacts_joins_via_inbound_links() {
+fn r9_member_with_dead_contacts_joins_via_inbound_links() {
     for seed in 1..=3 {
         let mut world = converged(8, 7, seed);
         let (member, only_seed) = (3, 5);
@@ -442,7 +442,7 @@ fn r16_member_with_dead_contacts_joins_via_inbound_links() {
 /// When a member returns, its peers see it immediately and stop monitoring its new successors, so
 /// it must take over monitoring quickly.
 #[test]
-fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
+fn r9_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
     for (seed, by_disk) in [(1, true), (2, true), (1, false), (2, false)] {
         let mut world = converged(8, 7, seed);
         world.run_for(s(10));
@@ -469,7 +469,7 @@ fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
 
 /// Only a redirect on the records lane names new contacts.
 #[test]
-fn r16_members_named_in_sync_are_not_dialled_as_contacts() {
+fn r9_members_named_in_sync_are_not_dialled_as_contacts() {
     let dials = |lane| {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 1).rings(7) });
         let (newcomer, named) = (8, [4, 5]);
@@ -503,7 +503,7 @@ impl Interceptor for DropFrom {
 }
 
 #[test]
-fn r16_newcomer_joins_via_learnt_members_if_seed_crashes() {
+fn r9_newcomer_joins_via_learnt_members_if_seed_crashes() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (newcomer, only_seed) = (8, 5);
@@ -548,7 +548,7 @@ impl Interceptor for Withholder {
 }
 
 #[test]
-fn r16_contact_counts_only_after_sending_announced_records() {
+fn r9_contact_counts_only_after_sending_announced_records() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
     world.corrupt(3, Box::new(Withholder));
     world.set_seeds(12, vec![3]);
@@ -563,7 +563,7 @@ fn r16_contact_counts_only_after_sending_announced_records() {
 }
 
 #[test]
-fn r16_joining_works_under_loss() {
+fn r9_joining_works_under_loss() {
     let setup = Setup { loss_ppm: 200_000, ..Setup::new(30, 3) };
     let mut world = World::bootstrap(setup);
     world.run_for(s(1) / 5);
@@ -613,7 +613,7 @@ impl Interceptor for Bursts {
 }
 
 #[test]
-fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
+fn r9_announcement_bursts_delay_join_by_at_most_four_delta() {
     for seed in 1..6 {
         let members = 40;
         let newcomer = members;
@@ -635,7 +635,7 @@ fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
 }
 
 #[test]
-fn r16_made_up_announcements_do_not_delay_a_restart() {
+fn r9_made_up_announcements_do_not_delay_a_restart() {
     let mut world = converged(6, 35, 1);
     let member = 5;
     world.run_for(s(20));
@@ -676,13 +676,13 @@ fn join_among_dead(end: impl Fn(&mut World, usize)) -> Counters {
 }
 
 #[test]
-fn r16_newcomer_does_not_push_old_departures() {
+fn r9_newcomer_does_not_push_old_departures() {
     let counters = join_among_dead(|world, member| world.command(member, Command::Leave).unwrap());
     assert!(counters.sent.records < 30 * 500, "{:?}", counters.sent);
 }
 
 #[test]
-fn r16_newcomer_does_not_download_the_accusations_from_each_contact() {
+fn r9_newcomer_does_not_download_the_accusations_from_each_contact() {
     let accusations = join_among_dead(World::crash).accusations_received;
     assert!(accusations.accepted >= 30, "{accusations:?}");
     assert!(accusations.duplicate <= accusations.accepted / 2, "{accusations:?}");

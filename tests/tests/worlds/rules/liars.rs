@@ -21,7 +21,7 @@ fn start_attack(world: &mut World, name: &str, attackers: &[usize]) {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r1_chain_accuser_removes_no_members() {
+fn r2_chain_accuser_removes_no_members() {
     for (members, rings, seed) in [(20, 7, 1), (50, 23, 2)] {
         let mut world = converged(members, rings, seed);
         let attacker = 5;
@@ -85,7 +85,7 @@ impl Interceptor for NeverRebuts {
 }
 
 #[test]
-fn r2_mutual_accusers_remove_no_members() {
+fn r3_mutual_accusers_remove_no_members() {
     let mut tested = 0;
     for seed in 1..=6 {
         let mut world = World::new(Setup::new(10, seed).rings(7));
@@ -133,7 +133,7 @@ fn r2_mutual_accusers_remove_no_members() {
 }
 
 #[test]
-fn r10_forged_copies_of_rebuttal_cause_no_removals() {
+fn r22_forged_copies_of_rebuttal_cause_no_removals() {
     let mut caught = 0;
     for seed in 1..=4 {
         let mut world = converged(12, 7, seed);
@@ -165,7 +165,7 @@ fn r10_forged_copies_of_rebuttal_cause_no_removals() {
 }
 
 #[test]
-fn r10_replayed_records_neither_remove_nor_revive_members() {
+fn r22_replayed_records_neither_remove_nor_revive_members() {
     let mut world = World::new(Setup::new(15, 3).rings(7));
     start_attack(&mut world, "accusation-replayer", &[2]);
     start_attack(&mut world, "stale-note-replayer", &[12]);

@@ -1,4 +1,4 @@
-//! R26: one-way application messages.
+//! R34: one-way application messages.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -39,7 +39,7 @@ fn count(world: &World, matches: impl Fn(&Notification) -> bool) -> usize {
 }
 
 #[test]
-fn r26_messages_are_delivered_in_order_under_loss() {
+fn r34_messages_are_delivered_in_order_under_loss() {
     let text = include_str!("../../../../sim/scenarios/messages.toml");
     let scenario = Scenario::parse("messages", text, Some(30)).unwrap();
     let outcome = run(&scenario, 1, Options::default());
@@ -49,7 +49,7 @@ fn r26_messages_are_delivered_in_order_under_loss() {
 }
 
 #[test]
-fn r26_slow_recipient_blocks_only_messages() {
+fn r34_slow_recipient_blocks_only_messages() {
     let mut world = World::converged(Setup::new(5, 1).quic());
     world.with_node(1, |node, now| node.set_inbox(now, Inbox::Paused));
 
@@ -73,7 +73,7 @@ fn r26_slow_recipient_blocks_only_messages() {
 }
 
 #[test]
-fn r26_every_message_to_a_crashed_member_has_an_outcome() {
+fn r34_every_message_to_a_crashed_member_has_an_outcome() {
     let mut world = converged(40, 3, 1);
     let neighbour = world.linked(0)[0];
     let stranger = (1..40).find(|node| !world.linked(0).contains(node)).unwrap();
@@ -91,7 +91,7 @@ fn r26_every_message_to_a_crashed_member_has_an_outcome() {
 }
 
 #[test]
-fn r26_endless_message_closes_the_link() {
+fn r34_endless_message_closes_the_link() {
     let mut world = converged(5, 3, 1);
     world.mark_byzantine(1);
 
@@ -108,7 +108,7 @@ fn r26_endless_message_closes_the_link() {
 }
 
 #[test]
-fn r26_idle_link_stays_open_while_the_peer_uses_it() {
+fn r34_idle_link_stays_open_while_the_peer_uses_it() {
     let mut world = World::converged(Setup::new(12, 1).rings(1).quic());
     world.run_for(s(60));
     let peer = (1..12).find(|node| !world.linked(0).contains(node)).unwrap();
@@ -159,7 +159,7 @@ impl Interceptor for MessageFlooder {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r11_message_flood_is_rate_limited_and_starves_no_other_sender() {
+fn r23_message_flood_is_rate_limited_and_starves_no_other_sender() {
     let mut world = converged(5, 7, 1);
     world.corrupt(1, Box::new(MessageFlooder { victim: world.id(0), sequence: 0 }));
     world.run_for(s(1) / 2);
@@ -189,7 +189,7 @@ impl Interceptor for NoAnswers {
 }
 
 #[test]
-fn r26_restarted_member_is_heard_before_it_has_passed_a_test() {
+fn r34_restarted_member_is_heard_before_it_has_passed_a_test() {
     let mut world = converged(3, 7, 1);
     world.crash(0);
     world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();
@@ -219,7 +219,7 @@ impl Interceptor for LosesFrame {
 }
 
 #[test]
-fn r26_lost_frame_is_reported_and_confirms_nothing() {
+fn r34_lost_frame_is_reported_and_confirms_nothing() {
     // A whole message, the first or a middle part of one, and a response.
     for (lossy_member, sequence, len) in [(0, 0, 1), (0, 0, 60_000), (0, 1, 60_000), (1, 0, 1)] {
         let mut world = converged(3, 7, 1);
@@ -243,7 +243,7 @@ fn r26_lost_frame_is_reported_and_confirms_nothing() {
 }
 
 #[test]
-fn r26_stalled_lane_is_reported_once() {
+fn r34_stalled_lane_is_reported_once() {
     let is_stall =
         |notice: &Notification| matches!(notice, Notification::LaneStalled { lane: Lane::App, .. });
 
@@ -276,7 +276,7 @@ impl Interceptor for MessageSink {
 /// The traffic starts just before, during and just after the close, from either end.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r26_closing_an_idle_link_loses_no_message_or_request() {
+fn r34_closing_an_idle_link_loses_no_message_or_request() {
     let start = || {
         let mut world = World::converged(Setup::new(8, 1).rings(1).quic());
         world.run_for(s(30));
@@ -330,7 +330,7 @@ fn r26_closing_an_idle_link_loses_no_message_or_request() {
 
 /// QUIC closes a link after a minute of silence, without draining it.
 #[test]
-fn r26_silent_link_does_not_time_out_before_it_has_drained() {
+fn r34_silent_link_does_not_time_out_before_it_has_drained() {
     for preset in [Preset::Lan, Preset::Wan] {
         let mut setup = Setup::new(8, 1).rings(1).quic();
         setup.spec.preset = preset;

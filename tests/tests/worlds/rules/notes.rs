@@ -1,4 +1,4 @@
-//! R9, R12, R15: epochs, restarts, leaving and equivocation.
+//! R20, R24, R19: epochs, restarts, leaving and equivocation.
 
 use super::{converged, liars::NeverRebuts, revoked::start_again, s};
 use ifrit_core::{
@@ -8,7 +8,7 @@ use ifrit_core::{
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
 
 #[test]
-fn r15_restart_advances_epoch_and_needs_no_seed() {
+fn r19_restart_advances_epoch_and_needs_no_seed() {
     let mut world = converged(10, 7, 1);
     let before = world.sees(3, 3).unwrap().epoch;
     world.run_for(s(5));
@@ -24,7 +24,7 @@ fn r15_restart_advances_epoch_and_needs_no_seed() {
 }
 
 #[test]
-fn r15_member_is_live_again_after_quick_restart() {
+fn r19_member_is_live_again_after_quick_restart() {
     let mut world = converged(10, 7, 2);
     let before = world.sees(3, 3).unwrap().epoch;
 
@@ -36,7 +36,7 @@ fn r15_member_is_live_again_after_quick_restart() {
 }
 
 #[test]
-fn r15_restart_with_stale_disk_uses_higher_epoch() {
+fn r19_restart_with_stale_disk_uses_higher_epoch() {
     for is_lost in [false, true] {
         let mut world = converged(10, 7, 3);
         world.run_for(s(5));
@@ -60,7 +60,7 @@ fn r15_restart_with_stale_disk_uses_higher_epoch() {
 }
 
 #[test]
-fn r15_clock_rollback_does_not_reuse_epochs() {
+fn r19_clock_rollback_does_not_reuse_epochs() {
     let mut world = converged(10, 7, 4);
     world.run_for(s(5));
     let before = world.sees(5, 3).unwrap().epoch;
@@ -75,7 +75,7 @@ fn r15_clock_rollback_does_not_reuse_epochs() {
 }
 
 #[test]
-fn r15_member_with_exhausted_epochs_does_not_start() {
+fn r19_member_with_exhausted_epochs_does_not_start() {
     let world = converged(6, 7, 1);
     for (epoch_ceiling, is_exhausted) in [(u64::MAX - 1, false), (u64::MAX, true)] {
         let result = start_again(&world, 2, PersistedState { epoch_ceiling, ..Default::default() });
@@ -98,7 +98,7 @@ fn equivocate(world: &mut World, attacker: usize) -> Note {
 }
 
 #[test]
-fn r12_equivocation_resolves_to_lower_hash() {
+fn r24_equivocation_resolves_to_lower_hash() {
     let mut reports = 0;
     for seed in 1..=4 {
         let mut world = converged(12, 7, seed);
@@ -144,7 +144,7 @@ fn assert_supersedes(world: &mut World, epoch: u64) {
 }
 
 #[test]
-fn r15_foreign_note_is_superseded() {
+fn r19_foreign_note_is_superseded() {
     for seed in 1..=4 {
         let mut world = converged(12, 7, seed);
         let lower = equivocate(&mut world, 3);
@@ -153,7 +153,7 @@ fn r15_foreign_note_is_superseded() {
 }
 
 #[test]
-fn r15_clone_with_same_epoch_is_superseded() {
+fn r19_clone_with_same_epoch_is_superseded() {
     for seed in 1..=2 {
         let mut world = converged(8, 7, seed);
         let clone = world.note(3, 0, |fields| fields.tags = b"clone".to_vec());
@@ -163,7 +163,7 @@ fn r15_clone_with_same_epoch_is_superseded() {
 }
 
 #[test]
-fn r9_clock_jump_is_detected_and_causes_no_expiry() {
+fn r20_clock_jump_is_detected_and_causes_no_expiry() {
     let mut world = converged(10, 7, 1);
     world.run_for(s(5));
     let before = world.sees(3, 3).unwrap().epoch;
@@ -193,7 +193,7 @@ fn clock_warnings(world: &World) -> Vec<usize> {
 }
 
 #[test]
-fn r9_majority_decides_which_clock_is_wrong() {
+fn r20_majority_decides_which_clock_is_wrong() {
     for hours in [-20, -2, 2, 30 * 24] {
         let mut world = World::new(Setup::new(8, 5).rings(7));
 
@@ -242,7 +242,7 @@ fn short_lease(members: usize, seed: u64) -> Setup {
 }
 
 #[test]
-fn r9_leases_are_renewed() {
+fn r20_leases_are_renewed() {
     let mut world = World::converged(short_lease(10, 1));
     world.run_for(s(400));
 
@@ -265,7 +265,7 @@ fn have_certificate(
 }
 
 #[test]
-fn r14_renewed_certificate_propagates_and_expires_everywhere() {
+fn r18_renewed_certificate_propagates_and_expires_everywhere() {
     let mut world = converged(10, 7, 1);
     world.renew_certificate(3, s(60));
     let took =
@@ -280,7 +280,7 @@ fn r14_renewed_certificate_propagates_and_expires_everywhere() {
 }
 
 #[test]
-fn r9_newcomer_ignores_expired_note_of_departed_member() {
+fn r20_newcomer_ignores_expired_note_of_departed_member() {
     let mut world = World::new(short_lease(12, 2));
     for node in 0..11 {
         world.start(node);
@@ -307,7 +307,7 @@ fn r9_newcomer_ignores_expired_note_of_departed_member() {
 }
 
 #[test]
-fn r9_leave_note_wins_over_replayed_older_notes() {
+fn r20_leave_note_wins_over_replayed_older_notes() {
     let mut world = World::new(Setup::new(12, 3).rings(7));
     for node in 0..11 {
         world.start(node);
@@ -330,7 +330,7 @@ fn r9_leave_note_wins_over_replayed_older_notes() {
 }
 
 #[test]
-fn r14_replayed_older_certificate_is_ignored() {
+fn r18_replayed_older_certificate_is_ignored() {
     let mut world = converged(10, 7, 5);
     let old = Bundle::of(world.id(3)).certificate(world.certificate(3));
     world.renew_certificate(3, s(30 * 24 * 3600));
@@ -350,7 +350,7 @@ fn r14_replayed_older_certificate_is_ignored() {
 
 /// The observer's clock jumps past the end of the victim's certificate.
 #[test]
-fn r9_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
+fn r20_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
     let mut world = converged(10, 7, 1);
     let victim = 2;
     let accuser = world.along(0, victim, -1);
@@ -369,7 +369,7 @@ fn r9_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
 
 /// A hardware clock in local time is hours ahead until NTP corrects it.
 #[test]
-fn r9_clock_that_was_ahead_at_startup_expires_nobody_later() {
+fn r20_clock_that_was_ahead_at_startup_expires_nobody_later() {
     let mut world = World::converged(short_lease(5, 1));
     let lease = world.params().lease;
 

@@ -176,7 +176,7 @@ impl Interceptor for DropRecords {
 }
 
 #[test]
-fn r3_accusations_are_sent_to_accused_once_per_link() {
+fn r4_accusations_are_sent_to_accused_once_per_link() {
     let mut world = converged(12, 23, 1);
     world.corrupt(5, Box::new(DropRecords));
     partition_and_heal(&mut world, &[vec![5], (0..12).filter(|node| *node != 5).collect()], s(40));
@@ -192,7 +192,7 @@ fn r3_accusations_are_sent_to_accused_once_per_link() {
 }
 
 #[test]
-fn r16_member_that_was_cut_off_finds_the_others_from_a_new_address() {
+fn r9_member_that_was_cut_off_finds_the_others_from_a_new_address() {
     let mut world = World::converged(Setup::new(4, 1));
     world.partition(&[vec![3], vec![0, 1, 2]], false);
     world.run_for(s(90));
@@ -206,7 +206,7 @@ fn r16_member_that_was_cut_off_finds_the_others_from_a_new_address() {
 }
 
 #[test]
-fn r16_sides_that_stopped_during_a_partition_merge_without_seeds() {
+fn r9_sides_that_stopped_during_a_partition_merge_without_seeds() {
     let mut world = World::converged(Setup::new(5, 1));
     world.partition(&[vec![0, 1], vec![2, 3, 4]], false);
     world.run_for(s(90));

@@ -1,4 +1,4 @@
-//! R4: the network's patience determines how long a member may pause and how quickly a crash is
+//! R5: the network's patience determines how long a member may pause and how quickly a crash is
 //! detected.
 
 use super::{
@@ -34,7 +34,7 @@ fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
 }
 
 #[test]
-fn r4_pause_within_patience_causes_no_removal() {
+fn r5_pause_within_patience_causes_no_removal() {
     for (seed, patience_ms) in (0..).zip([500, 1_000, 2_000, 10_000]) {
         let patience = MS * patience_ms;
         assert_eq!(removals(patience, patience, seed), 0, "{patience:?}");
@@ -57,12 +57,12 @@ fn crash_and_count_reports(world: &mut World, member: usize, span: Duration) -> 
 }
 
 #[test]
-fn r4_crash_is_detected_soon_after_patience() {
+fn r5_crash_is_detected_soon_after_patience() {
     for (patience, margin) in [(500, 500), (1_000, 900), (2_000, 900), (5_000, 900)] {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
 
-        // A test ends with a second volley, which follows the first by the patience (R28).
+        // A test ends with a second volley, which follows the first by the patience (R11).
         let bound = MS * (patience + margin) + world.params().volley_duration();
         assert_eq!(crash_and_count_reports(&mut world, 7, bound), 59, "{patience} ms");
     }
@@ -71,7 +71,7 @@ fn r4_crash_is_detected_soon_after_patience() {
 /// While the change propagates, an attacker accuses a member that pauses for the shorter of the old
 /// and new patience.
 #[test]
-fn r14_patience_change_propagates_quickly_without_removals() {
+fn r18_patience_change_propagates_quickly_without_removals() {
     for (before, after) in [(2_000, 500), (500, 5_000)] {
         let mut world = world_with_patience(30, MS * before, 1);
         world.run_for(s(12));
@@ -112,11 +112,11 @@ fn r14_patience_change_propagates_quickly_without_removals() {
 }
 
 #[test]
-fn r5_maximum_backoff_delays_detection_by_one_patience() {
+fn r1_maximum_backoff_delays_detection_by_one_patience() {
     let mut world = world_with_patience(30, s(2), 1);
     world.run_for(s(12));
 
-    // Rebutted accusations are a sign of overload, so monitors delay their own (R5).
+    // Rebutted accusations are a sign of overload, so monitors delay their own (R1).
     for victim in 10..16 {
         world.accuse_to_all(world.along(0, victim, -1), victim, 0);
         world.run_for(s(1));
@@ -129,7 +129,7 @@ fn r5_maximum_backoff_delays_detection_by_one_patience() {
 }
 
 #[test]
-fn r5_mass_pause_causes_few_accusations() {
+fn r1_mass_pause_causes_few_accusations() {
     let mut world = world_with_patience(60, s(2), 1);
     world.run_for(s(12));
 
@@ -143,7 +143,7 @@ fn r5_mass_pause_causes_few_accusations() {
 }
 
 #[test]
-fn r5_distant_members_are_not_accused_and_are_reported_once() {
+fn r1_distant_members_are_not_accused_and_are_reported_once() {
     let mut world = World::new(Setup::new(9, 1).rings(23));
     world.net.conditions.member_delay[7..].fill(MS * 125);
     for member in 0..9 {
@@ -163,7 +163,7 @@ fn r5_distant_members_are_not_accused_and_are_reported_once() {
 }
 
 #[test]
-fn r14_preset_can_change_back_and_forth_without_a_removal() {
+fn r18_preset_can_change_back_and_forth_without_a_removal() {
     let mut world = World::converged(Setup::new(12, 1).rings(7));
     let lan = *world.pki().params();
     let to_wan = ParamsChange { preset: Some(Preset::Wan), ..Default::default() };

@@ -1,4 +1,4 @@
-//! Readiness ends with expiry or revocation, and with nothing else (R14, R16).
+//! Readiness ends with expiry or revocation, and with nothing else (R18, R9).
 
 use super::{converged, revoked::start_again, s};
 use ifrit_core::{
@@ -26,7 +26,7 @@ fn short_lease(members: usize, seed: u64) -> World {
 }
 
 #[test]
-fn r14_expired_member_is_not_ready_until_it_has_rejoined() {
+fn r18_expired_member_is_not_ready_until_it_has_rejoined() {
     let mut world = short_lease(8, 1);
     world.renew_certificate(3, s(40));
     // The certificate has ended, but by less than the max clock skew.
@@ -49,7 +49,7 @@ fn r14_expired_member_is_not_ready_until_it_has_rejoined() {
 }
 
 #[test]
-fn r14_certificate_renewed_while_offline_reaches_all_members() {
+fn r18_certificate_renewed_while_offline_reaches_all_members() {
     let mut world = converged(8, 7, 1);
     world.crash(3);
     world.run_for(s(1));
@@ -66,7 +66,7 @@ fn r14_certificate_renewed_while_offline_reaches_all_members() {
 }
 
 #[test]
-fn r14_revoked_member_is_not_ready() {
+fn r18_revoked_member_is_not_ready() {
     let mut world = converged(5, 7, 1);
     let list = world.pki().revoke(1, &[world.id(2)]);
 
@@ -78,7 +78,7 @@ fn r14_revoked_member_is_not_ready() {
 }
 
 #[test]
-fn r16_last_survivor_stays_ready() {
+fn r9_last_survivor_stays_ready() {
     let mut world = converged(5, 7, 1);
     for node in 1..5 {
         world.crash(node);
@@ -88,7 +88,7 @@ fn r16_last_survivor_stays_ready() {
 }
 
 #[test]
-fn r14_last_survivor_is_ready_again_once_its_clock_is_corrected() {
+fn r18_last_survivor_is_ready_again_once_its_clock_is_corrected() {
     let mut world = converged(2, 7, 1);
     world.crash(1);
     world.run_for(s(60));
@@ -102,7 +102,7 @@ fn r14_last_survivor_is_ready_again_once_its_clock_is_corrected() {
 }
 
 #[test]
-fn r16_last_member_to_leave_does_not_restart_as_the_first() {
+fn r9_last_member_to_leave_does_not_restart_as_the_first() {
     let mut world = converged(4, 7, 1);
     for node in 0..4 {
         world.leave(node);
@@ -159,7 +159,7 @@ fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed
 }
 
 #[test]
-fn r9_expiry_at_max_clock_skew_removes_no_correct_member() {
+fn r20_expiry_at_max_clock_skew_removes_no_correct_member() {
     for seed in 0..8 {
         // The two lowest bits of the seed cover all four cases.
         let is_accuser_expiring = (seed & 1) == 0;
@@ -170,7 +170,7 @@ fn r9_expiry_at_max_clock_skew_removes_no_correct_member() {
 }
 
 #[test]
-fn r14_certificate_from_the_future_is_replaced_in_every_view() {
+fn r18_certificate_from_the_future_is_replaced_in_every_view() {
     const AHEAD: Duration = Duration::from_secs(3600);
     const VALID: Duration = Duration::from_secs(400 * 86_400);
     let mut world = converged(5, 7, 1);

@@ -1,4 +1,4 @@
-//! R14: a member revoked by the CA is removed from every view immediately and permanently.
+//! R18: a member revoked by the CA is removed from every view immediately and permanently.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -44,7 +44,7 @@ fn is_revoked(world: &World, subject: usize) -> bool {
 }
 
 #[test]
-fn r14_revocation_removes_only_its_target_immediately() {
+fn r18_revocation_removes_only_its_target_immediately() {
     for members in [3, 40] {
         let mut world = converged(members, 7, 1);
         world.mark_byzantine(2);
@@ -92,7 +92,7 @@ fn r14_revocation_removes_only_its_target_immediately() {
 }
 
 #[test]
-fn r14_revocation_survives_restart_of_all_members() {
+fn r18_revocation_survives_restart_of_all_members() {
     let mut world = converged(12, 7, 2);
     world.mark_byzantine(5);
     let list = list(&world, 5, &[5]);
@@ -141,7 +141,7 @@ pub(crate) fn start_again(
 }
 
 #[test]
-fn r14_revoked_member_cannot_restart() {
+fn r18_revoked_member_cannot_restart() {
     let mut world = converged(6, 7, 3);
     world.mark_byzantine(2);
     let list = list(&world, 5, &[2]);
@@ -158,7 +158,7 @@ fn r14_revoked_member_cannot_restart() {
 }
 
 #[test]
-fn r14_revocation_reaches_offline_and_partitioned_members() {
+fn r18_revocation_reaches_offline_and_partitioned_members() {
     let mut world = converged(12, 7, 4);
     world.mark_byzantine(2);
     world.crash(7);
@@ -236,7 +236,7 @@ impl Interceptor for ListFilter {
 }
 
 #[test]
-fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
+fn r18_revocation_spreads_by_sync_if_missing_from_greeting() {
     let mut world = converged(12, 7, 10);
     world.mark_byzantine(2);
     world.partition(&[vec![9]], false);
@@ -268,7 +268,7 @@ fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
 }
 
 #[test]
-fn r14_member_revoked_while_offline_is_notified_on_dial() {
+fn r18_member_revoked_while_offline_is_notified_on_dial() {
     let mut world = converged(12, 7, 4);
     world.mark_byzantine(2);
     world.partition(&[vec![2]], false);
@@ -289,7 +289,7 @@ fn r14_member_revoked_while_offline_is_notified_on_dial() {
 }
 
 #[test]
-fn r14_revocation_reaches_newcomer() {
+fn r18_revocation_reaches_newcomer() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 5).rings(7) });
     world.mark_byzantine(2);
     let list = list(&world, 5, &[2]);
@@ -302,7 +302,7 @@ fn r14_revocation_reaches_newcomer() {
 }
 
 #[test]
-fn r14_records_signed_by_revoked_member_are_rejected() {
+fn r18_records_signed_by_revoked_member_are_rejected() {
     let mut world = converged(20, 7, 6);
     world.mark_byzantine(2);
     let victim = world.along(0, 2, 1);
@@ -335,7 +335,7 @@ fn r14_records_signed_by_revoked_member_are_rejected() {
 }
 
 #[test]
-fn r14_forged_list_is_rejected_and_older_list_readmits_nobody() {
+fn r18_forged_list_is_rejected_and_older_list_readmits_nobody() {
     let mut world = converged(12, 7, 7);
     let peer = world.linked(4)[0];
     let newer = list(&world, 5, &[2]);
@@ -381,7 +381,7 @@ fn r14_forged_list_is_rejected_and_older_list_readmits_nobody() {
 }
 
 #[test]
-fn r14_lists_with_same_sequence_are_both_enforced() {
+fn r18_lists_with_same_sequence_are_both_enforced() {
     let mut world = converged(12, 7, 8);
     let lists = [list(&world, 5, &[2]), list(&world, 5, &[3])];
     for node in [2, 3] {
@@ -398,7 +398,7 @@ fn r14_lists_with_same_sequence_are_both_enforced() {
 
 /// The second list lacks the entry of the first, as if the CA had been restored from a backup.
 #[test]
-fn r14_list_from_restored_ca_readmits_nobody() {
+fn r18_list_from_restored_ca_readmits_nobody() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(10, 5).rings(7) });
     for (sequence, member) in [(5, 2), (6, 3)] {
         world.mark_byzantine(member);
@@ -424,7 +424,7 @@ fn r14_list_from_restored_ca_readmits_nobody() {
 }
 
 #[test]
-fn r14_thousands_of_revocations_reach_members_and_newcomers() {
+fn r18_thousands_of_revocations_reach_members_and_newcomers() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 5).rings(7) });
     world.mark_byzantine(2);
     for page in 1..=5 {
@@ -449,7 +449,7 @@ fn r14_thousands_of_revocations_reach_members_and_newcomers() {
 
 /// Runs on both the modelled links and QUIC, which must treat a closed link alike.
 #[test]
-fn r14_revoked_member_learns_it_within_two_seconds_of_contact() {
+fn r18_revoked_member_learns_it_within_two_seconds_of_contact() {
     for (is_quic, is_offline) in [(false, false), (false, true), (true, false), (true, true)] {
         let setup = Setup::new(6, 3).rings(7);
         let mut world = World::converged(if is_quic { setup.quic() } else { setup });
@@ -492,7 +492,7 @@ impl Interceptor for FalseListAdvertiser {
 }
 
 #[test]
-fn r14_serving_revocation_lists_is_rate_limited() {
+fn r18_serving_revocation_lists_is_rate_limited() {
     let mut world = converged(12, 7, 9);
     let made_up_ids: Vec<MemberId> = (0..1000u32)
         .map(|number| {

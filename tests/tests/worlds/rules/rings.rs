@@ -1,4 +1,4 @@
-//! R3: Byzantine members cannot force a correct member to rebut forever, however they try to get
+//! R4: Byzantine members cannot force a correct member to rebut forever, however they try to get
 //! its rings re-enabled.
 
 use super::{converged, s};
@@ -39,7 +39,7 @@ fn notes(world: &World, member: usize) -> u64 {
 }
 
 #[test]
-fn r3_flapping_attacker_does_not_regain_its_ring() {
+fn r4_flapping_attacker_does_not_regain_its_ring() {
     let mut world = converged(20, 7, 1);
     let (victim, ring) = (3, 2);
     let near = world.along(ring, victim, -1);
@@ -147,7 +147,7 @@ impl Placement {
 }
 
 #[test]
-fn r3_accusations_that_skip_suspected_members_force_no_rebuttals() {
+fn r4_accusations_that_skip_suspected_members_force_no_rebuttals() {
     let (rings, t) = (7, 3);
     let mut world = converged(30, rings, 1);
     let Placement {
@@ -204,13 +204,13 @@ fn r3_accusations_that_skip_suspected_members_force_no_rebuttals() {
 /// The attacker accuses all members, and then accuses those of one rack on the rings of their
 /// monitors outside the rack. If they disabled those rings, they would hide each other's crash.
 #[test]
-fn r3_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
+fn r4_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
     attack_rack_then_crash_it(|members, seed| converged(members, 35, seed));
 }
 
 /// The same before a late renewal, when views may differ on who has expired.
 #[test]
-fn r3_attacker_cannot_strip_a_rack_while_certificates_are_close_to_expiry() {
+fn r4_attacker_cannot_strip_a_rack_while_certificates_are_close_to_expiry() {
     attack_rack_then_crash_it(|members, seed| {
         let mut world = with_short_clock_skew(members, seed);
         let skew = world.params().max_clock_skew;
@@ -245,7 +245,7 @@ fn skips_across(world: &World, accuser: usize, puppet: usize) -> Vec<Skip> {
 /// One attacker parks an accusation against a correct member. A second keeps leaving and returning,
 /// so that the member behind them would keep disabling and re-enabling a ring.
 #[test]
-fn r3_old_parked_accusation_does_not_force_endless_notes() {
+fn r4_old_parked_accusation_does_not_force_endless_notes() {
     let (accuser, puppet) = (0, 1);
     let mut placements = 0;
     for seed in 1..=6 {
@@ -382,7 +382,7 @@ impl Cascade {
 /// two members. The other has no reason to test it, and so depends on monitors for which it is
 /// skippable.
 #[test]
-fn r5_crash_is_detected_although_views_disagree_on_who_is_skippable() {
+fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     let (members, expiring) = (30, 30);
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(members, 1).rings(35) });
     let Cascade { cases, attackers, observer } = Cascade::find(&world, members, expiring).unwrap();
@@ -512,7 +512,7 @@ fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
 /// rebut forever.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r3_parked_accusations_do_not_prolong_rebuttals() {
+fn r4_parked_accusations_do_not_prolong_rebuttals() {
     let (attackers, correct) = ([0, 1], 2..10);
     for seed in 1..=3 {
         let mut world = converged(correct.end, 35, seed);

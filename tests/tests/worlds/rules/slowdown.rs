@@ -1,4 +1,4 @@
-//! R34: a shortage of CPU time delays detection, within a bound, and delays no obligation.
+//! R25: a shortage of CPU time delays detection, within a bound, and delays no obligation.
 
 use super::{converged, s};
 use ifrit_core::{Mono, Notification, internals::SLOWDOWN_MAX, view::State};
@@ -20,7 +20,7 @@ fn throttle(world: &mut World, members: &[usize]) {
 }
 
 #[test]
-fn r34_throttled_survivors_report_a_crash_and_warn() {
+fn r25_throttled_survivors_report_a_crash_and_warn() {
     for seed in 1..=5 {
         let mut world = converged(3, 35, seed);
         for _ in 0..12 {
@@ -48,7 +48,7 @@ fn r34_throttled_survivors_report_a_crash_and_warn() {
 }
 
 #[test]
-fn r34_slow_member_rebuts_as_fast_as_any_other() {
+fn r25_slow_member_rebuts_as_fast_as_any_other() {
     // Returns the slowdown of member 0, and the number of its rebuttals of 20 accusations.
     let run = |throttled: &[usize]| {
         // The only ring cannot be disabled.
@@ -75,7 +75,7 @@ fn r34_slow_member_rebuts_as_fast_as_any_other() {
 }
 
 #[test]
-fn r34_crash_is_reported_while_a_flood_slows_every_monitor() {
+fn r25_crash_is_reported_while_a_flood_slows_every_monitor() {
     let (monitors, victim) = (0..4, 4);
     let mut world = converged(9, 35, 1);
 
@@ -97,7 +97,7 @@ fn r34_crash_is_reported_while_a_flood_slows_every_monitor() {
 }
 
 #[test]
-fn r34_single_pause_delays_detection_by_little_more_than_itself() {
+fn r25_single_pause_delays_detection_by_little_more_than_itself() {
     let mut world = converged(16, 35, 1);
     world.crash(1);
     world.run_for(MS * 500);

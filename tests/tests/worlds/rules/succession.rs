@@ -1,4 +1,4 @@
-//! R14: root rotation while members are running.
+//! R18: root rotation while members are running.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -65,7 +65,7 @@ fn blames_anybody(observations: &[Observation]) -> bool {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r14_root_rotation_propagates_quickly_without_disruption() {
+fn r18_root_rotation_propagates_quickly_without_disruption() {
     let mut world = converged(40, 7, 1);
     let since = world.now();
     let until = truncate_to_secs(after(&world, s(600)));
@@ -105,7 +105,7 @@ fn r14_root_rotation_propagates_quickly_without_disruption() {
 }
 
 #[test]
-fn r14_previous_root_is_trusted_only_until_overlap_ends() {
+fn r18_previous_root_is_trusted_only_until_overlap_ends() {
     let mut world = converged(12, 7, 2);
     let until = truncate_to_secs(after(&world, s(120)));
     let next = world.pki().succeed(until);
@@ -139,7 +139,7 @@ fn r14_previous_root_is_trusted_only_until_overlap_ends() {
 }
 
 #[test]
-fn r14_new_root_overrides_configuration_after_restart() {
+fn r18_new_root_overrides_configuration_after_restart() {
     let mut world = converged(12, 7, 3);
     let next = world.pki().succeed(after(&world, s(6000)));
     world.crash(7);
@@ -185,7 +185,7 @@ fn rogue_ca(world: &World) -> Authority {
 }
 
 #[test]
-fn r14_root_not_signed_by_previous_root_is_rejected() {
+fn r18_root_not_signed_by_previous_root_is_rejected() {
     // With ideal signatures, an unknown key cannot sign at all.
     let mut world = World::converged(Setup { crypto: Crypto::Real, ..Setup::new(12, 4).rings(7) });
     let next = world.pki().succeed(after(&world, s(6000)));
@@ -232,7 +232,7 @@ fn r14_root_not_signed_by_previous_root_is_rejected() {
 }
 
 #[test]
-fn r14_lists_from_previous_root_are_ignored_without_blame() {
+fn r18_lists_from_previous_root_are_ignored_without_blame() {
     let mut world = converged(12, 7, 5);
     let next = world.pki().succeed(after(&world, s(6000)));
     submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
@@ -255,7 +255,7 @@ fn r14_lists_from_previous_root_are_ignored_without_blame() {
 }
 
 #[test]
-fn r14_backdated_certificate_from_new_root_is_accepted() {
+fn r18_backdated_certificate_from_new_root_is_accepted() {
     let mut world = converged(12, 7, 7);
     let next = world.pki().succeed(after(&world, s(6000)));
     submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
@@ -273,7 +273,7 @@ fn r14_backdated_certificate_from_new_root_is_accepted() {
 
 /// Member 4 is first given the new root with a longer overlap than the CA's list announces.
 #[test]
-fn r14_new_root_determines_end_of_overlap() {
+fn r18_new_root_determines_end_of_overlap() {
     let mut world = converged(12, 7, 8);
     let until = truncate_to_secs(after(&world, s(600)));
     let next = world.pki().succeed(until);
@@ -297,7 +297,7 @@ fn r14_new_root_determines_end_of_overlap() {
 }
 
 #[test]
-fn r14_certificate_from_unknown_root_is_not_misbehaviour() {
+fn r18_certificate_from_unknown_root_is_not_misbehaviour() {
     let mut world = converged(12, 7, 6);
     let next = world.pki().succeed(after(&world, s(6000)));
     let key = P256Signer::from_scalar(&world.scalar(2)).unwrap().public_key();

@@ -1,5 +1,5 @@
 //! Traffic caused by updates and requests, and behaviour when attackers have exhausted the budgets
-//! (R7, R13).
+//! (R7, R8).
 
 use super::{converged, s};
 use ifrit_core::{Lane, Notification, PersistedState};
@@ -62,7 +62,7 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
 }
 
 #[test]
-fn r13_wiped_member_joins_despite_exhausted_reserves() {
+fn r8_wiped_member_joins_despite_exhausted_reserves() {
     for seed in 1..=4 {
         join_without_reserves(seed);
     }

@@ -1,4 +1,4 @@
-//! R18 to R24: values that members publish to the whole network.
+//! R26 to R33: values that members publish to the whole network.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -34,7 +34,7 @@ fn received(world: &World, node: usize) -> u64 {
 }
 
 #[test]
-fn r20_change_reaches_all_members_as_delta() {
+fn r28_change_reaches_all_members_as_delta() {
     let mut world = converged(60, 9, 1);
     for part in 0..5 {
         world.publish(7, &format!("large/{part}"), Some(&[part; 2_000]));
@@ -60,7 +60,7 @@ fn r20_change_reaches_all_members_as_delta() {
 }
 
 #[test]
-fn r22_newcomer_receives_all_values() {
+fn r30_newcomer_receives_all_values() {
     let setup = Setup { newcomers: 1, ..Setup::new(40, 2).rings(7) };
     let mut world = World::converged(setup);
     for node in 0..40 {
@@ -88,7 +88,7 @@ fn r22_newcomer_receives_all_values() {
 }
 
 #[test]
-fn r20_removed_keys_do_not_reappear_after_partition() {
+fn r28_removed_keys_do_not_reappear_after_partition() {
     for seed in 1..=3 {
         let mut world = converged(20, 7, seed);
         for node in [2, 15] {
@@ -118,7 +118,7 @@ fn r20_removed_keys_do_not_reappear_after_partition() {
 }
 
 #[test]
-fn r23_restart_discards_values_of_previous_run() {
+fn r32_restart_discards_values_of_previous_run() {
     for (seed, value) in [(1, None), (2, Some(&b"new"[..]))] {
         for is_lost in [false, true] {
             let mut world = converged(12, 7, seed);
@@ -150,7 +150,7 @@ fn r23_restart_discards_values_of_previous_run() {
 }
 
 #[test]
-fn r24_values_are_evicted_with_their_owner() {
+fn r33_values_are_evicted_with_their_owner() {
     let mut world = converged(8, 7, 1);
     world.publish(3, "a", Some(b"1"));
     spread(&mut world, 3, s(3));
@@ -230,7 +230,7 @@ impl Interceptor for Publisher {
 }
 
 #[test]
-fn r19_values_equivocation_resolves_to_same_set() {
+fn r27_values_equivocation_resolves_to_same_set() {
     let mut world = converged(30, 9, 3);
     world.corrupt(4, Publisher::new(s(3600), 10, true));
 
@@ -252,7 +252,7 @@ fn r19_values_equivocation_resolves_to_same_set() {
 
 /// Health checks flap, while the application changes a large value as fast as it can.
 #[test]
-fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
+fn r29_withdrawals_are_never_delayed_and_carry_no_other_changes() {
     let mut world = converged(30, 7, 1);
     let owner = 7;
     let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|index| format!("{index:0>128}")).collect();
@@ -294,7 +294,7 @@ fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
 }
 
 #[test]
-fn r24_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
+fn r33_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
     let mut world = converged(30, 7, 1);
     let owner = 7;
     let claim =
@@ -323,7 +323,7 @@ fn r24_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
 /// A tenth of the members change all their values as fast as they can.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r21_traffic_from_value_churn_stays_within_bound() {
+fn r29_traffic_from_value_churn_stays_within_bound() {
     let members = 50;
     let attackers = [4, 11, 25, 38, 43];
     let seconds = 300;
@@ -356,7 +356,7 @@ fn r21_traffic_from_value_churn_stays_within_bound() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r22_value_flood_delays_neither_detection_nor_rebuttal() {
+fn r30_value_flood_delays_neither_detection_nor_rebuttal() {
     let mut world = converged(40, 9, 1);
     for attacker in [4, 11, 25, 33] {
         world.corrupt(attacker, Publisher::new(Duration::from_millis(5), VALUES_MAX - 100, true));
@@ -456,7 +456,7 @@ impl Interceptor for Replayer {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r22_newcomer_receives_latest_values_despite_replay() {
+fn r30_newcomer_receives_latest_values_despite_replay() {
     let mut slowest = Duration::ZERO;
     for seed in 1..=6 {
         let setup = Setup { newcomers: 1, ..Setup::new(40, seed).rings(9) };
@@ -510,7 +510,7 @@ impl Interceptor for Relay {
 }
 
 #[test]
-fn r20_relays_cannot_withhold_or_modify_values() {
+fn r28_relays_cannot_withhold_or_modify_values() {
     let mut reports = 0;
     for seed in 1..=3 {
         let mut world = converged(30, 9, seed);
@@ -560,7 +560,7 @@ impl Interceptor for Shuns {
 
 /// The reader can get the attackers' changes only from the one other correct member.
 #[test]
-fn r33_changes_of_other_owners_do_not_use_up_a_readers_budget() {
+fn r31_changes_of_other_owners_do_not_use_up_a_readers_budget() {
     let (owner, reader, attackers) = (0, 1, 2..10);
     let mut world = converged(10, 35, 1);
     for attacker in attackers.clone() {
@@ -583,7 +583,7 @@ fn r33_changes_of_other_owners_do_not_use_up_a_readers_budget() {
 
 /// A relay sends a note and a set in the owner's name, signed with the owner's key or with its own.
 #[test]
-fn r18_only_the_owner_can_write_its_tags_and_values() {
+fn r26_only_the_owner_can_write_its_tags_and_values() {
     for is_owner in [true, false] {
         let start = || {
             let world = converged(8, 3, 1);

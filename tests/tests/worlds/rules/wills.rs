@@ -1,4 +1,4 @@
-//! R25: when a process terminates, all other members are notified immediately, along with the
+//! R21: when a process terminates, all other members are notified immediately, along with the
 //! cause.
 
 use super::{converged, s};
@@ -23,7 +23,7 @@ fn publish(world: &mut World, peers: &[usize], will: &[u8]) {
 }
 
 #[test]
-fn r25_crash_with_will_is_reported_immediately_with_cause() {
+fn r21_crash_with_will_is_reported_immediately_with_cause() {
     for (members, rings) in [(2, 1), (8, 7), (100, 23)] {
         let mut world = converged(members, rings, 1);
         let will = world.will(1, Cause::Signal(9));
@@ -52,7 +52,7 @@ fn r25_crash_with_will_is_reported_immediately_with_cause() {
 }
 
 #[test]
-fn r25_stolen_will_is_rebutted_immediately() {
+fn r21_stolen_will_is_rebutted_immediately() {
     for seed in 1..=4 {
         let mut world = converged(30, 23, seed);
         world.run_for(s(5));
@@ -91,13 +91,13 @@ fn r25_stolen_will_is_rebutted_immediately() {
 }
 
 #[test]
-fn r25_will_flood_stays_within_verification_budget() {
+fn r21_will_flood_stays_within_verification_budget() {
     let mut world = converged(10, 7, 1);
     let mut forged = world.will(3, Cause::Signal(9));
     let victim = 5;
     let since = world.now();
 
-    // Each copy has a different signature, because failed verifications are cached (R10).
+    // Each copy has a different signature, because failed verifications are cached (R22).
     for number in 0..5_000_u32 {
         let tail = forged.len() - 4;
         forged[tail..].copy_from_slice(&number.to_be_bytes());

@@ -1,4 +1,4 @@
-//! R3, R4, R7: Byzantine members withhold records from selected members.
+//! R4, R5, R7: Byzantine members withhold records from selected members.
 
 use super::{converged, liars::NeverRebuts, s};
 use ifrit_core::{Lane, MemberId, internals::DATAGRAM_PONG, records::Accusation};
@@ -167,7 +167,7 @@ impl Chain {
 }
 
 #[test]
-fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
+fn r4_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let (members, crashed) = (70, 18);
     let mut world = converged(members, 23, 1);
     let delta = world.params().delta;

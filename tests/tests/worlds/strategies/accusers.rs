@@ -44,7 +44,7 @@ fn chain_accuser_stops_permanently() {
     assert!(sent > 100, "attacker should have accused many members before stopping");
 }
 
-/// R4: the accusation skips a Byzantine member that the victim sees as live, so the victim does not
+/// R5: the accusation skips a Byzantine member that the victim sees as live, so the victim does not
 /// rebut. It must not be removed.
 #[test]
 #[ignore = "slow; run by .ci/run"]
@@ -81,7 +81,7 @@ fn two_faced() {
     }
 }
 
-/// R4, R9: a member joins with future-dated notes and accuses the members that reject them.
+/// R5, R20: a member joins with future-dated notes and accuses the members that reject them.
 #[test]
 fn fresh_face() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(MEMBERS, 1).rings(7) });
@@ -177,7 +177,7 @@ fn hardship_liar() {
     assert!(sum(&world, |counters| counters.rebuttals) > 0);
 }
 
-/// R3, R17: with t colluding predecessors, the victim disables their rings. With t+1, it must keep
+/// R4, R36: with t colluding predecessors, the victim disables their rings. With t+1, it must keep
 /// rebutting once per Δ/2, but stays live.
 #[test]
 fn eclipse() {

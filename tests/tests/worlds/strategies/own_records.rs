@@ -30,7 +30,7 @@ fn equivocator() {
     );
 }
 
-/// R12: the victim receives the winning note even though a superseded note is repeatedly replayed
+/// R24: the victim receives the winning note even though a superseded note is repeatedly replayed
 /// to it.
 #[test]
 fn twin_jammer() {
@@ -50,7 +50,7 @@ fn twin_jammer() {
     );
 }
 
-/// R3: the victim rebuts, but a three-member network is too small to disable a ring.
+/// R4: the victim rebuts, but a three-member network is too small to disable a ring.
 #[test]
 fn ring_stripper() {
     let mut world = ifrit_sim::World::converged(ifrit_sim::Setup::new(3, 1).rings(23));
@@ -67,7 +67,7 @@ fn epoch_pumper() {
         let mut world = run_attack("epoch-pumper", params, s(6));
         let pumped = stats(&world).sent;
         assert!(pumped > 5000, "{pumped}");
-        // R12: each member forwards at most one of the attacker's notes per Δ/4, with a burst of
+        // R24: each member forwards at most one of the attacker's notes per Δ/4, with a burst of
         // four.
         let bound = 4 + s(6).as_nanos() / (world.params().delta / 4).as_nanos();
         let new_records = sum(&world, |counters| counters.new_records);
@@ -79,7 +79,7 @@ fn epoch_pumper() {
     }
 }
 
-/// R4, R12: the attacker is repeatedly accused of being unresponsive, but always rebuts just in
+/// R5, R24: the attacker is repeatedly accused of being unresponsive, but always rebuts just in
 /// time.
 #[test]
 fn late_answerer() {
@@ -110,7 +110,7 @@ fn clock_liar() {
     );
 }
 
-/// R14: the attacker is reported for forging lists. After its revocation it keeps dialling and
+/// R18: the attacker is reported for forging lists. After its revocation it keeps dialling and
 /// sending, but is ignored.
 #[test]
 fn outcast() {
@@ -133,7 +133,7 @@ fn outcast() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R17: the rings detect a member's crash if it has t Byzantine predecessors. With t+1, that takes an alarm.
+/// R36: the rings detect a member's crash if it has t Byzantine predecessors. With t+1, that takes an alarm.
 #[test]
 fn mask_abuser() {
     let strategy = adversary::strategy("mask-abuser").unwrap();

@@ -76,7 +76,7 @@ fn ghost_replayer() {
     assert!(!world.sees_live(12, 2) && !world.sees_live(12, 6));
 }
 
-/// R4: accusations stop ageing while the attacker stalls a new link, but only for a limited time.
+/// R5: accusations stop ageing while the attacker stalls a new link, but only for a limited time.
 #[test]
 fn freezer() {
     let mut world = run_attack("freezer", "", s(20));

@@ -222,7 +222,7 @@ fn small(draft: &mut Draft) {
     }
 
     let strategy = draft.any_strategy(HIDING);
-    // Use the bound that R17 guarantees, not the bound computed by the core under test.
+    // Use the bound that R36 guarantees, not the bound computed by the core under test.
     let count = if draft.members < 5 { 1 } else { 2 };
     // Strategies that need a victim target member 1. Ring positions are still random.
     let ids = &[0, 2][..count];
@@ -235,7 +235,7 @@ fn small(draft: &mut Draft) {
     draft.crash_selected(at, "{ ids = [1] }");
 }
 
-/// Theme: an attacker rebuts at about the timeout, again and again, while its rate limit is exhausted (R4).
+/// Theme: an attacker rebuts at about the timeout, again and again, while its rate limit is exhausted (R5).
 fn late_rebuttals(draft: &mut Draft) {
     draft.size(10, 12);
     draft.preset = Preset::Lan;
