@@ -11,10 +11,11 @@ use ifrit_core::{
     internals::LISTS_ADVERTISED_MAX,
 };
 use ifrit_driver::enrol::protocol::{
-    Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
-    EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest, TOKEN_PATH,
+    Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, ENROL_PATH,
+    EnrolRequest, ErrorCode, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest,
+    TOKEN_PATH,
 };
-use ifrit_driver::host::Target;
+use ifrit_driver::host::ProbeTarget;
 use ifrit_node::{
     CONTACTS_MAX, Contact, Contacts,
     internals::{KeyedRateLimiter, host_of, list_id, parse_base32},
@@ -148,7 +149,8 @@ impl HttpApi {
     }
 
     fn respond(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Response {
-        let too_many = || error_response(429, Code::TooMany, "too many requests: try again later");
+        let too_many =
+            || error_response(429, ErrorCode::TooMany, "too many requests: try again later");
 
         let request = match self.authenticate(now, method, path, body) {
             Ok(request) => request,
@@ -180,7 +182,7 @@ impl HttpApi {
     /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be
     /// read.
     pub fn too_large() -> Response {
-        error_response(413, Code::TooLarge, &format!("request body exceeds {BODY_MAX} bytes"))
+        error_response(413, ErrorCode::TooLarge, &format!("request body exceeds {BODY_MAX} bytes"))
     }
 
     /// Parses a request and identifies its sender, without taking the write lock.
@@ -203,7 +205,11 @@ impl HttpApi {
             ("POST", ENROL_PATH) => {
                 let EnrolRequest { secret, csr, addr, previous } = parse(body)?;
                 let secret = parse_base32(&secret).ok_or_else(|| {
-                    error_response(400, Code::Malformed, "`secret` is not a valid invite secret")
+                    error_response(
+                        400,
+                        ErrorCode::Malformed,
+                        "`secret` is not a valid invite secret",
+                    )
                 })?;
                 validate_addr(addr.as_ref())?;
 
@@ -237,11 +243,15 @@ impl HttpApi {
                 Ok(Request::Return(caller(&certificate, &csr)?, list.0))
             }
             (_, ENROL_PATH | TOKEN_PATH | RENEW_PATH | CHECK_IN_PATH | RETURN_PATH) => {
-                Err(error_response(405, Code::NotFound, "method not allowed: use POST"))
+                Err(error_response(405, ErrorCode::NotFound, "method not allowed: use POST"))
             }
             _ => {
                 let paths = PATHS.join(", ");
-                Err(error_response(404, Code::NotFound, &format!("unknown path: expected {paths}")))
+                Err(error_response(
+                    404,
+                    ErrorCode::NotFound,
+                    &format!("unknown path: expected {paths}"),
+                ))
             }
         }
     }
@@ -273,7 +283,11 @@ impl HttpApi {
                 if is_accepted {
                     json(200, &serde_json::json!({}))
                 } else {
-                    error_response(400, Code::Malformed, "`list` is not signed by the current root")
+                    error_response(
+                        400,
+                        ErrorCode::Malformed,
+                        "`list` is not signed by the current root",
+                    )
                 }
             }
         })
@@ -363,7 +377,8 @@ impl HttpApi {
     fn probe_caller(&self, caller: &Caller, contact: &Contact, source: IpAddr) -> Option<bool> {
         // Probing a remote member's loopback address would reach the CA's own host.
         let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
-        let is_usable = |target: &Target| is_loopback(source) || !is_loopback(target.addr.ip());
+        let is_usable =
+            |target: &ProbeTarget| is_loopback(source) || !is_loopback(target.addr.ip());
 
         let targets = Vec::from_iter(targets_of(caller.id, caller.key, contact).filter(is_usable));
         self.ca.host.probe(&targets, &self.ca.root().params).ok()
@@ -503,7 +518,7 @@ fn charge<K: Ord>(limiter: &Mutex<KeyedRateLimiter<K>>, key: K, now: Now) -> boo
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Response> {
     serde_json::from_slice(body)
-        .map_err(|error| error_response(400, Code::Malformed, &error.to_string()))
+        .map_err(|error| error_response(400, ErrorCode::Malformed, &error.to_string()))
 }
 
 /// Formats a source address for the audit log.
@@ -519,11 +534,15 @@ fn validate_addr(contact: Option<&Contact>) -> Result<(), Response> {
     if contact.is_none_or(|contact| contact.addrs().iter().all(is_valid)) {
         return Ok(());
     }
-    Err(error_response(400, Code::Malformed, "`addr` is not reachable by other members"))
+    Err(error_response(400, ErrorCode::Malformed, "`addr` is not reachable by other members"))
 }
 
-fn targets_of(member: MemberId, key: PublicKey, contact: &Contact) -> impl Iterator<Item = Target> {
-    contact.addrs().iter().map(move |addr| Target { member, key, addr: *addr })
+fn targets_of(
+    member: MemberId,
+    key: PublicKey,
+    contact: &Contact,
+) -> impl Iterator<Item = ProbeTarget> {
+    contact.addrs().iter().map(move |addr| ProbeTarget { member, key, addr: *addr })
 }
 
 /// Returns the response for a refusal. One that depends on the CA's clock states its time, so that the member can
@@ -532,24 +551,24 @@ fn refuse(refusal: Refusal, now: Wall) -> Response {
     let (status, code) = match &refusal {
         // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.
         Refusal::Token(TokenError::UnknownKey | TokenError::Expired | TokenError::Early)
-        | Refusal::Ca(super::CaError::Restored) => (403, Code::NotYet),
-        Refusal::Token(_) | Refusal::NeedsToken => (403, Code::BadToken),
-        Refusal::OtherKey => (403, Code::OtherKey),
-        Refusal::NameTaken(_) => (403, Code::NameTaken),
-        Refusal::OtherWorkload => (403, Code::OtherWorkload),
-        Refusal::UnknownInvite => (403, Code::UnknownInvite),
-        Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
-        Refusal::UsedUpInvite => (403, Code::UsedUpInvite),
-        Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
-        Refusal::NotRenewable => (403, Code::NotRenewable),
-        Refusal::Revoked => (403, Code::Revoked),
-        Refusal::Csr(_) => (400, Code::BadCsr),
+        | Refusal::Ca(super::CaError::Restored) => (403, ErrorCode::NotYet),
+        Refusal::Token(_) | Refusal::NeedsToken => (403, ErrorCode::BadToken),
+        Refusal::OtherKey => (403, ErrorCode::OtherKey),
+        Refusal::NameTaken(_) => (403, ErrorCode::NameTaken),
+        Refusal::OtherWorkload => (403, ErrorCode::OtherWorkload),
+        Refusal::UnknownInvite => (403, ErrorCode::UnknownInvite),
+        Refusal::ExpiredInvite => (403, ErrorCode::ExpiredInvite),
+        Refusal::UsedUpInvite => (403, ErrorCode::UsedUpInvite),
+        Refusal::WithdrawnInvite => (403, ErrorCode::WithdrawnInvite),
+        Refusal::NotRenewable => (403, ErrorCode::NotRenewable),
+        Refusal::Revoked => (403, ErrorCode::Revoked),
+        Refusal::Csr(_) => (400, ErrorCode::BadCsr),
         Refusal::Ca(error) => {
             // Do not expose internal errors to clients.
             tracing::error!(%error, "failed to issue a certificate");
             return error_response(
                 503,
-                Code::Unavailable,
+                ErrorCode::Unavailable,
                 "the CA is currently unable to issue certificates",
             );
         }
@@ -565,7 +584,7 @@ fn refuse(refusal: Refusal, now: Wall) -> Response {
     json(status, &ErrorResponse { error: code, message: refusal.to_string(), now_ms })
 }
 
-fn error_response(status: u16, error: Code, message: &str) -> Response {
+fn error_response(status: u16, error: ErrorCode, message: &str) -> Response {
     json(status, &ErrorResponse { error, message: message.to_owned(), now_ms: None })
 }
 

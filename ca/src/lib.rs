@@ -76,7 +76,7 @@ pub use self::{
     lists::{CertificateState, IssuedRow, LogRow},
     revoke::{list_to_pem, lists_from_pem},
     rotate::Rotated,
-    server::{Builder, ServeError, Server, builder, serve, wall},
+    server::{ServeError, Server, ServerBuilder, builder, serve, wall},
     tokens::{RuleError, TokenError, Trust, TrustRule},
 };
 use std::time::Duration;

@@ -74,7 +74,7 @@ pub enum ServeError {
 
 /// Builder for a [`Server`].
 #[derive(Clone, Debug)]
-pub struct Builder {
+pub struct ServerBuilder {
     dir: PathBuf,
     network: Option<NetworkSpec>,
     listen: String,
@@ -114,9 +114,9 @@ pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Ser
 /// let ca = ifrit_ca::builder("ca").listen("0.0.0.0:8300").advertise("ca.example:8300").start().await?;
 /// # Ok(()) }
 /// ```
-pub fn builder(dir: impl Into<PathBuf>) -> Builder {
+pub fn builder(dir: impl Into<PathBuf>) -> ServerBuilder {
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).to_string();
-    Builder {
+    ServerBuilder {
         dir: dir.into(),
         network: None,
         listen,
@@ -126,7 +126,7 @@ pub fn builder(dir: impl Into<PathBuf>) -> Builder {
     }
 }
 
-impl Builder {
+impl ServerBuilder {
     /// Sets the parameters used to create a network if the directory contains no CA. They cannot be
     /// changed later.
     #[must_use]
@@ -168,7 +168,7 @@ impl Builder {
     /// Starts the server. If another process has the CA open, waits briefly for it to be released.
     ///
     /// # Errors
-    /// Returns a [`ServeError`] if the server fails to start. Unless [`Builder::network`] was
+    /// Returns a [`ServeError`] if the server fails to start. Unless [`ServerBuilder::network`] was
     /// called, the directory must already contain a CA.
     ///
     /// # Cancel safety
@@ -285,7 +285,7 @@ impl Server {
         self.shared.guarded(|| self.ca().is_healthy()).unwrap_or(false)
     }
 
-    /// Replaces the [rules and keys](Builder::trust), for example when an issuer rotates its keys.
+    /// Replaces the [rules and keys](ServerBuilder::trust), for example when an issuer rotates its keys.
     pub fn set_trust(&self, trust: Trust) {
         self.shared.service.set_trust(trust);
     }

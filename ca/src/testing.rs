@@ -23,7 +23,7 @@ use tempfile::TempDir;
 macro_rules! networks_for {
     ($runtime:ident) => {
         #[doc(inline)]
-        pub use $crate::testing::{Network, NetworkError};
+        pub use $crate::testing::{LocalNetwork, NetworkError};
 
         /// Starts a CA and `count` members, and waits until all members see each other. The members
         /// run entirely on the calling runtime, so they follow its clock even if that is paused. The network
@@ -34,7 +34,7 @@ macro_rules! networks_for {
         ///
         /// # Cancel safety
         /// If cancelled, everything that was started stops in the background.
-        pub async fn network(count: usize) -> Result<Network, NetworkError> {
+        pub async fn network(count: usize) -> Result<LocalNetwork, NetworkError> {
             network_with(count, |_, builder| builder).await
         }
 
@@ -52,7 +52,7 @@ macro_rules! networks_for {
                 usize,
                 ::ifrit_driver::Builder<$runtime>,
             ) -> ::ifrit_driver::Builder<$runtime>,
-        ) -> Result<Network, NetworkError> {
+        ) -> Result<LocalNetwork, NetworkError> {
             $crate::testing::network(Default::default(), count, with).await
         }
     };
@@ -67,7 +67,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A CA and members on the loopback interface, with their files in a temporary directory.
 #[derive(Debug)]
-pub struct Network {
+pub struct LocalNetwork {
     members: Vec<Client>,
     ca: Server,
     _dir: TempDir,
@@ -106,7 +106,7 @@ pub async fn network<R: Runtime>(
     runtime: R,
     count: usize,
     mut with: impl FnMut(usize, Builder<R>) -> Builder<R>,
-) -> Result<Network, NetworkError> {
+) -> Result<LocalNetwork, NetworkError> {
     let dir = tempfile::tempdir()?;
     let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
     let spec = NetworkSpec {
@@ -134,7 +134,7 @@ pub async fn network<R: Runtime>(
     members.extend(try_join_all(starts).await?);
 
     wait_for_convergence(&runtime, &members).await?;
-    Ok(Network { members, ca, _dir: dir })
+    Ok(LocalNetwork { members, ca, _dir: dir })
 }
 
 async fn wait_for_convergence(
@@ -154,7 +154,7 @@ async fn wait_for_convergence(
     }
 }
 
-impl Network {
+impl LocalNetwork {
     /// Returns the members, ordered by index.
     pub fn members(&self) -> &[Client] {
         &self.members

@@ -111,5 +111,5 @@ fn sent(world: &World, agent: &Agent) -> f64 {
             .and_then(|row| row["value"].as_f64())
             .expect("every agent exports this metric")
     };
-    value("ifrit_udp_bytes_total") + 28.0 * value("ifrit_udp_datagrams_total")
+    value("ifrit_udp_bytes_total") + 28.0 * value("ifrit_udp_packets_total")
 }

@@ -285,7 +285,7 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
             assert!(head.contains(&format!("\nifrit-{header}\n")), "{header} not in {head}");
         }
     }
-    for header in ["run", "sequence", "timestamp"] {
+    for header in ["generation", "sequence", "timestamp"] {
         assert!(app.received()[0].0.contains(&format!("\nifrit-{header}: ")), "{header}");
     }
     app.set_status(403);

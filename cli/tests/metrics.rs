@@ -131,7 +131,7 @@ fn metrics_reflect_crash_and_traffic() {
         "ifrit_links",
         "ifrit_neighbours",
         "ifrit_monitored",
-        "ifrit_message_delay_bound_seconds",
+        "ifrit_gossip_time_seconds",
         "ifrit_certificate_expiry_timestamp_seconds",
         "ifrit_queue_limit{queue=\"links\"}",
     ];

@@ -34,9 +34,9 @@ pub const FRAME_ANNOUNCE: u8 = 3;
 /// Requests records.
 pub const FRAME_WANT: u8 = 4;
 /// Requests trie nodes.
-pub const FRAME_WALK_REQUEST: u8 = 5;
+pub const FRAME_SYNC_REQUEST: u8 = 5;
 /// Returns the requested trie nodes.
-pub const FRAME_WALK_RESPONSE: u8 = 6;
+pub const FRAME_SYNC_RESPONSE: u8 = 6;
 /// Redirects the receiver to other members.
 pub const FRAME_REDIRECT: u8 = 7;
 /// Reports the sender's wall clock.
@@ -63,9 +63,9 @@ pub const FRAME_VALUES_WANT: u8 = 15;
 /// Carries a full value set or a delta.
 pub const FRAME_VALUES: u8 = 16;
 /// Requests nodes of the values trie.
-pub const FRAME_VALUES_WALK_REQUEST: u8 = 17;
+pub const FRAME_VALUES_SYNC_REQUEST: u8 = 17;
 /// Returns the requested nodes of the values trie.
-pub const FRAME_VALUES_WALK_RESPONSE: u8 = 18;
+pub const FRAME_VALUES_SYNC_RESPONSE: u8 = 18;
 
 /// Carries an application message, or its last part.
 pub const FRAME_MESSAGE: u8 = 21;

@@ -115,7 +115,7 @@
 //! ```
 //!
 //! # Walkthrough: a crash
-//! [`detector`] pings the members that the local member monitors. A ping that times out starts a volley
+//! [`monitor`] pings the members that the local member monitors. A ping that times out starts a volley
 //! of probes. If none of them is answered, `Protocol::accuse` signs an
 //! [accusation](records::Accusation) for each ring on which the local member is its
 //! predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together
@@ -185,7 +185,6 @@ pub mod records;
 mod api;
 mod bootstrap;
 mod codes;
-mod detector;
 mod dissemination;
 mod host;
 mod intake;
@@ -195,6 +194,7 @@ mod liveness;
 mod membership;
 mod merkle;
 mod messages;
+mod monitor;
 mod protocol;
 mod rebuttal;
 mod rings;

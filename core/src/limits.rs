@@ -35,7 +35,7 @@ pub const LISTS_ADVERTISED_MAX: usize = 1024;
 
 /// Time for which the link to a revoked member stays open, in multiples of Δ, so that the list that
 /// revokes it arrives despite packet loss (R18).
-pub(crate) const CLOSING_DELTAS: u32 = 2;
+pub(crate) const CLOSING_GOSSIP_TIMES: u32 = 2;
 
 /// Maximum number of links to revoked members that are kept open at a time. Other revoked members
 /// are disconnected immediately, and are notified when they dial again.
@@ -73,7 +73,7 @@ pub(crate) const FLOOD_REPORT_EVERY: Duration = Duration::from_secs(600);
 /// Maximum number of accusers listed in a flood report, chosen to fit on one log line.
 pub(crate) const FLOOD_ACCUSERS_MAX: usize = 8;
 /// Maximum number of trie nodes in a sync request or response.
-pub const WALK_MAX: usize = 32;
+pub const SYNC_MAX: usize = 32;
 /// Maximum number of bytes queued per peer and lane. Above this limit, pushes to the peer stop and
 /// sync takes over.
 pub const LANE_QUEUE_MAX: usize = 256 * 1024;
@@ -114,7 +114,7 @@ pub(crate) const WITNESSES: usize = 6;
 pub(crate) const WITNESSES_SILENT: usize = 2;
 /// The round of a monitor's volley in which it pings the witnesses (R1). At 20 % packet loss in each direction,
 /// one volley in a thousand gets that far.
-pub(crate) const WITNESS_ROUND: usize = VOLLEY / 2;
+pub(crate) const WITNESS_ROUND: usize = TRAIN_ROUNDS / 2;
 /// Suspicion threshold that indicates a common cause (R1): one in this many non-skippable members is
 /// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
 /// below it.
@@ -125,11 +125,11 @@ pub(crate) const DISTANT_SAMPLES: u64 = 3;
 /// Number of rounds of probes in each of a test's two volleys (R11). At 20 % packet loss in each
 /// direction, all of them go unanswered less than once in a million times. It is fixed, so that no
 /// peer can lower it.
-pub const VOLLEY: usize = 14;
+pub const TRAIN_ROUNDS: usize = 14;
 
 /// Maximum number of tests started per second (R11). Their answers take about 40 % of a core to
 /// verify.
-pub(crate) const TESTS_PER_SECOND: u64 = 5_000;
+pub(crate) const CHECKS_PER_SECOND: u64 = 5_000;
 
 /// Maximum number of probes answered with one signature (R10). A signature then adds about as much
 /// to each answer as the system call that sends it.
@@ -143,7 +143,7 @@ pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 pub(crate) const RESEED_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Age up to which a run that began after the observer's is listed without a test (R13).
-pub const YOUNG_RUN: Duration = Duration::from_secs(60);
+pub const JUST_STARTED: Duration = Duration::from_secs(60);
 
 /// Number of consecutive answers with which a member returns in the same run (R14). At 80 % packet
 /// loss, this happens in one test in 400,000.
@@ -156,11 +156,11 @@ pub(crate) const RETURN_ANSWERS: u32 = 12;
 
 /// Interval between the retests of an unlisted member that is not skippable (R13). Each is one probe per
 /// route, about 100 B/s in all.
-pub(crate) const RETEST_DELAY: Duration = Duration::from_secs(5);
+pub(crate) const REPROBE_DELAY: Duration = Duration::from_secs(5);
 
 /// Interval between the direct probes of a listed member that only a relay reaches (R17). A host that only
 /// connects outwards gets them from every other member, so they are rare: 3.4 kB/s among 1,000.
-pub(crate) const DIRECT_RETEST_DELAY: Duration = Duration::from_secs(60);
+pub(crate) const DIRECT_REPROBE_DELAY: Duration = Duration::from_secs(60);
 
 /// Number of ping periods between an observer's audits (R15). They then add a ninth to its idle traffic.
 pub(crate) const AUDIT_PING_PERIODS: u32 = 23;
@@ -173,12 +173,12 @@ pub(crate) const ALARM_CHECKS_PER_PERIOD: u32 = 250;
 pub const ALARM_MAX: usize = 256;
 
 /// Maximum number of relays in a search (R17): eight in each round of a volley.
-pub(crate) const SEARCH_RELAYS_MAX: usize = 8 * VOLLEY;
+pub(crate) const INDIRECT_RELAYS_MAX: usize = 8 * TRAIN_ROUNDS;
 /// Maximum number of searches that an observer runs at a time (R17). Together they send up to 190 kB/s.
-pub(crate) const SEARCHES_MAX: usize = 8;
+pub(crate) const INDIRECT_AUDITS_MAX: usize = 8;
 /// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R17):
 /// a volley of all that observer's searches.
-pub const RELAYED_BURST: usize = VOLLEY * SEARCHES_MAX + 16;
+pub const RELAYED_BURST: usize = TRAIN_ROUNDS * INDIRECT_AUDITS_MAX + 16;
 /// Number of probes per second that a relay forwards for one observer (R17): about twice what its searches send.
 pub(crate) const RELAYED_PER_SECOND: u64 = 100;
 
@@ -202,15 +202,15 @@ pub(crate) const ROUND_REPLACEMENTS_MAX: u8 = 2;
 /// the usual timeout of 10 s still learns the reason.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum backoff between unproductive syncs with a peer (R8).
-pub(crate) const WALK_SPACING_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SYNC_SPACING_MAX: Duration = Duration::from_secs(60);
 /// Number of unproductive syncs allowed before backoff starts (R8).
-pub(crate) const WALKS_FREE: u8 = 3;
+pub(crate) const SYNCS_FREE: u8 = 3;
 /// Maximum number of peers with a differing digest queued for a sync (R8). Later pings rediscover
 /// the rest, one peer per 1/R.
-pub(crate) const WALKS_WAITING: usize = 3;
-/// Initial backoff after [`WALKS_FREE`] unproductive syncs (R8). Doubles up to
-/// [`WALK_SPACING_MAX`].
-pub(crate) const WALK_SPACING_MIN: Duration = Duration::from_secs(1);
+pub(crate) const SYNCS_WAITING: usize = 3;
+/// Initial backoff after [`SYNCS_FREE`] unproductive syncs (R8). Doubles up to
+/// [`SYNC_SPACING_MAX`].
+pub(crate) const SYNC_SPACING_MIN: Duration = Duration::from_secs(1);
 /// Minimum number of bytes per hour served to a newcomer, and to a member by each of its suppliers
 /// (R8); large networks use 1.5 KiB per member. Also the minimum size of the reserve shared by all
 /// peers; large networks use 1 KiB per member.
@@ -358,9 +358,9 @@ pub const VALUES_ASKED_PER_PEER: usize = 8;
 /// requests at a time, whatever their size.
 pub(crate) const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
 /// Budget in bytes per second for syncing values with each peer (R31): about one sync every 10 s.
-pub const VALUES_WALK_RATE: u64 = 300;
+pub const VALUES_SYNC_RATE: u64 = 300;
 /// Burst size of the value sync budget in bytes per known member (R31), which covers a newcomer.
-pub const VALUES_WALK_BURST: u64 = 128;
+pub const VALUES_SYNC_BURST: u64 = 128;
 
 /// Maximum size of an application message in bytes (R34). A larger message would delay all others
 /// on its link; use a stream instead.

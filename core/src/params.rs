@@ -4,8 +4,9 @@ use crate::{
     NetworkId,
     codes::{BODY_PROBE, BODY_VERSION},
     limits::{
-        ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, DETECTION_SLOWDOWN_MAX,
-        NOTE_BUCKET, SEARCHES_MAX, TESTS_PER_SECOND, VALUES_RATE, VALUES_RATE_MAX, VOLLEY,
+        ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, CHECKS_PER_SECOND,
+        DETECTION_SLOWDOWN_MAX, INDIRECT_AUDITS_MAX, NOTE_BUCKET, TRAIN_ROUNDS, VALUES_RATE,
+        VALUES_RATE_MAX,
     },
     util::rate_limit::RateLimit,
 };
@@ -272,8 +273,9 @@ impl NetworkParams {
     /// Returns Δ, the time allowed for a message to reach all correct members. It is half the
     /// rebuttal timeout, within which both the accusation and the rebuttal must arrive. Δ is capped
     /// so that retries and healing, which also depend on it, stay fast with a long patience.
-    pub fn delta(&self) -> Duration {
-        let max = Timings::of(self.preset).delta_max.max(push_time(self.members, self.preset) * 2);
+    pub fn gossip_time(&self) -> Duration {
+        let max =
+            Timings::of(self.preset).gossip_time_max.max(push_time(self.members, self.preset) * 2);
         (self.rebuttal_timeout() / 2).min(max)
     }
 
@@ -446,7 +448,7 @@ struct Timings {
     /// Default patience.
     patience: Duration,
     /// Upper limit for Δ.
-    delta_max: Duration,
+    gossip_time_max: Duration,
     /// Latency of one hop of a push.
     hop: Duration,
     /// Time that QUIC needs to recover from two consecutive packet losses.
@@ -468,7 +470,7 @@ impl Timings {
         match preset {
             Preset::Local => Self {
                 patience: ms(1200),
-                delta_max: ms(500),
+                gossip_time_max: ms(500),
                 hop: ms(3),
                 loss_recovery: ms(80),
                 batch_window: ms(10),
@@ -478,7 +480,7 @@ impl Timings {
             },
             Preset::Lan => Self {
                 patience: ms(2000),
-                delta_max: ms(900),
+                gossip_time_max: ms(900),
                 hop: ms(5),
                 loss_recovery: ms(100),
                 batch_window: ms(20),
@@ -488,7 +490,7 @@ impl Timings {
             },
             Preset::Wan => Self {
                 patience: ms(8000),
-                delta_max: ms(4500),
+                gossip_time_max: ms(4500),
                 hop: ms(150),
                 loss_recovery: ms(600),
                 batch_window: ms(250),
@@ -513,7 +515,7 @@ pub struct Params {
     /// Interval between the rounds of probes in a volley (R11).
     pub probe_spacing: Duration,
     /// Time allowed for a message to reach all correct members (Δ).
-    pub delta: Duration,
+    pub gossip_time: Duration,
     /// Time for a note accepted by one correct member to reach all correct members, even if its
     /// owner keeps their rate limits exhausted (R24). Each hop adds Δ/2.
     pub note_spread: Duration,
@@ -562,7 +564,7 @@ impl Params {
         let times = Timings::of(network.preset);
         let patience = network.patience();
         let rebuttal_timeout = network.rebuttal_timeout();
-        let delta = network.delta();
+        let gossip_time = network.gossip_time();
 
         // Scale the period down for a short patience, much of which would otherwise elapse before
         // the first ping.
@@ -575,8 +577,8 @@ impl Params {
             // A volley is long enough for one member to answer all others, at 25,000 per second.
             probe_spacing: (times.ping_timeout / 15)
                 .max(Duration::from_micros(3) * network.members),
-            delta,
-            note_spread: delta / 2 * hops(network.members).max(2),
+            gossip_time,
+            note_spread: gossip_time / 2 * hops(network.members).max(2),
             rings: network.rings,
             tolerance: network.tolerance(),
             byzantine_ppm: network.byzantine_ppm,
@@ -589,8 +591,8 @@ impl Params {
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
             detection: Duration::ZERO,
-            heal_period: delta * 4,
-            seed_backoff: delta.max(Duration::from_millis(500)),
+            heal_period: gossip_time * 4,
+            seed_backoff: gossip_time.max(Duration::from_millis(500)),
             batch_window: times.batch_window,
             hop: times.hop,
             slowdown: 1,
@@ -598,9 +600,9 @@ impl Params {
 
         // The detection bound depends on the other fields. Once the accusation has spread, each
         // observer waits for a rebuttal and for its other tests.
-        let queue = Duration::from_secs(network.members.into()) / TESTS_PER_SECOND as u32;
-        let test = params.push_time + queue + params.test_duration();
-        let detection = params.accusation_time() + delta + test;
+        let queue = Duration::from_secs(network.members.into()) / CHECKS_PER_SECOND as u32;
+        let test = params.push_time + queue + params.check_duration();
+        let detection = params.accusation_time() + gossip_time + test;
         Self { detection, ..params }
     }
 
@@ -621,13 +623,13 @@ impl Params {
     }
 
     /// Returns the longest time from the first probe of a volley until its last answer (R11).
-    pub fn volley_duration(&self) -> Duration {
-        self.probe_spacing * VOLLEY as u32 + self.ping_timeout
+    pub fn train_duration(&self) -> Duration {
+        self.probe_spacing * TRAIN_ROUNDS as u32 + self.ping_timeout
     }
 
     /// Returns the longest duration of a test at an observer that is not stalled (R11).
-    pub fn test_duration(&self) -> Duration {
-        self.patience.max(self.probe_spacing * VOLLEY as u32) + self.volley_duration()
+    pub fn check_duration(&self) -> Duration {
+        self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) + self.train_duration()
     }
 
     /// Returns the interval between pings from a single monitor when all rings are enabled (R1).
@@ -643,7 +645,7 @@ impl Params {
     }
 
     /// Returns the minimum interval between the checks of one member that alarms cause (R16).
-    pub fn alarm_rest(&self, members: usize, has_packets: bool) -> Duration {
+    pub fn alarm_cooldown(&self, members: usize, has_packets: bool) -> Duration {
         let members = u32::try_from(members).unwrap_or(u32::MAX).max(ALARM_CHECKS_PER_PERIOD);
         self.audit_period(has_packets) * members / ALARM_CHECKS_PER_PERIOD
     }
@@ -652,10 +654,11 @@ impl Params {
     /// the others do (R15). That is one lap of audits, and a check that a note restarts. Each time, it may
     /// wait for one other test, and for the searches of all other members.
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
-        let queue = Duration::from_secs(members.into()) / TESTS_PER_SECOND as u32;
-        let searches = members.div_ceil(SEARCHES_MAX as u32);
-        let search = self.patience.max(self.probe_spacing * VOLLEY as u32) * 2 + self.ping_timeout;
-        let check = (queue + self.test_duration()) * 2 + self.slow_rtt() + search * searches;
+        let queue = Duration::from_secs(members.into()) / CHECKS_PER_SECOND as u32;
+        let searches = members.div_ceil(INDIRECT_AUDITS_MAX as u32);
+        let search =
+            self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) * 2 + self.ping_timeout;
+        let check = (queue + self.check_duration()) * 2 + self.slow_rtt() + search * searches;
 
         self.audit_period(has_packets) * members + check * 2
     }
@@ -666,7 +669,7 @@ impl Params {
     pub fn accusation_time(&self) -> Duration {
         let turn = self.ping_interval() + self.ping_timeout;
         let timeout = self.ping_timeout.max(self.slow_rtt());
-        self.delta + turn + timeout * 2 + self.test_duration()
+        self.gossip_time + turn + timeout * 2 + self.check_duration()
     }
 
     /// Returns the interval between the rounds of a monitor's volley (R1), which lasts about two of the
@@ -678,13 +681,13 @@ impl Params {
     /// Returns the time from an unanswered ping to the accusation, if round trips are short and nothing suggests
     /// overload (R1).
     pub fn quick_accusation_time(&self) -> Duration {
-        self.ping_timeout_min * 2 + self.monitor_spacing() * (VOLLEY as u32 - 1)
+        self.ping_timeout_min * 2 + self.monitor_spacing() * (TRAIN_ROUNDS as u32 - 1)
     }
 
     /// Returns the refill interval of the per-member note limit (R24). Correct members never sign
     /// notes faster (R4).
     pub fn note_refill(&self) -> Duration {
-        self.delta / 2
+        self.gossip_time / 2
     }
 
     /// Returns the per-member rate limit for notes (R24).
@@ -695,14 +698,14 @@ impl Params {
     /// Returns the round-trip time above which [`Notification::Slow`](crate::Notification::Slow) is
     /// raised. A round trip above Δ/2 suggests that Δ is too short for the network (R5).
     pub fn slow_rtt(&self) -> Duration {
-        self.delta / 2
+        self.gossip_time / 2
     }
 
     /// Estimates the time from a crash until all members have detected it: half a ping period, the
     /// monitor's volley, one push and one test. For display only; the bound is [`Params::detection`].
     pub fn expected_detection(&self) -> Duration {
         let accusation = self.ping_period / 2 + self.quick_accusation_time();
-        accusation + self.batch_window + self.push_time + self.test_duration()
+        accusation + self.batch_window + self.push_time + self.check_duration()
     }
 }
 

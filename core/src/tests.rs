@@ -9,13 +9,13 @@ use crate::{
     membership::fixture,
     merkle::{
         Prefix, Trie,
-        walk::{RemoteNode, WalkRequest, WalkResponse},
+        walk::{RemoteNode, SyncRequest, SyncResponse},
     },
     messages::MessageFrame,
     params::{NetworkParams, NetworkSpec},
     records::{
         accusation, application_body,
-        broadcast::{BroadcastMessage, RunId},
+        broadcast::{BroadcastMessage, SeriesId},
         cause::Cause,
         mask::Mask,
         note,
@@ -90,7 +90,7 @@ impl Records {
             mask,
             addrs: addrs.into(),
             tags: b"web".to_vec(),
-            run: Some(EPOCH - 15),
+            generation: Some(EPOCH - 15),
             values: Some(EPOCH + 1),
         };
         let accusation =
@@ -125,10 +125,16 @@ impl Records {
             succession: vec![0x30, 0],
         };
         let succession = succession.sign(&network, &mut signer).expect("list is within limits");
-        let run_id = RunId { author: ME, run: EPOCH + 15, topic: [0; 8] };
+        let series_id = SeriesId { author: ME, generation: EPOCH + 15, topic: [0; 8] };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
-        let broadcast =
-            BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), ("chat", b"hello"), &mut sign);
+        let broadcast = BroadcastMessage::new(
+            &network,
+            series_id,
+            0,
+            Wall(EPOCH),
+            ("chat", b"hello"),
+            &mut sign,
+        );
         let application = Signed::sign(&application_body(&network, &ME, b"hello"), &mut signer);
         vec![
             ("record note", self.note.signed().bytes().to_vec()),
@@ -159,8 +165,8 @@ impl Records {
             accusations: Some(vec![[8; 4]]),
         };
         let request =
-            WalkRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
-        let response = WalkResponse {
+            SyncRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
+        let response = SyncResponse {
             nodes: vec![
                 (Prefix::ROOT, RemoteNode::Inner(Box::new([short; 16]))),
                 (Prefix::of(&OTHER, 1), RemoteNode::Same),
@@ -173,8 +179,8 @@ impl Records {
             ("frame records", Frame::Records(vec![note, accusation])),
             ("frame announce", Frame::Announce(vec![summary])),
             ("frame want", Frame::Want(vec![want])),
-            ("frame walk-request", Frame::WalkRequest(request.clone())),
-            ("frame walk-response", Frame::WalkResponse(response.clone())),
+            ("frame sync-request", Frame::SyncRequest(request.clone())),
+            ("frame sync-response", Frame::SyncResponse(response.clone())),
             ("frame redirect", Frame::Redirect(vec![summary])),
             ("frame clock", Frame::Clock(EPOCH)),
             ("frame clock-request", Frame::ClockRequest),
@@ -186,8 +192,8 @@ impl Records {
             ("frame values-want", Frame::ValuesWant(vec![advertised])),
             ("frame values", Frame::Values(self.values.change_since(EPOCH))),
             ("frame values-push", Frame::ValuesPush(EPOCH, self.values.change_since(EPOCH))),
-            ("frame values-walk-request", Frame::ValuesWalkRequest(request)),
-            ("frame values-walk-response", Frame::ValuesWalkResponse(response)),
+            ("frame values-sync-request", Frame::ValuesSyncRequest(request)),
+            ("frame values-sync-response", Frame::ValuesSyncResponse(response)),
         ];
         let mut all: Vec<_> = frames.iter().map(|(name, frame)| (*name, frame.encode())).collect();
         assert!(
@@ -211,7 +217,8 @@ impl Records {
 
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let datagram = |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), values };
-    let challenges = [4, 5].map(|byte| packet::Challenge { nonce: [byte; 16], run: EPOCH - 15 });
+    let challenges =
+        [4, 5].map(|byte| packet::Challenge { nonce: [byte; 16], generation: EPOCH - 15 });
     let probe = packet::probe(&ME, &challenges[1], None, &network());
     let mut answers = packet::answers(&ME, EPOCH + 1, &challenges, &network(), &mut signer());
     vec![

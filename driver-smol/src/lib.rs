@@ -64,7 +64,7 @@ pub mod testing;
 #[doc(inline)]
 pub use ifrit_driver::client::*;
 
-use ifrit_driver::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
+use ifrit_driver::driver::{Isolation, PacketBatch, ReadBuffer, Socket, Udp};
 use smol::{Async, Executor, Timer, future::FutureExt, unblock};
 use std::{
     cell::RefCell,
@@ -196,8 +196,8 @@ impl Socket for SmolSocket {
         self.1.receive(self.0.get_ref(), into)
     }
 
-    fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
-        self.1.send(self.0.get_ref(), datagrams)
+    fn try_send(&mut self, packets: &PacketBatch<'_>) -> io::Result<()> {
+        self.1.send(self.0.get_ref(), packets)
     }
 
     fn batch_max(&self) -> usize {

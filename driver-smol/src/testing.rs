@@ -15,7 +15,7 @@
 //! # }).expect("example failed");
 //! ```
 //!
-//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit
+//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`LocalNetwork::ca`] to admit
 //! additional members.
 
 use crate::Smol;

@@ -28,4 +28,6 @@
 //! for more options.
 
 #[doc(inline)]
-pub use ifrit_ca::{Builder, Ca, CaError, ServeError, Server, Trust, TrustRule, builder, serve};
+pub use ifrit_ca::{
+    Ca, CaError, ServeError, Server, ServerBuilder, Trust, TrustRule, builder, serve,
+};

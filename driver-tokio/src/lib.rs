@@ -86,7 +86,7 @@ pub mod testing;
 #[doc(inline)]
 pub use ifrit_driver::client::*;
 
-use ifrit_driver::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
+use ifrit_driver::driver::{Isolation, PacketBatch, ReadBuffer, Socket, Udp};
 use std::{future::Future, io, net::SocketAddr, thread, time::Instant};
 use tokio::{
     io::Interest,
@@ -191,8 +191,8 @@ impl Socket for TokioSocket {
         self.0.try_io(Interest::READABLE, || self.1.receive(&self.0, into))
     }
 
-    fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
-        self.0.try_io(Interest::WRITABLE, || self.1.send(&self.0, datagrams))
+    fn try_send(&mut self, packets: &PacketBatch<'_>) -> io::Result<()> {
+        self.0.try_io(Interest::WRITABLE, || self.1.send(&self.0, packets))
     }
 
     fn batch_max(&self) -> usize {

@@ -16,7 +16,7 @@
 //! # }
 //! ```
 //!
-//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit
+//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`LocalNetwork::ca`] to admit
 //! additional members.
 
 use crate::Tokio;

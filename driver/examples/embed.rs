@@ -13,7 +13,9 @@ use ifrit_driver::{
     enrol::{self, obtain_identity},
     store::Store,
 };
-use ifrit_node::{Code, Event, Input, Node, NodeEvent, Output, StreamEvent, ifrit_core::Mono};
+use ifrit_node::{
+    Code, Event, Node, NodeEvent, NodeInput, NodeOutput, StreamEvent, ifrit_core::Mono,
+};
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use std::{
     convert::Infallible,
@@ -58,7 +60,7 @@ struct Host {
     background: Background,
     poll: Poll,
     events: Events,
-    /// Receives one datagram at a time.
+    /// Receives one packet at a time.
     buffer: Vec<u8>,
 }
 
@@ -92,47 +94,48 @@ impl Host {
     fn run(&mut self) -> Result<Infallible, Error> {
         loop {
             match self.node.poll(self.clock.now()) {
-                Output::Datagram { to, segment, bytes, .. } => {
-                    for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
+                NodeOutput::Packet { to, segment, bytes, .. } => {
+                    for packet in bytes.chunks(segment.unwrap_or(bytes.len())) {
                         // A failed send is like packet loss, which the node repairs.
-                        _ = self.socket.send_to(datagram, to);
+                        _ = self.socket.send_to(packet, to);
                     }
                 }
 
-                Output::Resolve { seed, name } => {
+                NodeOutput::Resolve { seed, name } => {
                     let name = name.to_owned();
-                    self.background.spawn(move || Input::Resolved { seed, addrs: resolve(&name) });
+                    self.background
+                        .spawn(move || NodeInput::Resolved { seed, addrs: resolve(&name) });
                 }
-                Output::Ca(request) => {
-                    self.background.spawn(move || Input::Ca(enrol::perform(request)));
+                NodeOutput::Ca(request) => {
+                    self.background.spawn(move || NodeInput::Ca(enrol::perform(request)));
                 }
 
                 // If the disk can stall, write on another thread as well.
-                Output::Persist { seq, what } => {
+                NodeOutput::Persist { seq, what } => {
                     self.store.save(&what)?;
                     if let Some(seq) = seq {
-                        self.node.handle(self.clock.now(), Input::Persisted { seq })?;
+                        self.node.handle(self.clock.now(), NodeInput::Persisted { seq })?;
                     }
                 }
 
-                Output::Notify(event) => self.on_event(event)?,
-                Output::Wait { until, .. } => self.wait(until)?,
+                NodeOutput::Notify(event) => self.on_event(event)?,
+                NodeOutput::Wait { until, .. } => self.wait(until)?,
             }
         }
     }
 
-    /// Feeds the node a background result or a datagram. If there is neither, sleeps until one
+    /// Feeds the node a background result or a packet. If there is neither, sleeps until one
     /// arrives or `deadline` passes.
     fn wait(&mut self, deadline: Option<Mono>) -> Result<(), Error> {
         let input = if let Some(input) = self.background.next_result() {
             input
         } else if let Ok((len, from)) = self.socket.recv_from(&mut self.buffer) {
-            Input::Datagram { from, local: None, ecn: None, bytes: &self.buffer[..len] }
+            NodeInput::Packet { from, local: None, ecn: None, bytes: &self.buffer[..len] }
         } else {
             // Waking early, for example after a signal, is harmless.
             let timeout = deadline.map(|deadline| self.clock.until(deadline));
             _ = self.poll.poll(&mut self.events, timeout);
-            Input::Wake
+            NodeInput::Wake
         };
         Ok(self.node.handle(self.clock.now(), input)?)
     }
@@ -175,8 +178,8 @@ impl Host {
 
 /// Runs work that can block for long on other threads, and collects the results for the node.
 struct Background {
-    sender: mpsc::SyncSender<Input<'static>>,
-    results: mpsc::Receiver<Input<'static>>,
+    sender: mpsc::SyncSender<NodeInput<'static>>,
+    results: mpsc::Receiver<NodeInput<'static>>,
     /// Interrupts the event loop's sleep when a result is ready.
     waker: Arc<Waker>,
 }
@@ -187,7 +190,7 @@ impl Background {
         Self { sender, results, waker: Arc::new(waker) }
     }
 
-    fn spawn(&self, work: impl FnOnce() -> Input<'static> + Send + 'static) {
+    fn spawn(&self, work: impl FnOnce() -> NodeInput<'static> + Send + 'static) {
         let sender = self.sender.clone();
         let waker = self.waker.clone();
 
@@ -199,7 +202,7 @@ impl Background {
         });
     }
 
-    fn next_result(&self) -> Option<Input<'static>> {
+    fn next_result(&self) -> Option<NodeInput<'static>> {
         self.results.try_recv().ok()
     }
 }

@@ -1,5 +1,5 @@
 //! A complete member in a plain `UdpSocket` loop. This is the recommended way to embed Ifrit in your
-//! own event loop: [`Node`] brings QUIC and TLS, so you only pass on datagrams and the time.
+//! own event loop: [`Node`] brings QUIC and TLS, so you only pass on packets and the time.
 //!
 //! ```sh
 //! cargo run --example udp
@@ -12,7 +12,7 @@
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
 
 use ifrit_node::{
-    Code, Event, Input, Member, Node, NodeConfig, NodeEvent, Output, StreamEvent,
+    Code, Event, Member, Node, NodeConfig, NodeEvent, NodeInput, NodeOutput, StreamEvent,
     ifrit_core::{
         MemberId, Mono, NetworkId, Now, certificate::Grant, crypto::Signer, params::NetworkSpec,
         view::State,
@@ -98,30 +98,30 @@ impl Host {
         loop {
             let now = self.clock.now();
             match self.node.poll(now) {
-                // `bytes` may hold several datagrams, each `segment` bytes long.
-                Output::Datagram { to, segment, bytes, .. } => {
-                    for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
+                // `bytes` may hold several packets, each `segment` bytes long.
+                NodeOutput::Packet { to, segment, bytes, .. } => {
+                    for packet in bytes.chunks(segment.unwrap_or(bytes.len())) {
                         // A failed send, including `WouldBlock`, is like packet loss.
-                        _ = self.socket.send_to(datagram, to);
+                        _ = self.socket.send_to(packet, to);
                     }
                 }
 
                 // This program's seeds are IP addresses. Look up host names on another thread.
-                Output::Resolve { seed, name } => {
+                NodeOutput::Resolve { seed, name } => {
                     let addrs = vec![name.parse()?];
-                    self.node.handle(now, Input::Resolved { seed, addrs })?;
+                    self.node.handle(now, NodeInput::Resolved { seed, addrs })?;
                 }
 
                 // A member that can restart must write `what` to disk before it confirms this.
-                Output::Persist { seq: Some(seq), .. } => {
-                    self.node.handle(now, Input::Persisted { seq })?;
+                NodeOutput::Persist { seq: Some(seq), .. } => {
+                    self.node.handle(now, NodeInput::Persisted { seq })?;
                 }
-                Output::Persist { seq: None, .. } => {}
+                NodeOutput::Persist { seq: None, .. } => {}
 
-                Output::Ca(_) => unreachable!("`NodeConfig::ca` is not set"),
-                Output::Notify(event) => self.on_event(event, now),
+                NodeOutput::Ca(_) => unreachable!("`NodeConfig::ca` is not set"),
+                NodeOutput::Notify(event) => self.on_event(event, now),
 
-                Output::Wait { until, .. } => {
+                NodeOutput::Wait { until, .. } => {
                     if is_done(self) {
                         return Ok(());
                     }
@@ -131,7 +131,7 @@ impl Host {
         }
     }
 
-    /// Feeds the node the next datagram, or wakes it at `deadline`. `handle` never refuses these
+    /// Feeds the node the next packet, or wakes it at `deadline`. `handle` never refuses these
     /// inputs, only commands.
     fn wait(&mut self, deadline: Option<Mono>) -> Result<(), Error> {
         // The socket rejects a timeout of zero.
@@ -144,10 +144,10 @@ impl Host {
         let mut buffer = [0; 2048];
         let input = match self.socket.recv_from(&mut buffer) {
             Ok((len, from)) => {
-                Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] }
+                NodeInput::Packet { from, local: None, ecn: None, bytes: &buffer[..len] }
             }
             // This is normally the timeout. After any other error, waking early is harmless.
-            Err(_) => Input::Wake,
+            Err(_) => NodeInput::Wake,
         };
         Ok(self.node.handle(self.clock.now(), input)?)
     }

@@ -1,7 +1,7 @@
 //! A complete Ifrit member: the membership protocol over QUIC, with requests, streams and broadcasts.
 //!
-//! The central type is [`Node`], a state machine that performs no I/O. Pass it each [`Input`], then
-//! poll it for [`Output`]s until it asks you to wait. Most applications use `ifrit-tokio` or
+//! The central type is [`Node`], a state machine that performs no I/O. Pass it each [`NodeInput`], then
+//! poll it for [`NodeOutput`]s until it asks you to wait. Most applications use `ifrit-tokio` or
 //! `ifrit-smol` instead, which run a `Node` behind a `Client`.
 //!
 //! ```text
@@ -36,15 +36,15 @@
 //!
 //! # Custom event loops
 //!
-//! A loop that performs every [`Output`] is a complete member: the node itself schedules
+//! A loop that performs every [`NodeOutput`] is a complete member: the node itself schedules
 //! certificate renewal, CA check-ins and revocation fetches. If the outcome of an output is never
-//! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`Input::Persisted`]
+//! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`NodeInput::Persisted`]
 //! only after the data is on disk, so that an epoch is never reused (R19).
 //!
 //! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The example
 //! `embed` of `ifrit-driver` adds files, enrolment and renewal.
 //!
-//! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`Limits`].
+//! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`NodeLimits`].
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -62,16 +62,16 @@ mod types;
 pub use self::{
     app::{
         Broadcast, BroadcastError, Failure, NodeEvent, Received, RequestError, RequestId,
-        RequestToken, Requests, Sent, Stream, StreamError, StreamEvent, StreamId, Target,
-        Unfinished, Verdict,
+        RequestToken, Requests, Sent, SignatureStatus, Stream, StreamError, StreamEvent, StreamId,
+        Target, Unfinished,
     },
     diagnostics::{
         history::{History, Transition},
         offenders::{Offence, Offenders},
-        stats::{AppCounters, Counters, Queue, TransportCounters},
+        stats::{AppCounters, NodeCounters, Queue, TransportCounters},
     },
-    limits::{CONTACTS_MAX, GOSSIP_MAX, Limits, REQUEST_MAX, SMALL_MAX, STREAM_MESSAGE_MAX},
-    node::{Input, Node, NodeConfig, NodeError, Output, Reply, Save, WaitFor, Wills},
+    limits::{CONTACTS_MAX, GOSSIP_MAX, NodeLimits, REQUEST_MAX, SMALL_MAX, STREAM_MESSAGE_MAX},
+    node::{Node, NodeConfig, NodeError, NodeInput, NodeOutput, Reply, Save, WaitFor, Wills},
     renewal::{
         CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts,
     },

@@ -72,7 +72,7 @@
 //! ```
 
 pub use crate::world::{
-    Admission, CaSetup, SimulatedCa,
+    AdmissionMethod, CaSetup, SimulatedCa,
     client::{Backup, Disk, Virtual, VirtualSocket},
 };
 pub use ifrit_ca;

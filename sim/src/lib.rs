@@ -81,7 +81,7 @@
 //! # Add an invariant
 //! Create a file in `sim/src/invariant/` with a type that implements
 //! [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant
-//! receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the
+//! receives a [`WorldSnapshot`](world::WorldSnapshot) on every notification, every virtual second, and at the
 //! end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the
 //! invariant can fail, plant a bug that it catches (`sim/tests/bugs/names.rs`).
 //!
@@ -124,8 +124,8 @@ pub use self::{
     report::{Plot, Series, excused_removals, report_page, report_summary, run_command},
     run::{
         CrashDetection, Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener,
-        NOT_EXERCISED, NetworkSummary, Options, Outcome, Rates, RecordCounts, Traffic, Transitions,
-        Verdict, ViewSizes, Violation, run,
+        NOT_EXERCISED, NetworkSummary, Options, Outcome, Rates, RecordCounts, TrafficStats,
+        Transitions, Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,
     testing::{MessageFormat, Transcript, letter, letters},

@@ -13,7 +13,7 @@ use ifrit_core::{
     params::NetworkSpec,
 };
 use ifrit_node::{
-    Input, Node, NodeConfig, Output,
+    Node, NodeConfig, NodeInput, NodeOutput,
     pki::{Identity, RingVerifier},
 };
 use ifrit_sim::world::{CounterRng, Credentials, Crypto, Pki};
@@ -70,24 +70,24 @@ fn node(pki: &Pki, index: usize) -> Node {
 }
 
 impl Pair {
-    fn step(&mut self, index: usize, input: Input<'_>) {
+    fn step(&mut self, index: usize, input: NodeInput<'_>) {
         let now = now(self.at);
         self.nodes[index].handle(now, input).expect("input is accepted");
         loop {
             let mut to_resolve = None;
             match self.nodes[index].poll(now) {
-                Output::Datagram { segment, bytes, .. } => {
+                NodeOutput::Packet { segment, bytes, .. } => {
                     for bytes in bytes.chunks(segment.unwrap_or(bytes.len())) {
                         self.wire.push_back((1 - index, bytes.to_vec()));
                     }
                 }
-                Output::Resolve { seed, .. } => to_resolve = Some(seed),
-                Output::Wait { .. } => return,
+                NodeOutput::Resolve { seed, .. } => to_resolve = Some(seed),
+                NodeOutput::Wait { .. } => return,
                 _ => {}
             }
             if let Some(seed) = to_resolve {
                 self.nodes[index]
-                    .handle(now, Input::Resolved { seed, addrs: vec![address(0)] })
+                    .handle(now, NodeInput::Resolved { seed, addrs: vec![address(0)] })
                     .ok();
             }
         }
@@ -97,13 +97,13 @@ impl Pair {
         for _ in 0..ms {
             self.at += 1;
             for index in 0..2 {
-                self.step(index, Input::Wake);
+                self.step(index, NodeInput::Wake);
             }
             while let Some((to, bytes)) = self.wire.pop_front() {
                 self.packets += 1;
                 self.step(
                     to,
-                    Input::Datagram {
+                    NodeInput::Packet {
                         from: address(1 - to),
                         local: None,
                         ecn: None,

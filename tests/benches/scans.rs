@@ -21,7 +21,7 @@ use crate::{
 use ifrit_core::{MemberId, Mono, Now, PersistedState, Wall, internals::Rings, view::State};
 // The included catalog needs `crate::service`.
 use ifrit_driver::service::{self, Health, Instance};
-use ifrit_node::{Input, Node, NodeConfig, Output, pki::Identity};
+use ifrit_node::{Node, NodeConfig, NodeInput, NodeOutput, pki::Identity};
 use ifrit_sim::wire::{Bundle, records};
 use std::time::{Duration, Instant};
 
@@ -200,7 +200,7 @@ impl Cluster {
         let mut node = Node::new(config, Instant::now(), now).expect("the config is valid");
         while !node.view().joined() {
             now.mono = now.mono + Duration::from_millis(100);
-            node.handle(now, Input::Wake).expect("a wake-up is never rejected");
+            node.handle(now, NodeInput::Wake).expect("a wake-up is never rejected");
             drain(&mut node, now);
         }
         (node, now)
@@ -210,11 +210,12 @@ impl Cluster {
 fn drain(node: &mut Node, now: Now) {
     loop {
         let input = match node.poll(now) {
-            Output::Wait { .. } => return,
-            Output::Persist { seq: Some(seq), .. } => Input::Persisted { seq },
-            Output::Resolve { seed, name } => {
-                Input::Resolved { seed, addrs: vec![name.parse().expect("seeds are addresses")] }
-            }
+            NodeOutput::Wait { .. } => return,
+            NodeOutput::Persist { seq: Some(seq), .. } => NodeInput::Persisted { seq },
+            NodeOutput::Resolve { seed, name } => NodeInput::Resolved {
+                seed,
+                addrs: vec![name.parse().expect("seeds are addresses")],
+            },
             _ => continue,
         };
         node.handle(now, input).expect("results are never rejected");
@@ -227,7 +228,7 @@ fn measure_member(members: u32) -> Times {
     let (mut node, now) = cluster.isolated_node();
     let packet = mean(|_| {
         let from = ([192, 0, 2, 2], 7000).into();
-        let input = Input::Datagram { from, local: None, ecn: None, bytes: b"garbage" };
+        let input = NodeInput::Packet { from, local: None, ecn: None, bytes: b"garbage" };
         timed(|| {
             node.handle(now, input).expect("a datagram is never rejected");
             drain(&mut node, now);

@@ -9,7 +9,7 @@ use counting::{cost, live};
 use ifrit_core::{
     MemberId,
     crypto::{ShortHash, hash},
-    internals::{Prefix, Trie, WALK_MAX, WalkRequest, compare, respond},
+    internals::{Prefix, SYNC_MAX, SyncRequest, Trie, compare, respond},
 };
 use std::hint::black_box;
 
@@ -48,12 +48,12 @@ fn main() {
     drop(snapshot);
     for depth in 0..5 {
         let node = |id| (Prefix::of(id, depth), ShortHash([7; 16]));
-        let request = WalkRequest { nodes: ids[..WALK_MAX].iter().map(node).collect() };
+        let request = SyncRequest { nodes: ids[..SYNC_MAX].iter().map(node).collect() };
         let (response, respond_time, _) = cost(|| respond(&trie, &ids, &request));
         let (_, compared, _) = cost(|| black_box(compare(&trie, &ids, &response)));
         let bytes = response.encode().len();
         println!(
-            "{WALK_MAX} nodes at depth {depth}: respond {respond_time:?}, {bytes} bytes; compare {compared:?}"
+            "{SYNC_MAX} nodes at depth {depth}: respond {respond_time:?}, {bytes} bytes; compare {compared:?}"
         );
     }
     walk(&ids, &trie);
@@ -84,10 +84,10 @@ fn walk(ids: &[MemberId], mine: &Trie) {
             change(&mut theirs, ids, i * (N / d), false);
         }
         theirs.settle(ids);
-        let (mut todo, mut found, mut bytes) = (WalkRequest::root(mine).nodes, 0, 0);
+        let (mut todo, mut found, mut bytes) = (SyncRequest::root(mine).nodes, 0, 0);
         while !todo.is_empty() {
             let request =
-                WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
+                SyncRequest { nodes: todo.split_off(todo.len().saturating_sub(SYNC_MAX)) };
             let response = respond(&theirs, ids, &request);
             bytes += request.encode().len() + response.encode().len();
             let differences = compare(mine, ids, &response);

@@ -83,7 +83,7 @@ fn every_wire_tag_has_tested_example() {
         ("core/src/codes.rs", "BODY_", "record", 1),
         ("node/src/app/stream_type.rs", "REPLY_", "answer", 0),
         ("node/src/app/stream_type.rs", "", "stream", 0),
-        ("node/src/app/broadcast/frame.rs", "TAG_", "relay", 0),
+        ("node/src/app/broadcast/frame.rs", "TAG_", "broadcast", 0),
     ];
     for (file, prefix, kind, at) in tags {
         let text = read(file);

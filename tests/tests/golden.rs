@@ -374,7 +374,7 @@ impl Interceptor for DropAnnouncements {
 }
 
 #[test]
-fn r8_walk() {
+fn r8_sync() {
     let mut world = World::converged(Setup::new(5, 17).rings(3));
     world.corrupt(4, Box::new(DropAnnouncements));
     let mut transcript = Transcript::new(
@@ -395,7 +395,7 @@ fn r8_walk() {
     world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(3));
     assert_eq!(world.sees(4, 0).expect("E knows A").tags, b"new");
-    golden("r8-walk", &transcript.finish(&world));
+    golden("r8-sync", &transcript.finish(&world));
 }
 
 #[test]

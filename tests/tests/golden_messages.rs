@@ -4,7 +4,7 @@ use ifrit_core::{
     Mono,
     internals::{
         DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_LIST_VERSIONS,
-        FRAME_REVOCATIONS, FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE,
+        FRAME_REVOCATIONS, FRAME_SYNC_REQUEST, FRAME_SYNC_RESPONSE,
     },
     records::{Accusation, Note},
 };
@@ -65,8 +65,8 @@ impl Messages {
             return Some(format!("no updates for {}", letters_for_prefixes(world, &ids)));
         }
         match tag {
-            FRAME_WALK_REQUEST => Some("walk request".into()),
-            FRAME_WALK_RESPONSE => Some("walk response with hashes".into()),
+            FRAME_SYNC_REQUEST => Some("walk request".into()),
+            FRAME_SYNC_RESPONSE => Some("walk response with hashes".into()),
             FRAME_LIST_VERSIONS => Some("revocation list version".into()),
             FRAME_REVOCATIONS => Some("revocation list".into()),
             _ => None,

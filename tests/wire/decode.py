@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Decodes the examples in docs/WIRE.md and prints them field by field. Written from that document; shares no code with Ifrit.
+"""Decodes the examples in docs/WIRE.md and prints them field by field.
+
+This decoder is based only on that document, and shares no code with Ifrit.
 
     python3 tests/wire/decode.py docs/WIRE.md                  decode all examples in the document
     python3 tests/wire/decode.py docs/WIRE.md 'frame x' 09     decode the given bytes, to add an example
@@ -17,18 +19,21 @@ DOMAINS = {1: "note", 2: "accusation", 3: "revocations", 4: "broadcast", 5: "app
 FLAGS = {1: "leaving", 2: "draining", 4: "answers", 8: "will"}
 CAUSES = {0: "other", 1: "signal", 2: "exit", 3: "out-of-memory"}
 FRAMES = {
-    1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-request", 6: "walk-response", 7: "redirect", 8: "clock",
+    1: "hello", 2: "records", 3: "announce", 4: "want", 5: "sync-request", 6: "sync-response", 7: "redirect", 8: "clock",
     9: "clock-request", 10: "packed", 11: "list-versions", 12: "revocations", 13: "up-to-date", 14: "values-announce",
-    15: "values-want", 16: "values", 17: "values-walk-request", 18: "values-walk-response",
+    15: "values-want", 16: "values", 17: "values-sync-request", 18: "values-sync-response",
     21: "message", 22: "message-part", 23: "message-accepted", 24: "message-refused", 25: "values-push",
     26: "message-close", 27: "alarm",
 }
 DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping", 4: "packet"}
 LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
-STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "relay", 5: "echo", 6: "credit"}
+STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "broadcast", 5: "echo", 6: "credit"}
 STREAMS |= {128 + number: f"topic-{STREAMS[number]}" for number in (1, 2)}
 ANSWERS = {0: "body", 1: "failure", 2: "too-large", 3: "continue"}
-RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered", 9: "ask-age", 10: "age"}
+BROADCAST_FRAMES = {
+    1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered", 9: "ask-age",
+    10: "age",
+}
 PRESETS = {1: "lan", 2: "wan", 3: "local"}
 NODES = {0: "same", 1: "members", 2: "children"}
 
@@ -109,7 +114,7 @@ def record(r, key):
             r.take(end - r.at, "bundle")
     elif domain == "broadcast":
         r.take(32, "author")
-        for name in ["run", "sequence", "time"]:
+        for name in ["generation", "sequence", "time"]:
             r.number(8, name)
         r.take(r.number(4, "length"), "content")
         r.text(end - r.at, "topic")
@@ -129,19 +134,19 @@ def record(r, key):
 def probe(r, domain, key):
     member, nonce = r.take(8, "member"), r.take(16, "nonce")
     if domain == "probe":
-        r.number(8, "run")
+        r.number(8, "generation")
         r.take(8, "observer")
         return r.take(r.left(), "padding")
-    # The run in the example probe, which an answer signs but does not carry.
-    run, statement = (1767225599985).to_bytes(8, "big"), r.data[r.at : r.at + 8]
+    # An answer signs the generation from its probe, but does not carry it. This is the example probe's generation.
+    generation, statement = (1767225599985).to_bytes(8, "big"), r.data[r.at : r.at + 8]
     r.number(8, "values")
     index, signature = r.number(1, "index"), r.take(64, "signature")
-    root = sha256(b"ifrit answer leaf 1" + nonce + run).digest()[:16]
+    root = sha256(b"ifrit answer leaf 1" + nonce + generation).digest()[:16]
     while r.left():
         sibling = r.take(16, "sibling")
         root = sha256(b"ifrit answer node 1" + (sibling + root if index & 1 else root + sibling)).digest()[:16]
         index >>= 1
-    # Each id in the examples repeats one byte.
+    # The signature covers the full id. Each id in the examples repeats one byte, so it is four times the short id.
     r.computed("signature", "good" if is_signed(r.data[:10] + member * 4 + statement + root, signature, key) else "bad")
 
 
@@ -158,7 +163,7 @@ def note(r, end):
     while r.at < end:
         field = r.number(1, "field")
         if field in (2, 3):
-            r.number(r.number(1, "length"), {2: "run", 3: "values"}[field])
+            r.number(r.number(1, "length"), {2: "generation", 3: "values"}[field])
         elif field == 1:
             r.take(r.number(1, "length"), "cause", lambda raw: f"{CAUSES.get(raw[0], 'other')} {raw[1]}")
         else:
@@ -174,10 +179,10 @@ def params(r):
     r.number(1, "version")
     r.take(32, "network")
     r.number(1, "rings")
-    for name in ["members", "liars", "risk"]:
+    for name in ["members", "attackers", "risk"]:
         r.number(4, name)
     r.number(1, "preset", PRESETS)
-    for name in ["patience", "lease", "allowance", "rate"]:
+    for name in ["patience", "lease", "max-skew", "rate"]:
         r.number(4, name)
 
 
@@ -219,11 +224,11 @@ def frame(r):
             if r.option("accusations"):
                 for _ in r.items():
                     r.take(4, "accusation")
-    elif kind in ("walk-request", "values-walk-request"):
+    elif kind in ("sync-request", "values-sync-request"):
         for _ in r.items():
             node(r)
             r.take(16, "digest")
-    elif kind in ("walk-response", "values-walk-response"):
+    elif kind in ("sync-response", "values-sync-response"):
         for _ in r.items():
             node(r)
             answer = NODES[r.varint("answer", NODES)]
@@ -334,8 +339,8 @@ def stream(r):
         size = r.number(4, "size")
         if size < 1 << 31:
             r.take(size, "content")
-    elif kind == "relay":
-        relay(r)
+    elif kind == "broadcast":
+        broadcast(r)
     elif kind == "credit":
         while r.left():
             r.number(8, "stream")
@@ -353,13 +358,13 @@ def answer(r):
         r.text(r.left(), "text")
 
 
-def relay(r):
+def broadcast(r):
     while r.left():
-        kind = RELAY[r.number(1, "frame", RELAY)]
+        kind = BROADCAST_FRAMES[r.number(1, "frame", BROADCAST_FRAMES)]
         end = r.number(4, "length") + r.at
         if kind in ("range", "pull", "confirm", "delivered"):
             r.take(32, "author")
-            r.number(8, "run")
+            r.number(8, "generation")
             r.take(8, "topic")
         if kind in ("range", "pull"):
             r.number(8, "first")
@@ -442,7 +447,7 @@ def decode(name, data, key):
     elif kind == "hash":
         hashed(r, rest)
     else:
-        readers = [params, pairs, frame, datagram, lane, packet, stream, answer, relay]
+        readers = [params, pairs, frame, datagram, lane, packet, stream, answer, broadcast]
         next(reader for reader in readers if reader.__name__ == kind)(r)
     if r.left():
         raise ValueError(f"{name}: {r.left()} bytes left over")

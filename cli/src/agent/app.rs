@@ -80,7 +80,7 @@ impl App {
     /// up to the agent's limit, and it is then told how many it has missed.
     async fn broadcast(self: Arc<Self>, client: WeakClient, broadcast: Broadcast) {
         let (headers, body) = match broadcast {
-            Broadcast::Message { author, run, sequence, timestamp, body, .. } => {
+            Broadcast::Message { author, generation, sequence, timestamp, body, .. } => {
                 let Ok(client) = client.upgrade() else { return };
                 let Ok(grant) = client.query(move |node| node.view().grant(&author)).await else {
                     return;
@@ -88,7 +88,7 @@ impl App {
 
                 let mut headers = sender("broadcast", author, &grant);
                 headers.extend([
-                    ("ifrit-run", run.to_string()),
+                    ("ifrit-generation", generation.to_string()),
                     ("ifrit-sequence", sequence.to_string()),
                     ("ifrit-timestamp", timestamp.0.to_string()),
                 ]);

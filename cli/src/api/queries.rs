@@ -388,7 +388,7 @@ mod tests {
             addrs: Vec::new(),
             tags: Vec::new(),
             cause: None,
-            run: 1,
+            generation: 1,
         };
         let best = |states: &[State]| {
             let mut found = Found::default();

@@ -86,7 +86,7 @@ the same metrics: see `Client::metrics`.
         page += "
 ## The CA
 
-`ifrit ca serve --metrics 8391` serves these at `/metrics`. Its `/healthz` fails while the database cannot be read, and for 30 s after it has failed a request.
+`ifrit ca serve --metrics 8391` serves these at `/metrics`. Its `/healthz` fails while the database cannot be read, and for 30 s after a database error has made a request fail.
 
 | name | labels | |
 |---|---|---|

@@ -134,8 +134,8 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             "rebuttal timeout for an accused member",
         ),
         time(
-            "delta_ms",
-            params.delta,
+            "gossip_time_ms",
+            params.gossip_time,
             "Delta: time within which a message must reach every correct member",
         ),
         time(
@@ -155,7 +155,11 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             "time for which updates are batched before sending",
         ),
         number("fan_out", params.fan_out, "number of peers to which each member forwards updates"),
-        time("note_spacing_ms", params.delta / 2, "minimum interval between a member's notes"),
+        time(
+            "note_spacing_ms",
+            params.gossip_time / 2,
+            "minimum interval between a member's notes",
+        ),
         time("renewal_after_ms", params.lease / 2, "earliest renewal of an unchanged note"),
         number("contacts", params.contacts, "number of contacts that confirm a join"),
         time(

@@ -172,7 +172,7 @@ pub struct StreamAdapter {
     /// The seeds at which a member was found, until it has a link.
     seeds: BTreeMap<MemberId, BTreeSet<u16>>,
     /// The epoch at which this run started, which no other run shares (R19).
-    run: u64,
+    generation: u64,
 
     /// Inputs for the core. Each waits until the actions of the previous one have been performed.
     inputs: VecDeque<OwnedInput>,
@@ -191,7 +191,7 @@ impl StreamAdapter {
     /// Takes over a member that has just been created.
     pub fn new(protocol: Protocol) -> Self {
         Self {
-            run: protocol.view().epoch(),
+            generation: protocol.view().epoch(),
             protocol,
             connections: ConnectionTable::default(),
             seeds: BTreeMap::new(),
@@ -457,7 +457,7 @@ impl StreamAdapter {
     /// Returns the session of the other connections to `peer`, or else a new one.
     fn session_with(&self, peer: MemberId, id: ConnectionId) -> Session {
         let current = self.connections.of(peer).find_map(|(_, connection)| connection.session());
-        let fresh = ((u128::from(self.run) << 64) | u128::from(id.0)).to_be_bytes();
+        let fresh = ((u128::from(self.generation) << 64) | u128::from(id.0)).to_be_bytes();
         current.unwrap_or(fresh)
     }
 

@@ -195,7 +195,7 @@ impl Traffic {
             codes::FRAME_RECORDS | codes::FRAME_PACKED => &mut self.records,
             codes::FRAME_ANNOUNCE => &mut self.announce,
             codes::FRAME_WANT | codes::FRAME_UP_TO_DATE => &mut self.want,
-            codes::FRAME_WALK_REQUEST | codes::FRAME_WALK_RESPONSE => &mut self.sync,
+            codes::FRAME_SYNC_REQUEST | codes::FRAME_SYNC_RESPONSE => &mut self.sync,
             codes::FRAME_ALARM => &mut self.alarms,
             codes::FRAME_REDIRECT => &mut self.redirect,
             codes::FRAME_CLOCK | codes::FRAME_CLOCK_REQUEST => &mut self.clock,
@@ -204,8 +204,8 @@ impl Traffic {
             | codes::FRAME_VALUES_WANT
             | codes::FRAME_VALUES
             | codes::FRAME_VALUES_PUSH
-            | codes::FRAME_VALUES_WALK_REQUEST
-            | codes::FRAME_VALUES_WALK_RESPONSE => &mut self.values,
+            | codes::FRAME_VALUES_SYNC_REQUEST
+            | codes::FRAME_VALUES_SYNC_RESPONSE => &mut self.values,
             codes::FRAME_MESSAGE..=codes::FRAME_MESSAGE_REFUSED | codes::FRAME_MESSAGE_CLOSE => {
                 &mut self.messages
             }
@@ -345,8 +345,8 @@ mod tests {
         for (tag, bytes) in [
             (codes::FRAME_PACKED, 3),
             (codes::FRAME_RECORDS, 4),
-            (codes::FRAME_WALK_REQUEST, 5),
-            (codes::FRAME_WALK_RESPONSE, 6),
+            (codes::FRAME_SYNC_REQUEST, 5),
+            (codes::FRAME_SYNC_RESPONSE, 6),
             (250, 7),
         ] {
             traffic.frame(&alloc::vec![tag; bytes]);

@@ -9,14 +9,14 @@
 //! members in its saved view have since left, or if its seed crashes during the first exchange.
 //! Substitutes are treated like referred members, so the join stays unconfirmed.
 
-use super::{Bootstrap, DIAL_DELTAS, Known};
+use super::{Bootstrap, DIAL_GOSSIP_TIMES, Known};
 use crate::{
     MemberId, Mono, Rng,
-    detector::join_burst::BURST_DELTAS_MAX,
     dissemination::{Requests, Sync},
     intake::Inboxes,
-    links::{KEEP_DELTAS, LinkTable},
+    links::{KEEP_GOSSIP_TIMES, LinkTable},
     membership::Membership,
+    monitor::join_burst::BURST_GOSSIP_TIMES_MAX,
 };
 use alloc::vec::Vec;
 
@@ -57,7 +57,7 @@ impl Exchange<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ContactStep {
     /// Start a sync.
-    Compare,
+    Sync,
     /// Close the link, because the contact is sending nothing new. The contact is retried later.
     Disconnect,
 }
@@ -83,13 +83,13 @@ pub(crate) enum Phase {
 
 impl Bootstrap {
     /// Returns `true` if no view has been synced yet.
-    pub(crate) fn is_searching(&self) -> bool {
+    pub(crate) fn is_probing_saved_view(&self) -> bool {
         self.synced.is_empty() && !self.referred.is_any_synced()
     }
 
     /// Returns `true` if the member cannot join until another member responds.
     fn is_stuck(&self) -> bool {
-        self.is_searching() && !self.is_only_member()
+        self.is_probing_saved_view() && !self.is_only_member()
     }
 
     /// Advances through the first two phases. Returns `true` once the view is ready to be probed.
@@ -99,11 +99,12 @@ impl Bootstrap {
         }
 
         let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
-        let delta = exchange.members.slow_delta();
+        let gossip_time = exchange.members.slow_gossip_time();
 
         // Contacts that crash or stall, and are then dialled again, must not hold back the view.
         let waiting_since = self.first_synced.or_else(|| self.substituted_since());
-        let is_overdue = waiting_since.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS);
+        let is_overdue =
+            waiting_since.is_some_and(|at| now.since(at) >= gossip_time * DIAL_GOSSIP_TIMES);
         if !self.has_enough_contacts() && !is_overdue && !has_tried_all() {
             return false;
         }
@@ -112,7 +113,7 @@ impl Bootstrap {
             self.phase = Phase::Settling { since: now };
         }
         let Phase::Settling { since } = self.phase else { return false };
-        now >= self.burst.ends(delta).min(since + delta * BURST_DELTAS_MAX)
+        now >= self.burst.ends(gossip_time).min(since + gossip_time * BURST_GOSSIP_TIMES_MAX)
     }
 
     /// Returns the time of the first link, if a substitute has supplied the view.
@@ -176,23 +177,25 @@ impl Bootstrap {
     /// rather than the full dial timeout, because peers already consider this member live and no
     /// other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
-        let delta = exchange.members.slow_delta();
+        let gossip_time = exchange.members.slow_gossip_time();
 
         let has_substitute =
             |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
         let waits_for = |member: &MemberId| {
-            exchange.links.is_new(member, delta, now)
+            exchange.links.is_new(member, gossip_time, now)
                 && !has_substitute(member)
                 && !self.synced.contains(member)
         };
 
         let was_tried = |member: &MemberId, known: &Known| {
             known.was_tried
-                || known.first_dialed.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS)
+                || known
+                    .first_dialed
+                    .is_some_and(|at| now.since(at) >= gossip_time * DIAL_GOSSIP_TIMES)
                 || self.synced.contains(member)
         };
 
-        self.seeds.is_settled(waits_for, delta, now)
+        self.seeds.is_settled(waits_for, gossip_time, now)
             && self
                 .known
                 .iter()
@@ -237,8 +240,8 @@ impl Bootstrap {
 
         // Giving up on the only contact gains little, and costs a busy seed another handshake.
         let is_only = self.seeds.is_only(contact) && self.known.is_empty();
-        let delta = exchange.members.slow_delta();
-        let timeout = if is_only { delta * KEEP_DELTAS } else { delta * 2 };
+        let gossip_time = exchange.members.slow_gossip_time();
+        let timeout = if is_only { gossip_time * KEEP_GOSSIP_TIMES } else { gossip_time * 2 };
         let is_useless = exchange.links.unproductive_for(contact, now) > timeout;
         planted!(StallerKept => let is_useless = false);
         if is_useless {
@@ -246,7 +249,7 @@ impl Bootstrap {
         }
 
         let is_other_running = self.latest_sync.is_some_and(|(other, started)| {
-            now.since(started) < delta / 4 && exchange.is_running(&other)
+            now.since(started) < gossip_time / 4 && exchange.is_running(&other)
         });
         if !exchange.is_idle(contact) || is_other_running {
             return None;
@@ -255,19 +258,19 @@ impl Bootstrap {
         if self.compared.insert(*contact) {
             self.latest_sync = Some((*contact, now));
         }
-        Some(ContactStep::Compare)
+        Some(ContactStep::Sync)
     }
 
     /// Finds more contacts when none responds. Returns the new substitutes.
     pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, now: Mono) -> Vec<MemberId> {
-        if !self.is_searching() || self.next_sample > now {
+        if !self.is_probing_saved_view() || self.next_sample > now {
             return Vec::new();
         }
 
         mark!(R9More);
-        self.next_sample = now + exchange.members.delta() * 2;
+        self.next_sample = now + exchange.members.gossip_time() * 2;
         let is_early =
-            self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_delta());
+            self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_gossip_time());
         if !self.is_confirmed && is_early && !self.is_settled(exchange, now) {
             return Vec::new();
         }

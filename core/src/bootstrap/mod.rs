@@ -15,13 +15,13 @@ pub(crate) use join::{ContactStep, Exchange, Phase};
 use crate::{
     MemberId, Mono, Rng,
     api::{action::Action, config},
-    detector::join_burst::JoinBurst,
     limits::SEED_DIALERS,
     links::{Dialer, LinkTable, Outbox},
     membership::{
         Ix, Membership,
-        shared::{Restored, Snapshot},
+        shared::{Restored, ViewSnapshot},
     },
+    monitor::join_burst::JoinBurst,
     types::id::IdPrefix,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ use referred::Referred;
 use seeds::{Backoff, Seeds};
 
 /// Time to wait for an unresponsive contact, in multiples of Δ: one for each message of a dial.
-pub(crate) const DIAL_DELTAS: u32 = 4;
+pub(crate) const DIAL_GOSSIP_TIMES: u32 = 4;
 
 /// This member's contacts and join state.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ struct Known {
 /// view size.
 #[derive(Debug)]
 struct Pool {
-    view: Snapshot,
+    view: ViewSnapshot,
     sampled: BTreeSet<Ix>,
     remaining: usize,
 }
@@ -132,26 +132,26 @@ impl Bootstrap {
     /// view become contacts. Otherwise the view may contain only Byzantine members, so they are
     /// treated like referred members.
     pub(crate) fn remember(&mut self, members: &Membership, restored: &Restored, rng: &mut Rng) {
-        let run = restored.run;
-        let is_confirmed = run.is_confirmed;
+        let generation = restored.generation;
+        let is_confirmed = generation.is_confirmed;
         self.is_confirmed = is_confirmed;
-        self.has_left_peers = run.has_left_peers;
+        self.has_left_peers = generation.has_left_peers;
 
         let others = members.non_skippable().saturating_sub(1); // excluding this member
-        if others > 0 || run.has_left_peers || !restored.skippable.is_empty() {
+        if others > 0 || generation.has_left_peers || !restored.skippable.is_empty() {
             // The previous run had peers, so this is not the first member even if no seeds were
             // given. If that run knew all other members, its count is as reliable as the CA's.
             self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
 
-        self.next_sample = self.next_sample + members.delta() * 2;
+        self.next_sample = self.next_sample + members.gossip_time() * 2;
         if is_confirmed {
             // Try the suppliers first. They are as random as any other members, and attackers
             // cannot exhaust this member's quota with them (R8).
             let suppliers = BTreeSet::from_iter(members.suppliers(&self.me));
             self.known.extend(suppliers.iter().map(|ix| (members.id(*ix), Known::default())));
 
-            let view = Snapshot::of(members, run);
+            let view = ViewSnapshot::of(members, generation);
             let remaining = others - suppliers.len();
             self.pool = Some(Pool { view, sampled: suppliers, remaining });
             self.sample_contacts(self.contacts - self.known.len(), rng);
@@ -266,7 +266,7 @@ impl Bootstrap {
     /// Announcements are unsigned, so they must not delay a restart, which has a view already.
     pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
         if !self.is_confirmed {
-            self.burst.on_new_member(now, members.slow_delta());
+            self.burst.on_new_member(now, members.slow_gossip_time());
         }
     }
 

@@ -1,6 +1,6 @@
 //! Seeds: addresses that the driver obtained from the CA or the operator (R9).
 
-use super::DIAL_DELTAS;
+use super::DIAL_GOSSIP_TIMES;
 use crate::{MemberId, Mono, Rng, api::config, limits::SEEDS_MAX};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -179,13 +179,15 @@ impl Seeds {
     pub(super) fn is_settled(
         &self,
         waits_for: impl Fn(&MemberId) -> bool,
-        delta: Duration,
+        gossip_time: Duration,
         now: Mono,
     ) -> bool {
         self.seeds.iter().all(|seed| match &seed.state {
             State::Up(member) => !waits_for(member),
             State::Idle => seed.was_tried,
-            State::Dialing => seed.was_tried || now.since(seed.dialed) >= delta * DIAL_DELTAS,
+            State::Dialing => {
+                seed.was_tried || now.since(seed.dialed) >= gossip_time * DIAL_GOSSIP_TIMES
+            }
         })
     }
 }

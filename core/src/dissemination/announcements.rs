@@ -57,10 +57,10 @@ impl Announcements {
     /// Announces a member's records after Δ, batched with all others that are due in the same Δ/2
     /// interval. Otherwise, when many members crash together, each would need separate
     /// announcements.
-    pub(crate) fn add_later(&mut self, id: MemberId, delta: Duration, now: Mono) {
+    pub(crate) fn add_later(&mut self, id: MemberId, gossip_time: Duration, now: Mono) {
         if self.scheduled.insert(id) {
-            let step = (delta / 2).as_nanos().max(1) as u64;
-            let at = Mono((now + delta).0.div_ceil(step).saturating_mul(step));
+            let step = (gossip_time / 2).as_nanos().max(1) as u64;
+            let at = Mono((now + gossip_time).0.div_ceil(step).saturating_mul(step));
             self.later.insert((at, id));
         }
     }
@@ -74,7 +74,7 @@ impl Announcements {
         if members.ix(&accused).is_some_and(|ix| members.is_suspected(ix)) {
             self.add_to_batch(accused);
         } else {
-            self.add_later(accused, members.delta(), now);
+            self.add_later(accused, members.gossip_time(), now);
         }
     }
 
@@ -120,11 +120,11 @@ impl Announcements {
         let params = members.params();
         let pause = match changed.len() {
             1 => params.batch_window,
-            few if few < BULK => (params.delta / 16).max(params.batch_window),
-            _ => params.delta / 8,
+            few if few < BULK => (params.gossip_time / 16).max(params.batch_window),
+            _ => params.gossip_time / 8,
         };
         self.next = now + pause * params.slowdown;
-        self.next_batch = now + members.slow_delta() / 8;
+        self.next_batch = now + members.slow_gossip_time() / 8;
         self.is_urgent = false;
 
         let mut updates = Vec::new();
@@ -182,15 +182,15 @@ mod tests {
 
         let mut announcements = Announcements::default();
         let at = now(1).mono;
-        let delta = members.delta();
+        let gossip_time = members.gossip_time();
         for accused in [0, 1] {
-            announcements.add_later(id(accused), delta, at);
+            announcements.add_later(id(accused), gossip_time, at);
         }
 
-        announcements.poll(&members, at + delta / 2);
+        announcements.poll(&members, at + gossip_time / 2);
         assert!(announcements.changed.is_empty());
 
-        announcements.poll(&members, at + delta * 2);
+        announcements.poll(&members, at + gossip_time * 2);
         assert_eq!(announcements.changed.into_keys().collect::<Vec<_>>(), [id(0)]);
     }
 }

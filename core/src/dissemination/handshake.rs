@@ -23,7 +23,7 @@ const MINOR: u16 = 1;
 
 /// Maximum number of clock queries per Δ that are answered for each peer (R20). Correct members
 /// query once; the headroom is for queries that were delayed by the network and arrive together.
-const CLOCKS_PER_DELTA: u32 = 8;
+const CLOCKS_PER_GOSSIP_TIME: u32 = 8;
 
 /// Handshake state of each connected peer.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Handshakes {
         let skippable_at = skippable_at(&peer, members);
         match self.peers.get_mut(&peer) {
             Some(known) if skippable_at > 0 => {
-                known.next_notice = now + members.delta();
+                known.next_notice = now + members.gossip_time();
                 known.notified_at = skippable_at;
             }
             _ => self.send_accusations(peer, members, out, now),
@@ -193,7 +193,7 @@ impl Handshakes {
         let Some(known) = self.peers.get_mut(peer) else { return false };
         let is_allowed = known.next_notice <= now;
         if is_allowed {
-            known.next_notice = now + members.delta();
+            known.next_notice = now + members.gossip_time();
         }
         is_allowed
     }
@@ -257,13 +257,13 @@ impl Handshakes {
     pub(crate) fn reply_with_clock(
         &mut self,
         peer: MemberId,
-        delta: Duration,
+        gossip_time: Duration,
         out: &mut Outbox,
         now: Now,
     ) {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         if known.next_clock <= now.mono {
-            known.next_clock = now.mono + delta / CLOCKS_PER_DELTA;
+            known.next_clock = now.mono + gossip_time / CLOCKS_PER_GOSSIP_TIME;
             out.send(peer, Lane::Urgent, Frame::Clock(now.wall.0).encode());
         }
     }
@@ -345,7 +345,7 @@ mod tests {
     #[test]
     fn r4_skippable_peer_is_notified_before_accusations_are_sent() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
-        let delta = members.delta();
+        let gossip_time = members.gossip_time();
         let timeout = members.next_timer().expect("peer should be accused");
         members.on_timeout(ix(&members, PEER), timeout);
 
@@ -355,8 +355,8 @@ mod tests {
         };
 
         assert_eq!(notify(timeout), (0, Some(1)));
-        assert_eq!(notify(timeout + delta / 2), (0, None));
-        assert_eq!(notify(timeout + delta), (1, Some(1)), "peer has not sent a rebuttal");
+        assert_eq!(notify(timeout + gossip_time / 2), (0, None));
+        assert_eq!(notify(timeout + gossip_time), (1, Some(1)), "peer has not sent a rebuttal");
     }
 
     #[test]

@@ -5,10 +5,10 @@ use crate::{
     MemberId, Mono, Now, Rng,
     api::input::Lane,
     crypto::Hash,
-    detector::Detector,
     limits::{PAGE, RING_SEARCH_MAX},
     links::{Outbox, Purpose},
     membership::{Ix, Membership},
+    monitor::Monitor,
     records::accusation::Accusation,
 };
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 pub(crate) struct Push<'a> {
     pub(crate) me: MemberId,
     pub(crate) members: &'a Membership,
-    pub(crate) detector: &'a Detector,
+    pub(crate) monitor: &'a Monitor,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
     pub(crate) announcements: &'a mut Announcements,
@@ -61,7 +61,7 @@ impl Push<'_> {
         } else {
             self.accusation(accusation, now);
         }
-        self.announcements.add_later(accusation.accused, self.members.delta(), now);
+        self.announcements.add_later(accusation.accused, self.members.gossip_time(), now);
     }
 
     /// Pushes a note. If the local member is departing, its own goes to all connected peers, because those
@@ -89,7 +89,7 @@ impl Push<'_> {
         // it, so some of the members that have one forward the accusation.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
-            let chance = self.rng.below(self.detector.neighbours().len().max(1) as u64);
+            let chance = self.rng.below(self.monitor.neighbours().len().max(1) as u64);
             let fan_out = self.members.params().fan_out as u64;
             if chance < 2 * fan_out {
                 self.send_to_accused(accusation, now);
@@ -146,7 +146,7 @@ impl Push<'_> {
     /// appear healthy.
     pub(crate) fn random_neighbours(&mut self, from: Option<MemberId>) -> Vec<MemberId> {
         let fan_out = self.members.params().fan_out;
-        let mut candidates: Vec<MemberId> = self.detector.neighbours().iter().copied().collect();
+        let mut candidates: Vec<MemberId> = self.monitor.neighbours().iter().copied().collect();
 
         let mut chosen = Vec::new();
         let mut unhealthy = Vec::new();
@@ -180,6 +180,6 @@ impl Push<'_> {
             self.members.has_accusations()
                 && self.members.ix(id).is_some_and(|ix| self.members.is_suspected(ix))
         };
-        self.out.is_connected(id) && !self.detector.is_silent(id) && !is_suspected()
+        self.out.is_connected(id) && !self.monitor.is_silent(id) && !is_suspected()
     }
 }

@@ -8,14 +8,14 @@ use super::{
 use crate::{
     Lane, MemberId, Mono, Rng,
     crypto::Hash,
-    detector::Detector,
     limits::ANNOUNCE_MAX,
     links::{Outbox, Purpose},
     membership::Membership,
     merkle::{
         Prefix,
-        walk::{Differences, WalkRequest, WalkResponse},
+        walk::{Differences, SyncRequest, SyncResponse},
     },
+    monitor::Monitor,
     types::id::IdPrefix,
     wire::{Datagram, Frame, Summary, Want},
 };
@@ -81,7 +81,7 @@ pub(crate) struct Reconcile<'a> {
     pub(crate) me: MemberId,
     pub(crate) members: &'a mut Membership,
     /// `None` before the join, when every peer counts as a neighbour.
-    pub(crate) detector: Option<&'a Detector>,
+    pub(crate) monitor: Option<&'a Monitor>,
     pub(crate) lists: &'a mut ListExchange,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
@@ -106,7 +106,7 @@ impl Reconcile<'_> {
     /// any.
     pub(crate) fn want(&mut self, from: MemberId, want: Want, advertised: Option<IdPrefix>) {
         if self.out.is_connected(&from) {
-            let is_neighbour = || self.detector.is_none_or(|detector| detector.is_neighbour(&from));
+            let is_neighbour = || self.monitor.is_none_or(|monitor| monitor.is_neighbour(&from));
             self.state.requests.add(from, is_neighbour, want, advertised, self.members);
         }
     }
@@ -118,20 +118,20 @@ impl Reconcile<'_> {
             self.state.sync.on_unanswered(&peer);
         }
 
-        self.state.sync.poll(self.members.slow_delta(), self.now);
+        self.state.sync.poll(self.members.slow_gossip_time(), self.now);
         self.sync_next_peer();
     }
 
     /// Starts a sync with the next queued peer, if one is due.
     fn sync_next_peer(&mut self) {
         let digest = self.state.digest.into();
-        let delta = self.members.slow_delta();
+        let gossip_time = self.members.slow_gossip_time();
         let is_fetching = !self.state.requests.is_empty();
         let new_records = self.state.new_records;
 
         // `start_sync` may decline a peer, so keep trying until a sync has started.
         while let Some(peer) =
-            self.state.sync.next_peer(digest, is_fetching, new_records, delta, self.now)
+            self.state.sync.next_peer(digest, is_fetching, new_records, gossip_time, self.now)
         {
             self.start_sync(peer);
         }
@@ -151,15 +151,15 @@ impl Reconcile<'_> {
         // The digest also covers the revocation lists, which are not in the tree.
         self.lists.advertise(peer, self.members, self.out);
         let nodes = alloc::vec![(Prefix::ROOT, self.members.tree_root())];
-        self.out.send(peer, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
+        self.out.send(peer, Lane::Sync, Frame::SyncRequest(SyncRequest { nodes }).encode());
     }
 
     /// Returns `true` if the response completes the sync.
-    pub(crate) fn on_sync_response(&mut self, from: MemberId, response: &WalkResponse) -> bool {
+    pub(crate) fn on_sync_response(&mut self, from: MemberId, response: &SyncResponse) -> bool {
         // A response without nodes means that the peer is busy.
         if response.nodes.is_empty() {
             self.state.requests.give_up_on(&from);
-            self.state.sync.on_busy(&from, self.members.slow_delta(), self.now);
+            self.state.sync.on_busy(&from, self.members.slow_gossip_time(), self.now);
             return false;
         }
         if !self.state.sync.on_response(&from) {
@@ -172,7 +172,7 @@ impl Reconcile<'_> {
 
         match self.state.sync.advance(&from, differences.deeper, self.now) {
             Some(SyncStep::Request(nodes)) => {
-                self.out.send(from, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
+                self.out.send(from, Lane::Sync, Frame::SyncRequest(SyncRequest { nodes }).encode());
                 false
             }
             Some(SyncStep::Done) => true,
@@ -258,7 +258,7 @@ mod tests {
             state: &mut Reconciler::default(),
             me: id(0),
             members: &mut members,
-            detector: None,
+            monitor: None,
             lists: &mut ListExchange::default(),
             out: &mut out,
             rng: &mut RngSeed([0; 32]).rng(),

@@ -36,8 +36,9 @@ impl Referrals {
     /// Records a referral and returns `true` if one is allowed: once per Δ, or once per link if the
     /// peer's quota is exhausted.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {
-        let is_throttled =
-            |at: &Mono| now.since(*at) < members.slow_delta() || out.is_quota_exhausted(&peer, now);
+        let is_throttled = |at: &Mono| {
+            now.since(*at) < members.slow_gossip_time() || out.is_quota_exhausted(&peer, now)
+        };
         if self.peers.get(&peer).is_some_and(is_throttled) || !out.is_connected(&peer) {
             return false;
         }

@@ -74,12 +74,12 @@ impl Pending {
 
 /// Returns the time after which a request is abandoned: 2Δ.
 fn request_timeout(members: &Membership) -> Duration {
-    members.slow_delta() * 2
+    members.slow_gossip_time() * 2
 }
 
 /// Returns the time after which a request is retried with another peer that has the records: Δ/8.
 fn retry_delay(members: &Membership) -> Duration {
-    members.slow_delta() / 8
+    members.slow_gossip_time() / 8
 }
 
 /// Returns `true` if the records arrived from another source: the hashes now match, or an unknown

@@ -11,7 +11,7 @@
 use crate::{
     DisconnectReason, MemberId, Mono,
     api::{action::Action, input::Lane},
-    limits::{CLOSING_DELTAS, CLOSING_MAX, LISTS_ADVERTISED_MAX},
+    limits::{CLOSING_GOSSIP_TIMES, CLOSING_MAX, LISTS_ADVERTISED_MAX},
     links::Outbox,
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
@@ -45,13 +45,13 @@ struct PeerState {
 
 impl PeerState {
     /// Returns `true` if the versions `mine` were sent in reply within the last Δ.
-    fn has_recent_reply(&self, mine: &[ListVersion], delta: Duration, now: Mono) -> bool {
-        self.replied.as_ref().is_some_and(|(sent, at)| sent == mine && now.since(*at) < delta)
+    fn has_recent_reply(&self, mine: &[ListVersion], gossip_time: Duration, now: Mono) -> bool {
+        self.replied.as_ref().is_some_and(|(sent, at)| sent == mine && now.since(*at) < gossip_time)
     }
 
     /// Returns `true` if this list was sent within the last Δ.
-    fn was_recently_sent(&self, version: ListVersion, delta: Duration, now: Mono) -> bool {
-        self.sent.is_some_and(|(sent, at)| sent == version && now.since(at) < delta)
+    fn was_recently_sent(&self, version: ListVersion, gossip_time: Duration, now: Mono) -> bool {
+        self.sent.is_some_and(|(sent, at)| sent == version && now.since(at) < gossip_time)
     }
 
     /// Returns the next list that the peer lacks. Lists take turns, so that one that the peer
@@ -99,7 +99,7 @@ impl ListExchange {
         let shared = mine.iter().filter(|version| state.theirs.contains(version)).count();
         if order.is_ge()
             && shared < state.theirs.len()
-            && !state.has_recent_reply(&mine, members.delta(), now)
+            && !state.has_recent_reply(&mine, members.gossip_time(), now)
             && !out.is_quota_exhausted(&from, now)
         {
             out.upload(from, Lane::Urgent, Frame::ListVersions(mine.clone()).encode(), now);
@@ -134,7 +134,7 @@ impl ListExchange {
         let state = self.peers.get_or_insert_with(to, PeerState::default);
         let version = list.version();
         if out.is_quota_exhausted(&to, now)
-            || state.was_recently_sent(version, members.delta(), now)
+            || state.was_recently_sent(version, members.gossip_time(), now)
         {
             return;
         }
@@ -174,10 +174,10 @@ impl ListExchange {
         let has_proof =
             self.closing.len() < CLOSING_MAX && Self::send_proof(member, members, out, now);
 
-        let delay = if has_proof { CLOSING_DELTAS } else { 0 };
+        let delay = if has_proof { CLOSING_GOSSIP_TIMES } else { 0 };
         planted!(ProofDiscarded => let delay = 0);
         if delay > 0 {
-            self.closing.insert(member, now + members.delta() * delay);
+            self.closing.insert(member, now + members.gossip_time() * delay);
         } else {
             out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
         }

@@ -16,7 +16,7 @@
 use crate::{
     MemberId, Mono,
     crypto::ShortHash,
-    limits::{WALK_SPACING_MAX, WALK_SPACING_MIN, WALKS_FREE, WALKS_WAITING, WANTS_WAITING},
+    limits::{SYNC_SPACING_MAX, SYNC_SPACING_MIN, SYNCS_FREE, SYNCS_WAITING, WANTS_WAITING},
     merkle::Prefix,
     util::id_map::IdMap,
 };
@@ -74,8 +74,8 @@ struct Comparison {
 
 impl Comparison {
     /// Returns the time at which the last request times out.
-    fn deadline(&self, delta: Duration) -> Mono {
-        self.requested + delta * 2
+    fn deadline(&self, gossip_time: Duration) -> Mono {
+        self.requested + gossip_time * 2
     }
 }
 
@@ -126,7 +126,7 @@ impl Sync {
     /// Queues a peer whose digest differs for a sync.
     pub(crate) fn on_difference(&mut self, peer: MemberId, now: Mono) {
         let is_eligible = self.peers.get(&peer).is_some_and(|peer| peer.next <= now);
-        if is_eligible && self.differing.len() < WALKS_WAITING && !self.differing.contains(&peer) {
+        if is_eligible && self.differing.len() < SYNCS_WAITING && !self.differing.contains(&peer) {
             self.differing.push_back(peer);
         }
     }
@@ -139,13 +139,13 @@ impl Sync {
         mine: ShortHash,
         is_fetching: bool,
         new_records: u64,
-        delta: Duration,
+        gossip_time: Duration,
         now: Mono,
     ) -> Option<MemberId> {
         // Other peers would probably advertise the records that are already in flight.
         let is_idle =
             self.running.is_empty() && !is_fetching && self.new_records_at_start == new_records;
-        if now.since(self.started) < delta / 4 && !is_idle {
+        if now.since(self.started) < gossip_time / 4 && !is_idle {
             return None;
         }
 
@@ -172,10 +172,10 @@ impl Sync {
         peer.unproductive = if brought_nothing { peer.unproductive.saturating_add(1) } else { 0 };
         peer.new_records_before = Some(new_records);
 
-        if peer.unproductive > WALKS_FREE {
+        if peer.unproductive > SYNCS_FREE {
             mark!(R8Charged);
-            let doublings = u32::from(peer.unproductive - WALKS_FREE - 1).min(16);
-            peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
+            let doublings = u32::from(peer.unproductive - SYNCS_FREE - 1).min(16);
+            peer.next = now + (SYNC_SPACING_MIN * (1 << doublings)).min(SYNC_SPACING_MAX);
         }
 
         peer.is_complete = false;
@@ -183,18 +183,18 @@ impl Sync {
         self.running.insert(id);
         self.started = now;
         self.new_records_at_start = new_records;
-        mark!(R8Walk);
+        mark!(R8Sync);
         true
     }
 
     /// Aborts the sync with a peer that is busy. A sync that has already finished is marked
     /// incomplete, because the peer will not send all the records it found.
-    pub(crate) fn on_busy(&mut self, from: &MemberId, delta: Duration, now: Mono) {
+    pub(crate) fn on_busy(&mut self, from: &MemberId, gossip_time: Duration, now: Mono) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.is_busy = true;
             peer.is_complete = false;
             peer.comparison = None;
-            peer.next = peer.next.max(now + delta / 8);
+            peer.next = peer.next.max(now + gossip_time / 8);
         }
     }
 
@@ -240,11 +240,14 @@ impl Sync {
     }
 
     /// Aborts syncs that have timed out.
-    pub(crate) fn poll(&mut self, delta: Duration, now: Mono) {
+    pub(crate) fn poll(&mut self, gossip_time: Duration, now: Mono) {
         let peers = &mut self.peers;
         self.running.retain(|id| {
             let Some(peer) = peers.get_mut(id) else { return false };
-            if peer.comparison.as_ref().is_some_and(|comparison| comparison.deadline(delta) <= now)
+            if peer
+                .comparison
+                .as_ref()
+                .is_some_and(|comparison| comparison.deadline(gossip_time) <= now)
             {
                 peer.comparison = None;
             }
@@ -253,11 +256,11 @@ impl Sync {
     }
 
     /// Returns the time at which a sync times out or the next sync is due.
-    pub(crate) fn next(&self, delta: Duration) -> Option<Mono> {
+    pub(crate) fn next(&self, gossip_time: Duration) -> Option<Mono> {
         let comparisons =
             self.running.iter().filter_map(|id| self.peers.get(id)?.comparison.as_ref());
-        let deadlines = comparisons.map(|comparison| comparison.deadline(delta));
-        let turn = (!self.differing.is_empty()).then(|| self.started + delta / 4);
+        let deadlines = comparisons.map(|comparison| comparison.deadline(gossip_time));
+        let turn = (!self.differing.is_empty()).then(|| self.started + gossip_time / 4);
         deadlines.chain(turn).min()
     }
 
@@ -289,7 +292,7 @@ fn take_nodes(frontier: &mut VecDeque<(Prefix, ShortHash)>) -> Nodes {
 mod tests {
     use super::*;
 
-    const DELTA: Duration = Duration::from_millis(800);
+    const GOSSIP_TIME: Duration = Duration::from_millis(800);
 
     fn at(ms: u64) -> Mono {
         Mono(ms * 1_000_000)
@@ -318,14 +321,14 @@ mod tests {
         }
 
         assert_eq!(
-            sync.next_peer(mine, false, 0, DELTA, at(1_000)),
+            sync.next_peer(mine, false, 0, GOSSIP_TIME, at(1_000)),
             Some(peer(1)),
             "peer 0 has a matching digest"
         );
         assert!(sync.start(peer(1), 0, at(1_000)) && !sync.start(peer(1), 0, at(1_000)));
 
-        assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_199)), None);
-        assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_200)), Some(peer(2)));
+        assert_eq!(sync.next_peer(mine, false, 0, GOSSIP_TIME, at(1_199)), None);
+        assert_eq!(sync.next_peer(mine, false, 0, GOSSIP_TIME, at(1_200)), Some(peer(2)));
     }
 
     #[test]

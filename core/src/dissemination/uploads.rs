@@ -6,7 +6,7 @@ use crate::{
     limits::RING_STEP_WORK,
     links::{LinkTable, Outbox, Purpose, WorkBudget},
     membership::{Ix, Membership},
-    merkle::{Prefix, walk::WalkRequest},
+    merkle::{Prefix, walk::SyncRequest},
     wire::Frame,
 };
 
@@ -32,7 +32,7 @@ impl Uploads<'_> {
     pub(crate) fn respond_to_sync(
         &mut self,
         from: MemberId,
-        request: &WalkRequest,
+        request: &SyncRequest,
         is_settled: bool,
     ) -> Result<(), Busy> {
         let now = self.now.mono;
@@ -41,7 +41,7 @@ impl Uploads<'_> {
 
         if root.is_some() && !is_new_sync && request.nodes.len() == 1 {
             // A "no difference" response is shorter than the request, so it needs no quota.
-            let frame = Frame::WalkResponse(self.members.respond(request)).encode();
+            let frame = Frame::SyncResponse(self.members.respond(request)).encode();
             self.out.send(from, Lane::Sync, frame);
             return Ok(());
         }
@@ -50,12 +50,12 @@ impl Uploads<'_> {
         let purpose = if is_new_sync { Purpose::NewSync } else { Purpose::Other };
         let quota = self.out.quota();
         if quota.remaining(&from, purpose, now) == 0
-            || (is_new_sync && !is_settled && quota.is_busy(self.members.slow_delta(), now))
+            || (is_new_sync && !is_settled && quota.is_busy(self.members.slow_gossip_time(), now))
         {
             return Err(Busy);
         }
 
-        let frame = Frame::WalkResponse(self.members.respond(request)).encode();
+        let frame = Frame::SyncResponse(self.members.respond(request)).encode();
         self.out.upload(from, Lane::Sync, frame, now);
         Ok(())
     }

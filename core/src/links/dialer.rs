@@ -163,7 +163,7 @@ impl Dialer {
     pub(crate) fn is_busy(&self, params: &Params, now: Mono) -> bool {
         // An older round is probably waiting for a dead address, which takes no CPU time.
         let is_active = |round: &&Round| {
-            !round.is_for_demand && now < round.started + params.stretch(params.delta)
+            !round.is_for_demand && now < round.started + params.stretch(params.gossip_time)
         };
         let rounds = self.timers.iter().filter_map(|(_, id)| self.peers.get(id)?.round.as_ref());
         rounds.filter(is_active).count() >= MAINTENANCE_DIALS_MAX
@@ -341,7 +341,7 @@ impl Dialer {
         let Some(peer) = self.peers.get_mut(&note.id()) else { return };
         peer.reset_backoff();
 
-        if note.run() != previous.run() || note.addrs() != previous.addrs() {
+        if note.generation() != previous.generation() || note.addrs() != previous.addrs() {
             self.on_returned(note.id(), params);
         }
     }
@@ -349,7 +349,7 @@ impl Dialer {
     /// Handles a member that has come up, restarted or moved. A round from before then may wait for seconds
     /// to retransmit, so it is replaced as soon as another may start.
     pub(crate) fn on_returned(&mut self, member: MemberId, params: &Params) {
-        planted!(OldRunLinkKept => return);
+        planted!(OldGenerationLinkKept => return);
         if self.peers.get(&member).is_some_and(|peer| peer.replaced >= ROUND_REPLACEMENTS_MAX) {
             return;
         }

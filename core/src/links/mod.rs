@@ -22,7 +22,7 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 /// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
-pub(crate) const KEEP_DELTAS: u32 = 16;
+pub(crate) const KEEP_GOSSIP_TIMES: u32 = 16;
 
 /// Silence after which a link is checked at the next sweep, at most 18 s later (R35). This exceeds the
 /// default ping intervals, and precedes a transport's idle timeout of a minute, which would not drain it.
@@ -30,7 +30,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(36);
 
 /// Silence, in multiples of Δ, after which a link is *stale*: it must pass a check before it carries
 /// new application traffic (R35). This is shorter than the recovery bound.
-const STALE_DELTAS: u32 = 8;
+const STALE_GOSSIP_TIMES: u32 = 8;
 
 /// Connected members and the state of their links.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ struct LinkState {
     /// Whether the peer was reported up without help from this link, which has been silent since.
     is_unproven: bool,
     /// The peer's run, once it has sent its own note.
-    run: Option<u64>,
+    generation: Option<u64>,
     /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
 }
@@ -89,7 +89,7 @@ impl LinkTable {
             last_received: opened,
             last_heard: opened,
             is_unproven: false,
-            run: None,
+            generation: None,
             last_message: None,
         };
         self.links.insert(member, link);
@@ -150,13 +150,19 @@ impl LinkTable {
     }
 
     /// Returns `true` if the peer is connected, and the link must be checked before it is used (R35).
-    pub(crate) fn is_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
-        self.is_unproven(member) || self.is_silent(member, delta * STALE_DELTAS, now)
+    pub(crate) fn is_stale(&self, member: &MemberId, gossip_time: Duration, now: Mono) -> bool {
+        self.is_unproven(member) || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES, now)
     }
 
     /// Returns `true` if a link that is in use should be checked, so that it never becomes stale.
-    pub(crate) fn is_half_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
-        self.is_unproven(member) || self.is_silent(member, delta * STALE_DELTAS / 2, now)
+    pub(crate) fn is_half_stale(
+        &self,
+        member: &MemberId,
+        gossip_time: Duration,
+        now: Mono,
+    ) -> bool {
+        self.is_unproven(member)
+            || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES / 2, now)
     }
 
     /// Returns `true` if even an unused link should be checked.
@@ -173,15 +179,15 @@ impl LinkTable {
     }
 
     /// Returns the run of the process at the other end, if the peer is connected and has named it.
-    pub(crate) fn run(&self, member: &MemberId) -> Option<u64> {
-        self.links.get(member)?.run
+    pub(crate) fn generation(&self, member: &MemberId) -> Option<u64> {
+        self.links.get(member)?.generation
     }
 
     /// Records the run in a note that the peer has sent about itself. A process can begin a new run
     /// without restarting (R19).
-    pub(crate) fn set_run(&mut self, member: &MemberId, run: u64) {
+    pub(crate) fn set_generation(&mut self, member: &MemberId, generation: u64) {
         if let Some(link) = self.links.get_mut(member) {
-            link.run = link.run.max(Some(run));
+            link.generation = link.generation.max(Some(generation));
         }
     }
 
@@ -218,8 +224,8 @@ impl LinkTable {
     }
 
     /// Returns `true` if the link is still within its minimum lifetime.
-    pub(crate) fn is_new(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
-        self.contains(member) && !self.is_older(member, delta * KEEP_DELTAS, now)
+    pub(crate) fn is_new(&self, member: &MemberId, gossip_time: Duration, now: Mono) -> bool {
+        self.contains(member) && !self.is_older(member, gossip_time * KEEP_GOSSIP_TIMES, now)
     }
 
     pub(crate) fn is_older(&self, member: &MemberId, age: Duration, now: Mono) -> bool {
@@ -250,12 +256,12 @@ impl LinkTable {
         &self,
         neighbours: &IdSet,
         is_served: impl Fn(&MemberId, bool) -> bool,
-        delta: Duration,
+        gossip_time: Duration,
         now: Mono,
     ) -> Option<MemberId> {
         let is_evictable = |(id, link): &(&MemberId, &LinkState)| {
-            let is_old = link.opened + delta * KEEP_DELTAS <= now;
-            let is_silent = link.last_received <= now - delta / 8;
+            let is_old = link.opened + gossip_time * KEEP_GOSSIP_TIMES <= now;
+            let is_silent = link.last_received <= now - gossip_time / 8;
             !link.dialed && (is_old || is_served(id, is_silent)) && !neighbours.contains(id)
         };
 
@@ -270,12 +276,12 @@ impl LinkTable {
     pub(crate) fn idle(
         &self,
         is_needed: impl Fn(&MemberId) -> bool,
-        delta: Duration,
+        gossip_time: Duration,
         now: Mono,
     ) -> Vec<MemberId> {
         let is_idle = |(id, link): &(&MemberId, &LinkState)| {
             let last_used = link.last_message.unwrap_or(link.opened);
-            link.is_owned() && last_used + delta * KEEP_DELTAS <= now && !is_needed(id)
+            link.is_owned() && last_used + gossip_time * KEEP_GOSSIP_TIMES <= now && !is_needed(id)
         };
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()
     }

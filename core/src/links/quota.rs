@@ -179,10 +179,10 @@ impl UploadQuota {
 
     /// Returns `true` if the bytes served to all peers within the last Δ have reached the limit
     /// (R9): [`BULK_MIN`], or twice the view size if that is larger.
-    pub(crate) fn is_busy(&mut self, delta: Duration, now: Mono) -> bool {
+    pub(crate) fn is_busy(&mut self, gossip_time: Duration, now: Mono) -> bool {
         let allowed = BULK_MIN.max(2 * self.view);
 
-        let deltas = now.since(self.decayed_at).as_nanos() / delta.as_nanos().max(1);
+        let deltas = now.since(self.decayed_at).as_nanos() / gossip_time.as_nanos().max(1);
         if deltas > 0 {
             let decayed = allowed.saturating_mul(u64::try_from(deltas).unwrap_or(u64::MAX));
             self.recent_total = self.recent_total.saturating_sub(decayed);

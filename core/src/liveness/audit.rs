@@ -1,54 +1,221 @@
-//! Selects every listed member in turn for a check, whatever the records say (R15).
+//! A *check*: the demand that a listed member answer, which needs no accusation (R15 to R17).
+//!
+//! ```text
+//!  one probe ── no answer ──► a test ── failed: alarm ──► a search: a test through every relay ──► down
+//! ```
+//!
+//! Any answer passes the check, also a late one from an earlier stage. Records cannot cancel it, so it
+//! shares no state with the tests that they start and cancel ([`prober`](super::prober)).
 
-use super::Context;
-use crate::{MemberId, Mono, Rng};
-use alloc::collections::BTreeSet;
-use core::time::Duration;
+use super::{
+    Context, Shared,
+    packet::{ANY_GENERATION, Nonce},
+    prober::Prober,
+    relays::reachable_successors,
+    route::{self, Route, SentProbe},
+    schedule::{Schedule, Step},
+};
+use crate::{
+    MemberId, Mono,
+    limits::{INDIRECT_RELAYS_MAX, TRAIN_ROUNDS},
+    records::note::Note,
+};
+use alloc::{collections::BTreeSet, vec::Vec};
 
-/// A walk around the first ring. The order is fixed, so a member's audits are one lap apart. The start is
-/// secret and random, so the observers are spread around the ring.
+/// Number of relays in each round of a search, so that one volley covers them all.
+const RELAYS_PER_ROUND: usize = INDIRECT_RELAYS_MAX / TRAIN_ROUNDS;
+
 #[derive(Debug)]
 pub(super) struct Audit {
-    /// The member that was audited last. It need not be known.
-    position: MemberId,
-    next: Mono,
+    stage: Stage,
+    outstanding: Vec<SentProbe>,
+    has_restarted: bool,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The first probe is due at this time.
+    Starting(Mono),
+    /// The first probe times out at this time. It nearly always suffices.
+    FirstProbe(Mono),
+    LivenessCheck(Schedule),
+    /// The search has waited since this time for others to end.
+    Queued(Mono),
+    Indirect(Indirect),
+}
+
+#[derive(Debug)]
+struct Indirect {
+    queued_at: Mono,
+    schedule: Schedule,
+    /// The relays that take turns, and a successor of the member, which is dialled. Both are chosen in the
+    /// first round.
+    relays: Vec<MemberId>,
+    successor: Option<MemberId>,
+}
+
+/// A stage that has ended without an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failed {
+    /// The check continues with the search.
+    LivenessCheck,
+    /// The check has failed.
+    Indirect,
 }
 
 impl Audit {
-    pub(super) fn new(period: Duration, rng: &mut Rng, now: Mono) -> Self {
-        let mut position = MemberId([0; 32]);
-        position.0[..8].copy_from_slice(&rng.next_u64().to_be_bytes());
-
-        let phase = Duration::from_nanos(rng.below(period.as_nanos() as u64));
-        Self { position, next: now + phase }
+    pub(super) fn new(start: Mono) -> Self {
+        Self { stage: Stage::Starting(start), outstanding: Vec::new(), has_restarted: false }
     }
 
-    pub(super) fn next(&self) -> Mono {
-        self.next
+    /// Returns the time of the next step, or `None` while the search is queued.
+    pub(super) fn next(&self) -> Option<Mono> {
+        match &self.stage {
+            Stage::Starting(at) | Stage::FirstProbe(at) => Some(*at),
+            Stage::LivenessCheck(schedule) | Stage::Indirect(Indirect { schedule, .. }) => {
+                Some(schedule.next())
+            }
+            Stage::Queued(_) => None,
+        }
     }
 
-    /// Returns the next listed member, if an audit is due.
+    /// Returns the check's place among the searches, if it has reached that stage.
+    pub(super) fn queued_at(&self) -> Option<Mono> {
+        match self.stage {
+            Stage::Queued(queued_at) | Stage::Indirect(Indirect { queued_at, .. }) => {
+                Some(queued_at)
+            }
+            Stage::Starting(_) | Stage::FirstProbe(_) | Stage::LivenessCheck(_) => None,
+        }
+    }
+
+    /// Starts the search, if it is queued.
+    pub(super) fn admit(&mut self, now: Mono) {
+        if let Stage::Queued(queued_at) = self.stage {
+            let schedule = Schedule::spread(now);
+            let indirect = Indirect { queued_at, schedule, relays: Vec::new(), successor: None };
+            self.stage = Stage::Indirect(indirect);
+        }
+    }
+
+    /// Starts over, because the member may just have returned. It does so only once, since a note does not
+    /// prove when it was signed.
+    pub(super) fn on_newer_note(&mut self, now: Mono) {
+        planted!(NotesExcuse => self.has_restarted = false);
+        let has_missed_answers = !matches!(self.stage, Stage::Starting(_) | Stage::FirstProbe(_));
+        if has_missed_answers && !self.has_restarted {
+            self.has_restarted = true;
+            self.stage = Stage::Starting(now);
+        }
+    }
+
+    /// Performs the step that is due.
     pub(super) fn poll(
         &mut self,
-        unlisted: &BTreeSet<MemberId>,
-        ctx: &Context<'_>,
-    ) -> Option<MemberId> {
+        note: &Note,
+        prober: &Prober,
+        shared: &Shared,
+        ctx: &mut Context<'_>,
+    ) -> Option<Failed> {
         let params = ctx.members.params();
         let now = ctx.now.mono;
-        if now < self.next {
-            return None;
+        let member = note.id();
+        let known_relay = prober.relay();
+
+        let mut routes = match &mut self.stage {
+            Stage::Starting(_) => {
+                // A distant member must not cost a whole volley in every audit.
+                self.stage = Stage::FirstProbe(now + params.slow_rtt());
+
+                // A member that needs a relay is probed on all direct routes first. Otherwise the
+                // relay's answers would conceal that one of them works again.
+                let max_routes = if known_relay.is_some() { usize::MAX } else { 1 };
+                open_direct_routes(note, ctx).into_iter().take(max_routes).collect()
+            }
+            Stage::FirstProbe(_) => {
+                // Wait for a running test to end. After an ordinary crash, it reports the member
+                // down, which makes this one unnecessary.
+                let start = prober.fails_at(params).map_or(now, |at| at.max(now));
+                self.stage = Stage::LivenessCheck(Schedule::new(start));
+                return None;
+            }
+            Stage::LivenessCheck(schedule) => match schedule.poll(params, now)? {
+                Step::Send => open_direct_routes(note, ctx),
+                Step::Failed => {
+                    planted!(NoIndirectProbes => return Some(Failed::Indirect));
+                    self.stage = Stage::Queued(now);
+                    return Some(Failed::LivenessCheck);
+                }
+            },
+            Stage::Queued(_) => return None,
+            Stage::Indirect(indirect) => match indirect.schedule.poll(params, now)? {
+                Step::Send => {
+                    let relays = indirect.round(&member, known_relay, shared, ctx);
+                    [open_direct_routes(note, ctx), relays].concat()
+                }
+                Step::Failed => return Some(Failed::Indirect),
+            },
+        };
+
+        if !matches!(self.stage, Stage::FirstProbe(_)) {
+            routes.extend(known_relay.map(Route::Relay));
         }
 
-        self.next = now + params.stretch(params.audit_period(ctx.has_packets));
-        planted!(NoAudits => return None);
-
-        let successors = ctx.members.successors(0, &self.position).map(|ix| ctx.members.id(ix));
-        let is_listed =
-            |id: &MemberId| *id != ctx.me && !unlisted.contains(id) && ctx.members.ix(id).is_some();
-        // The lap ends where it began, which may be the only other member.
-        let member = successors.chain([self.position]).find(is_listed)?;
-
-        self.position = member;
-        Some(member)
+        for route in routes {
+            self.outstanding.push(SentProbe::send(&member, route, ANY_GENERATION, ctx));
+        }
+        None
     }
+
+    /// Spends an outstanding nonce, which entitles one answer to a signature check.
+    pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<SentProbe> {
+        let at = self.outstanding.iter().position(|probe| probe.has_nonce(nonce))?;
+        Some(self.outstanding.swap_remove(at))
+    }
+}
+
+impl Indirect {
+    /// Returns the relays of the current round, apart from `known_relay`. Both volleys use them in the same
+    /// order, so each relay gets a turn outside any tolerated pause.
+    fn round(
+        &mut self,
+        member: &MemberId,
+        known_relay: Option<MemberId>,
+        shared: &Shared,
+        ctx: &mut Context<'_>,
+    ) -> Vec<Route> {
+        let round = self.schedule.latest_round();
+        if round == 0 {
+            mark!(R17Indirect);
+            self.relays = shared.relays.all(member, &shared.not_live, ctx);
+            let successors = reachable_successors(member, ctx);
+            self.successor = ctx.rng.choose(&successors).copied();
+        }
+
+        // One of the likely relays may be the only way to the member, so they are used in every
+        // round, and dialled in time for the second volley. A link hides the probes from an
+        // eavesdropper, and works for an observer without an address.
+        let likely = [shared.relays.latest_for(member), self.successor].into_iter().flatten();
+        if round == TRAIN_ROUNDS - 1 {
+            for peer in likely.clone().chain(known_relay).chain([*member]) {
+                ctx.dial(peer);
+            }
+        }
+
+        let first_turn = (round % TRAIN_ROUNDS) * RELAYS_PER_ROUND;
+        let turn_count = RELAYS_PER_ROUND.min(self.relays.len());
+        let turns = self.relays.iter().cycle().skip(first_turn).take(turn_count).copied();
+
+        let relays: BTreeSet<MemberId> = likely.chain(turns).collect();
+        relays.into_iter().filter(|relay| Some(*relay) != known_relay).map(Route::Relay).collect()
+    }
+}
+
+/// Returns the member's direct routes. A transport without packets first dials it.
+fn open_direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
+    if !ctx.has_packets {
+        ctx.dial(note.id());
+    }
+
+    route::direct_routes(note, ctx)
 }

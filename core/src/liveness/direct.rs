@@ -2,8 +2,8 @@
 
 use super::{
     Context,
-    packet::{ANY_RUN, Answer},
-    route::{Probe, Route, direct_routes},
+    packet::{ANY_GENERATION, Answer},
+    route::{Route, SentProbe, direct_routes},
 };
 use crate::{MemberId, Mono, intake::trust::Trust, params::Params};
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -11,14 +11,14 @@ use core::time::Duration;
 
 /// The unanswered probes of each member, and the times at which they were sent.
 #[derive(Debug, Default)]
-pub(crate) struct DirectProbes(BTreeMap<MemberId, Vec<(Probe, Mono)>>);
+pub(crate) struct DirectProbes(BTreeMap<MemberId, Vec<(SentProbe, Mono)>>);
 
 impl DirectProbes {
     /// Sends a probe to each of a member's addresses, and over its link.
     pub(crate) fn send(&mut self, member: MemberId, ctx: &mut Context<'_>) {
         let Some(peer) = ctx.members.by_id(&member) else { return };
         for route in direct_routes(&peer.note, ctx) {
-            let probe = Probe::send(&member, route, ANY_RUN, ctx);
+            let probe = SentProbe::send(&member, route, ANY_GENERATION, ctx);
             self.0.entry(member).or_default().push((probe, ctx.now.mono));
         }
     }
@@ -41,7 +41,7 @@ impl DirectProbes {
             return None;
         }
 
-        let signed = answer.signed(&member, ANY_RUN, &ctx.network)?;
+        let signed = answer.signed(&member, ANY_GENERATION, &ctx.network)?;
         if !trust.verify(&ctx.members.peer(ix).certificate.key(), &signed) {
             return None;
         }

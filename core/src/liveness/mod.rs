@@ -13,10 +13,10 @@
 //! ```
 
 mod audit;
-mod check;
 mod direct;
 mod forwarder;
-mod link_checks;
+mod keep_alives;
+mod lap;
 pub(crate) mod packet;
 mod prober;
 mod relays;
@@ -27,7 +27,7 @@ mod subject;
 
 pub(crate) use direct::DirectProbes;
 pub(crate) use forwarder::{Forwarder, Requester};
-pub(crate) use link_checks::LinkChecks;
+pub(crate) use keep_alives::KeepAlives;
 pub(crate) use responder::Responder;
 pub(crate) use route::{Route, path_to};
 pub(crate) use subject::Verdict;
@@ -37,7 +37,7 @@ use crate::{
     api::action::{Action, Notification},
     codes::DATAGRAM_PACKET,
     intake::trust::Trust,
-    limits::{BULK, SEARCHES_MAX, TESTS_PER_SECOND, YOUNG_RUN},
+    limits::{BULK, CHECKS_PER_SECOND, INDIRECT_AUDITS_MAX, JUST_STARTED},
     links::{Dialer, Outbox},
     membership::{Ix, Membership},
     params::{NetworkParams, Params},
@@ -48,11 +48,11 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use audit::Audit;
 use core::{
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
+use lap::Lap;
 use packet::Answer;
 use prober::Prober;
 use relays::RelayChoice;
@@ -110,8 +110,8 @@ pub(crate) struct Liveness {
     /// The budgets of removed members, which could otherwise reset them by letting a note expire.
     removed: BTreeMap<MemberId, Prober>,
     /// The checks that have reached their search, in order of arrival. The first few run.
-    searches: BTreeSet<(Mono, MemberId)>,
-    audit: Audit,
+    indirect_audits: BTreeSet<(Mono, MemberId)>,
+    lap: Lap,
     shared: Shared,
 }
 
@@ -120,7 +120,7 @@ pub(crate) struct Liveness {
 struct Shared {
     started: Now,
     /// The members that are known but not up.
-    unlisted: BTreeSet<MemberId>,
+    not_live: BTreeSet<MemberId>,
     starts: TokenBucket,
     relays: RelayChoice,
     alarm: Option<Alarm>,
@@ -137,7 +137,7 @@ struct Alarm {
 }
 
 /// The burst is one tick's worth of tests on a LAN.
-const STARTS: RateLimit = RateLimit::per_second(TESTS_PER_SECOND / 100, TESTS_PER_SECOND);
+const STARTS: RateLimit = RateLimit::per_second(CHECKS_PER_SECOND / 100, CHECKS_PER_SECOND);
 
 impl Shared {
     fn notify(&mut self, notification: Notification) {
@@ -148,7 +148,7 @@ impl Shared {
     fn raise_alarm(&mut self, member: MemberId, ctx: &Context<'_>) {
         planted!(NoAlarms => return);
         if ctx.is_auditing {
-            let due = ctx.now.mono + ctx.members.slow_delta() / 4;
+            let due = ctx.now.mono + ctx.members.slow_gossip_time() / 4;
             let alarm = self.alarm.get_or_insert_with(|| Alarm { due, members: BTreeSet::new() });
             alarm.members.insert(member);
         }
@@ -163,8 +163,8 @@ impl Shared {
 
     /// Returns `true` if the member's run began just now, and after the observer's, in which case
     /// its note is a recent sign of life. Otherwise every join would cost a probe per member (R13).
-    fn is_young(&self, ix: Ix, ctx: &Context<'_>) -> bool {
-        planted!(UpUntested => return true);
+    fn has_just_started(&self, ix: Ix, ctx: &Context<'_>) -> bool {
+        planted!(UpUnchecked => return true);
         let peer = ctx.members.peer(ix);
         let params = ctx.members.params();
         let wall = ctx.now.wall;
@@ -173,16 +173,16 @@ impl Shared {
         // small cluster needs none: it is cheap to probe, and answers also name a member's values,
         // which a first note cannot (R31).
         let is_large = ctx.members.len() > BULK;
-        let margin = if is_large { ctx.members.slow_delta() / 4 } else { Duration::ZERO };
+        let margin = if is_large { ctx.members.slow_gossip_time() / 4 } else { Duration::ZERO };
 
         // A note is delayed for as long as the observer has been slow, but not by a past stall.
         let slow_for = ctx.now.mono.since(self.last_full_speed);
-        let max_age = (YOUNG_RUN * params.slowdown).min(YOUNG_RUN + slow_for);
+        let max_age = (JUST_STARTED * params.slowdown).min(JUST_STARTED + slow_for);
 
         let before = |at: Wall, span: Duration| at.0.saturating_sub(span.as_millis() as u64);
         let earliest = before(self.started.wall, margin).max(before(wall, max_age));
         let latest = wall + params.rebuttal_timeout;
-        let is_recent = (earliest..=latest.0).contains(&peer.note.run());
+        let is_recent = (earliest..=latest.0).contains(&peer.note.generation());
 
         let is_from_disk = peer.note_since == self.started.mono;
         is_recent && !is_from_disk && ctx.members.suspicion(ix).is_none()
@@ -193,7 +193,7 @@ impl Liveness {
     pub(crate) fn new(audit_period: Duration, rng: &mut Rng, now: Now) -> Self {
         let shared = Shared {
             started: now,
-            unlisted: BTreeSet::new(),
+            not_live: BTreeSet::new(),
             starts: TokenBucket::default(),
             relays: RelayChoice::default(),
             alarm: None,
@@ -205,8 +205,8 @@ impl Liveness {
             subjects: BTreeMap::new(),
             timers: BTreeSet::new(),
             removed: BTreeMap::new(),
-            searches: BTreeSet::new(),
-            audit: Audit::new(audit_period, rng, now.mono),
+            indirect_audits: BTreeSet::new(),
+            lap: Lap::new(audit_period, rng, now.mono),
             shared,
         }
     }
@@ -240,21 +240,21 @@ impl Liveness {
     }
 
     /// Returns the known members that are not up.
-    pub(crate) fn unlisted(&self) -> &BTreeSet<MemberId> {
-        &self.shared.unlisted
+    pub(crate) fn not_live(&self) -> &BTreeSet<MemberId> {
+        &self.shared.not_live
     }
 
     /// Returns `true` if a member that has not left is unlisted.
     pub(crate) fn is_waiting(&self, members: &Membership) -> bool {
-        self.unlisted().iter().filter_map(|id| members.by_id(id)).any(|peer| !peer.note.leaving())
+        self.not_live().iter().filter_map(|id| members.by_id(id)).any(|peer| !peer.note.leaving())
     }
 
     /// Returns `true` if a member that may only be pausing has neither passed nor failed its first test.
-    pub(crate) fn has_untested(&self, members: &Membership) -> bool {
+    pub(crate) fn has_unchecked(&self, members: &Membership) -> bool {
         planted!(PausedOmitted => return false);
-        let is_untested = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
-        let untested = self.unlisted().iter().filter(is_untested);
-        untested.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
+        let is_unchecked = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
+        let unchecked = self.not_live().iter().filter(is_unchecked);
+        unchecked.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
     }
 
     /// Returns the notifications that describe the current view to an application that knows nothing.
@@ -271,8 +271,8 @@ impl Liveness {
             [up].into_iter().chain(accused)
         };
 
-        let listed = members.iter().filter(|(id, _)| *id != me && !self.unlisted().contains(id));
-        listed.flat_map(describe).collect()
+        let live = members.iter().filter(|(id, _)| *id != me && !self.not_live().contains(id));
+        live.flat_map(describe).collect()
     }
 
     /// Returns the time by which all tests that were requested so far will have started.
@@ -303,27 +303,27 @@ impl Liveness {
 
     /// Handles a new link or a pong, either of which suggests that an unlisted member would answer.
     pub(crate) fn on_contact(&mut self, id: MemberId, now: Mono) {
-        if self.shared.unlisted.contains(&id) {
+        if self.shared.not_live.contains(&id) {
             self.update(id, now, |subject, _| subject.on_contact(now));
         }
     }
 
     /// Handles a neighbour's alarm about another member, or the local member's own missed pings (R16).
-    pub(crate) fn on_alarm(&mut self, ix: Ix, rest: Duration, members: &Membership, now: Mono) {
-        self.update_listed(ix, members, now, |subject| subject.on_alarm(rest, now));
+    pub(crate) fn on_alarm(&mut self, ix: Ix, cooldown: Duration, members: &Membership, now: Mono) {
+        self.update_live(ix, members, now, |subject| subject.on_alarm(cooldown, now));
     }
 
     /// Starts the audit that is due (R15).
     pub(crate) fn poll_audit(&mut self, ctx: &Context<'_>) {
         let now = ctx.now.mono;
-        let due = self.audit.poll(&self.shared.unlisted, ctx);
+        let due = self.lap.poll(&self.shared.not_live, ctx);
         if let Some(ix) = due.and_then(|member| ctx.members.ix(&member)) {
-            self.update_listed(ix, ctx.members, now, |subject| subject.on_audit(now));
+            self.update_live(ix, ctx.members, now, |subject| subject.on_audit(now));
         }
     }
 
     pub(crate) fn next_audit(&self) -> Mono {
-        self.audit.next()
+        self.lap.next()
     }
 
     /// Takes the members to name in an alarm, if one is due (R16).
@@ -345,7 +345,7 @@ impl Liveness {
         // The nonce is spent first, so that each probe costs at most one signature check (R10).
         let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
 
-        let signed = answer.signed(&id, answered.probe().challenge.run, &ctx.network)?;
+        let signed = answer.signed(&id, answered.probe().challenge.generation, &ctx.network)?;
         if !trust.verify(&peer.certificate.key(), &signed) {
             return None;
         }
@@ -367,14 +367,14 @@ impl Liveness {
         if let Some(at) = subject.next() {
             self.timers.remove(&(at, *id));
         }
-        if let Some(at) = subject.search_queued_at() {
-            self.searches.remove(&(at, *id));
-            self.admit_searches(now);
+        if let Some(at) = subject.indirect_queued_at() {
+            self.indirect_audits.remove(&(at, *id));
+            self.admit_indirect_audits(now);
         }
 
         subject.prober().cancel();
         self.removed.insert(*id, core::mem::take(subject.prober()));
-        self.shared.unlisted.remove(id);
+        self.shared.not_live.remove(id);
     }
 
     /// Starts, continues and ends the tests that are due.
@@ -405,7 +405,7 @@ impl Liveness {
     }
 
     /// Modifies the subject of a member if it is listed, and creates that subject if necessary.
-    fn update_listed(
+    fn update_live(
         &mut self,
         ix: Ix,
         members: &Membership,
@@ -413,12 +413,12 @@ impl Liveness {
         update: impl FnOnce(&mut Subject),
     ) {
         let id = members.id(ix);
-        if self.shared.unlisted.contains(&id) {
+        if self.shared.not_live.contains(&id) {
             return;
         }
 
-        let listed = || Subject::new(Verdict::Up, members.status_since(ix), Prober::default());
-        self.subjects.entry(id).or_insert_with(listed);
+        let live = || Subject::new(Verdict::Up, members.status_since(ix), Prober::default());
+        self.subjects.entry(id).or_insert_with(live);
         self.update(id, now, |subject, _| update(subject));
     }
 
@@ -428,19 +428,19 @@ impl Liveness {
         if let Some(at) = subject.next() {
             self.timers.remove(&(at, id));
         }
-        let was_queued_at = subject.search_queued_at();
+        let was_queued_at = subject.indirect_queued_at();
 
         update(subject, &mut self.shared);
 
         if let Some(at) = subject.next() {
             self.timers.insert((at, id));
         }
-        let queued_at = subject.search_queued_at();
+        let queued_at = subject.indirect_queued_at();
 
-        if subject.is_listed() {
-            self.shared.unlisted.remove(&id);
+        if subject.is_live() {
+            self.shared.not_live.remove(&id);
         } else {
-            self.shared.unlisted.insert(id);
+            self.shared.not_live.insert(id);
         }
         if subject.is_default(now) {
             self.subjects.remove(&id);
@@ -448,21 +448,21 @@ impl Liveness {
 
         if queued_at != was_queued_at {
             if let Some(at) = was_queued_at {
-                self.searches.remove(&(at, id));
+                self.indirect_audits.remove(&(at, id));
             }
             if let Some(at) = queued_at {
-                self.searches.insert((at, id));
+                self.indirect_audits.insert((at, id));
             }
-            self.admit_searches(now);
+            self.admit_indirect_audits(now);
         }
     }
 
     /// Starts the searches at the head of the queue (R17).
-    fn admit_searches(&mut self, now: Mono) {
+    fn admit_indirect_audits(&mut self, now: Mono) {
         let first: Vec<MemberId> =
-            self.searches.iter().take(SEARCHES_MAX).map(|(_, id)| *id).collect();
+            self.indirect_audits.iter().take(INDIRECT_AUDITS_MAX).map(|(_, id)| *id).collect();
         for id in first {
-            self.update(id, now, |subject, _| subject.admit_search(now));
+            self.update(id, now, |subject, _| subject.admit_indirect(now));
         }
     }
 }

@@ -23,11 +23,11 @@ pub(crate) type Nonce = [u8; 16];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Challenge {
     pub(crate) nonce: Nonce,
-    /// The only run that may answer, or [`ANY_RUN`].
-    pub(crate) run: u64,
+    /// The only run that may answer, or [`ANY_GENERATION`].
+    pub(crate) generation: u64,
 }
 
-pub(crate) const ANY_RUN: u64 = 0;
+pub(crate) const ANY_GENERATION: u64 = 0;
 
 const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
 
@@ -75,7 +75,7 @@ impl<'a> Packet<'a> {
             // A probe must fit in a datagram. Longer ones would only serve to fill a recording.
             BODY_PROBE if (PROBE_LEN..DATAGRAM_MAX).contains(&bytes.len()) => Some(Self::Probe {
                 target: member,
-                challenge: Challenge { nonce, run: reader.u64()? },
+                challenge: Challenge { nonce, generation: reader.u64()? },
                 observer: Some(reader.array()?).filter(|observer| *observer != [0; 8]),
             }),
             BODY_ANSWER if bytes.len() <= PROBE_LEN => {
@@ -118,7 +118,12 @@ pub struct ExternalProbe {
 impl ExternalProbe {
     /// Returns the packet to send.
     pub fn encode(&self, network: &NetworkParams) -> Vec<u8> {
-        probe(&self.member, &Challenge { nonce: self.nonce, run: ANY_RUN }, None, network)
+        probe(
+            &self.member,
+            &Challenge { nonce: self.nonce, generation: ANY_GENERATION },
+            None,
+            network,
+        )
     }
 
     /// Returns the nonce of the probe that `bytes` claim to answer.
@@ -130,20 +135,20 @@ impl ExternalProbe {
     /// Returns `true` if `bytes` answer this probe, and `key` has signed them.
     pub fn is_answered_by(&self, bytes: &[u8], key: &PublicKey, network: &NetworkParams) -> bool {
         let Some(Packet::Answer(answer)) = Packet::parse(bytes, network) else { return false };
-        let signed = answer.signed(&self.member, ANY_RUN, network);
+        let signed = answer.signed(&self.member, ANY_GENERATION, network);
         answer.nonce == self.nonce && signed.is_some_and(|signed| signed.verify(&P256Verifier, key))
     }
 }
 
 impl Answer<'_> {
-    /// Reconstructs what `member` must have signed if this answer is genuine, and its probe named `run`.
+    /// Reconstructs what `member` must have signed if this answer is genuine, and its probe named `generation`.
     pub(crate) fn signed(
         &self,
         member: &MemberId,
-        run: u64,
+        generation: u64,
         network: &NetworkParams,
     ) -> Option<Signed> {
-        let leaf = leaf(&Challenge { nonce: self.nonce, run });
+        let leaf = leaf(&Challenge { nonce: self.nonce, generation });
         let root = self.path.iter().enumerate().fold(leaf, |own, (level, sibling)| {
             let is_left = ((self.index >> level) & 1) == 0;
             if is_left { node(&own, sibling) } else { node(sibling, &own) }
@@ -209,7 +214,7 @@ pub(crate) fn probe(
     out.extend(header(BODY_PROBE, network));
     out.extend(target.prefix());
     out.extend(challenge.nonce);
-    out.extend(challenge.run.to_be_bytes());
+    out.extend(challenge.generation.to_be_bytes());
     out.extend(observer.map(MemberId::prefix).unwrap_or_default());
     out.resize(PROBE_LEN, 0);
     out
@@ -221,7 +226,11 @@ fn header(domain: u8, network: &NetworkParams) -> [u8; 10] {
 }
 
 fn leaf(challenge: &Challenge) -> [u8; 16] {
-    ShortHash::from(hash(HASH_ANSWER_LEAF, &[&challenge.nonce, &challenge.run.to_be_bytes()])).0
+    ShortHash::from(hash(
+        HASH_ANSWER_LEAF,
+        &[&challenge.nonce, &challenge.generation.to_be_bytes()],
+    ))
+    .0
 }
 
 fn node(left: &[u8; 16], right: &[u8; 16]) -> [u8; 16] {
@@ -240,7 +249,7 @@ mod tests {
 
     fn answers(count: usize) -> Vec<Vec<u8>> {
         let challenges: Vec<_> =
-            (0..count).map(|at| Challenge { nonce: [at as u8; 16], run: RUN }).collect();
+            (0..count).map(|at| Challenge { nonce: [at as u8; 16], generation: RUN }).collect();
         super::answers(&id(1), 6, &challenges, &network(RINGS), &mut signer())
     }
 
@@ -248,16 +257,18 @@ mod tests {
         P256Signer::from_scalar(&[7; 32]).expect("valid scalar")
     }
 
-    fn verifies(bytes: &[u8], member: u8, run: u64) -> bool {
+    fn verifies(bytes: &[u8], member: u8, generation: u64) -> bool {
         let network = network(RINGS);
         let Some(Packet::Answer(answer)) = Packet::parse(bytes, &network) else { return false };
-        let signed = answer.signed(&id(member), run, &network).expect("signature is present");
+        let signed =
+            answer.signed(&id(member), generation, &network).expect("signature is present");
         signed.verify(&P256Verifier, &signer().public_key())
     }
 
     #[test]
     fn r10_answers_verify_and_are_no_larger_than_probes() {
-        let probe = probe(&id(1), &Challenge { nonce: [0; 16], run: RUN }, None, &network(RINGS));
+        let probe =
+            probe(&id(1), &Challenge { nonce: [0; 16], generation: RUN }, None, &network(RINGS));
 
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
             for answer in answers(count) {

@@ -2,13 +2,13 @@
 
 use super::{
     Context, Shared,
-    packet::{ANY_RUN, Nonce},
-    route::{Probe, Route},
+    packet::{ANY_GENERATION, Nonce},
+    route::{Route, SentProbe},
     schedule::{Schedule, Step},
 };
 use crate::{
     MemberId, Mono,
-    limits::{RETURN_ANSWERS, RETURN_STREAK, VOLLEY},
+    limits::{RETURN_ANSWERS, RETURN_STREAK, TRAIN_ROUNDS},
     params::Params,
     records::{accusation::Accusation, note::Note},
     util::rate_limit::{RateLimit, TokenBucket},
@@ -16,12 +16,12 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
-const ROUNDS: u64 = 2 * VOLLEY as u64;
+const ROUNDS: u64 = 2 * TRAIN_ROUNDS as u64;
 
 /// The running test of one member, the budget that limits its tests, and the routes that have reached it.
 #[derive(Debug, Default)]
 pub(super) struct Prober {
-    test: Option<Test>,
+    check: Option<LivenessCheck>,
     /// The address that answered last. Only that address saw the nonce, so the member owns it.
     validated: Option<SocketAddr>,
     /// The relay that returned the latest answer, unless that answer came directly (R17).
@@ -32,16 +32,16 @@ pub(super) struct Prober {
     unvalidated_rounds: TokenBucket,
     /// Earliest time at which an alarm may cause another check (R16). Like the other budgets, it outlives
     /// the member's departure.
-    rests_until: Mono,
+    cooldown_until: Mono,
 }
 
 #[derive(Debug)]
-struct Test {
+struct LivenessCheck {
     /// The cause of a test that can report its subject down. Such a test skips no round and no address.
     accusation: Option<Arc<Accusation>>,
     /// Any run keeps a member up, because attackers may withhold its new note. Only the known run
     /// gets it listed, or the values of a previous run would reappear (R33).
-    run: u64,
+    generation: u64,
     addrs: Vec<SocketAddr>,
     schedule: Schedule,
     outstanding: Vec<Matched>,
@@ -50,7 +50,7 @@ struct Test {
     answered: Vec<Matched>,
 }
 
-impl Test {
+impl LivenessCheck {
     /// Returns `true` if the answers on `route` show that it does not lose most packets (R14).
     fn is_reliable(&self, route: Route) -> bool {
         let on_route = self.answered.iter().filter(|matched| matched.probe.route == route);
@@ -66,7 +66,7 @@ impl Test {
 /// A probe of the running test, and its round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Matched {
-    pub(super) probe: Probe,
+    pub(super) probe: SentProbe,
     round: u8,
 }
 
@@ -109,8 +109,8 @@ impl Prober {
     }
 
     pub(super) fn start(&mut self, accusation: Option<Arc<Accusation>>, note: &Note, at: Mono) {
-        self.test = Some(Test {
-            run: if accusation.is_some() { ANY_RUN } else { note.run() },
+        self.check = Some(LivenessCheck {
+            generation: if accusation.is_some() { ANY_GENERATION } else { note.generation() },
             accusation,
             addrs: note.addrs(),
             schedule: Schedule::new(at),
@@ -121,37 +121,37 @@ impl Prober {
     }
 
     pub(super) fn cancel(&mut self) {
-        self.test = None;
+        self.check = None;
     }
 
     /// Returns the time of the next step, if a test is running.
     pub(super) fn next(&self) -> Option<Mono> {
-        self.test.as_ref().map(|test| test.schedule.next())
+        self.check.as_ref().map(|check| check.schedule.next())
     }
 
     pub(super) fn fails_at(&self, params: &Params) -> Option<Mono> {
-        self.test.as_ref().map(|test| test.schedule.fails_at(params))
+        self.check.as_ref().map(|check| check.schedule.fails_at(params))
     }
 
     /// Returns `true` if no test is running, or if it waits for its second volley.
     pub(super) fn is_quiet(&self) -> bool {
-        self.test.as_ref().is_none_or(|test| test.schedule.is_between_volleys())
+        self.check.as_ref().is_none_or(|check| check.schedule.is_between_trains())
     }
 
     /// Returns `true` if a new prober would allow no more tests than this one.
     pub(super) fn is_idle(&self, now: Mono) -> bool {
         let is_refilled = self.rounds.is_full(now) && self.unvalidated_rounds.is_full(now);
-        self.test.is_none() && is_refilled && !self.is_resting(now)
+        self.check.is_none() && is_refilled && !self.is_cooling_down(now)
     }
 
-    pub(super) fn is_resting(&self, now: Mono) -> bool {
-        now < self.rests_until
+    pub(super) fn is_cooling_down(&self, now: Mono) -> bool {
+        now < self.cooldown_until
     }
 
     /// Returns the time at which an alarm may cause a check, and starts the next rest then.
-    pub(super) fn reserve_alarm(&mut self, rest: Duration, now: Mono) -> Mono {
-        let due = now.max(self.rests_until);
-        self.rests_until = due + rest;
+    pub(super) fn reserve_alarm(&mut self, cooldown: Duration, now: Mono) -> Mono {
+        let due = now.max(self.cooldown_until);
+        self.cooldown_until = due + cooldown;
         due
     }
 
@@ -162,23 +162,23 @@ impl Prober {
         shared: &Shared,
         ctx: &mut Context<'_>,
     ) -> Option<Failed> {
-        let test = self.test.as_mut()?;
-        match test.schedule.poll(ctx.members.params(), ctx.now.mono)? {
+        let check = self.check.as_mut()?;
+        match check.schedule.poll(ctx.members.params(), ctx.now.mono)? {
             Step::Send => {
                 self.send_round(&note.id(), shared, ctx);
                 None
             }
-            Step::Failed => self.test.take().map(|test| Failed(test.accusation)),
+            Step::Failed => self.check.take().map(|check| Failed(check.accusation)),
         }
     }
 
     fn send_round(&mut self, member: &MemberId, shared: &Shared, ctx: &mut Context<'_>) {
-        let Some(test) = &mut self.test else { return };
+        let Some(check) = &mut self.check else { return };
         let params = ctx.members.params();
         let now = ctx.now.mono;
 
         // A decisive test skips no round, because it has waited for its whole budget (R11).
-        let is_decisive = test.accusation.is_some();
+        let is_decisive = check.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
             return;
         }
@@ -186,11 +186,11 @@ impl Prober {
         let mut routes = Vec::new();
         if ctx.has_packets {
             let is_validated = |addr: &SocketAddr| Some(*addr) == self.validated;
-            let to_all = !test.addrs.iter().all(is_validated)
+            let to_all = !check.addrs.iter().all(is_validated)
                 && (is_decisive || self.unvalidated_rounds.has(1, limit(1, params), now));
             self.unvalidated_rounds.take(to_all.into(), limit(1, params), now);
 
-            let addrs = test.addrs.iter().filter(|addr| to_all || is_validated(addr));
+            let addrs = check.addrs.iter().filter(|addr| to_all || is_validated(addr));
             routes.extend(addrs.copied().map(Route::Addr));
         } else if is_decisive && !ctx.out.is_connected(member) {
             // The test's budget replaces the dial backoff, or a test could fail without any dial.
@@ -201,7 +201,7 @@ impl Prober {
         }
 
         // The addresses get a head start, so that one of them is validated.
-        if ctx.out.is_connected(member) && (test.rounds_sent > 0 || routes.is_empty()) {
+        if ctx.out.is_connected(member) && (check.rounds_sent > 0 || routes.is_empty()) {
             routes.push(Route::Link);
         }
 
@@ -211,7 +211,7 @@ impl Prober {
         // uses them.
         let is_accused =
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
-        if !is_decisive && !is_accused && test.schedule.latest_round() >= VOLLEY {
+        if !is_decisive && !is_accused && check.schedule.latest_round() >= TRAIN_ROUNDS {
             routes.extend(shared.relays.guess(member, ctx).into_iter().map(Route::Relay));
         }
 
@@ -220,23 +220,23 @@ impl Prober {
         }
 
         for route in routes {
-            let probe = Probe::send(member, route, test.run, ctx);
-            test.outstanding.push(Matched { probe, round: test.rounds_sent });
+            let probe = SentProbe::send(member, route, check.generation, ctx);
+            check.outstanding.push(Matched { probe, round: check.rounds_sent });
         }
-        test.rounds_sent += 1;
+        check.rounds_sent += 1;
         self.rounds.take(1, limit(2, params), now);
     }
 
     /// Spends an outstanding nonce, which entitles one answer to a signature check.
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Matched> {
-        let test = self.test.as_mut()?;
-        planted!(AnyNonce => return Some(Matched { round: 0, probe: Probe {
-            challenge: super::packet::Challenge { nonce: *nonce, run: test.run },
+        let check = self.check.as_mut()?;
+        planted!(AnyNonce => return Some(Matched { round: 0, probe: SentProbe {
+            challenge: super::packet::Challenge { nonce: *nonce, generation: check.generation },
             route: Route::Link,
         } }));
 
-        let at = test.outstanding.iter().position(|sent| sent.probe.has_nonce(nonce))?;
-        Some(test.outstanding.swap_remove(at))
+        let at = check.outstanding.iter().position(|sent| sent.probe.has_nonce(nonce))?;
+        Some(check.outstanding.swap_remove(at))
     }
 
     /// Remembers the route of a verified answer to any probe.
@@ -252,12 +252,12 @@ impl Prober {
     /// Records a verified answer. Ends the test and returns `true` if it has passed, which takes
     /// more than one answer if the member `may_be_lossy`.
     pub(super) fn on_answer(&mut self, matched: Matched, may_be_lossy: bool) -> bool {
-        let Some(test) = &mut self.test else { return false };
-        test.answered.push(matched);
+        let Some(check) = &mut self.check else { return false };
+        check.answered.push(matched);
 
-        let has_passed = !may_be_lossy || test.is_reliable(matched.probe.route);
+        let has_passed = !may_be_lossy || check.is_reliable(matched.probe.route);
         if has_passed {
-            self.test = None;
+            self.check = None;
         }
         has_passed
     }

@@ -1,7 +1,7 @@
 //! Chooses the members that relay the observer's probes (R17).
 
 use super::{Context, route::own_addrs};
-use crate::{MemberId, limits::SEARCH_RELAYS_MAX};
+use crate::{MemberId, limits::INDIRECT_RELAYS_MAX};
 use alloc::{collections::BTreeSet, vec::Vec};
 
 /// What the observer knows about relays in general, rather than about those for one member.
@@ -47,15 +47,15 @@ impl RelayChoice {
     }
 
     /// Returns the relays of a search, most promising first. In a cluster of up to
-    /// [`SEARCH_RELAYS_MAX`] members, these are all that the observer lists.
+    /// [`INDIRECT_RELAYS_MAX`] members, these are all that the observer lists.
     pub(super) fn all(
         &self,
         target: &MemberId,
-        unlisted: &BTreeSet<MemberId>,
+        not_live: &BTreeSet<MemberId>,
         ctx: &mut Context<'_>,
     ) -> Vec<MemberId> {
         let mut linked: Vec<MemberId> = ctx.out.peers().copied().collect();
-        ctx.rng.sample(&mut linked, SEARCH_RELAYS_MAX / 2);
+        ctx.rng.sample(&mut linked, INDIRECT_RELAYS_MAX / 2);
 
         // Only its neighbours can reach a member that accepts no packets from strangers.
         let neighbours = ctx.members.ring_neighbours(target);
@@ -64,8 +64,8 @@ impl RelayChoice {
         let mut seen = BTreeSet::from([*target, ctx.me]);
         let candidates = linked.into_iter().chain(neighbours).chain(others);
         candidates
-            .filter(|relay| !unlisted.contains(relay) && seen.insert(*relay))
-            .take(SEARCH_RELAYS_MAX)
+            .filter(|relay| !not_live.contains(relay) && seen.insert(*relay))
+            .take(INDIRECT_RELAYS_MAX)
             .collect()
     }
 }

@@ -21,16 +21,21 @@ pub(crate) enum Route {
 
 /// A probe that was sent.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Probe {
+pub(super) struct SentProbe {
     pub(super) challenge: Challenge,
     pub(super) route: Route,
 }
 
-impl Probe {
-    /// Sends a probe that only the run `run` may answer. Every probe has its own nonce, so that one
+impl SentProbe {
+    /// Sends a probe that only the run `generation` may answer. Every probe has its own nonce, so that one
     /// route cannot spend another's.
-    pub(super) fn send(target: &MemberId, route: Route, run: u64, ctx: &mut Context<'_>) -> Self {
-        let challenge = Challenge { nonce: packet::nonce(ctx.rng), run };
+    pub(super) fn send(
+        target: &MemberId,
+        route: Route,
+        generation: u64,
+        ctx: &mut Context<'_>,
+    ) -> Self {
+        let challenge = Challenge { nonce: packet::nonce(ctx.rng), generation };
         let (path, observer) = match route {
             Route::Addr(addr) => (Some(Path::Addr(addr, None)), None),
             Route::Link => (Some(Path::Link(*target)), None),

@@ -1,13 +1,13 @@
 //! The timing of one test (R11).
 //!
-//! A test is two *volleys* of [`VOLLEY`] rounds of probes. Each round of the second volley follows
+//! A test is two *volleys* of [`TRAIN_ROUNDS`] rounds of probes. Each round of the second volley follows
 //! its counterpart in the first by at least the patience, so a single tolerated pause covers at
 //! most one of the two. A slow observer spreads the rounds out and waits longer for answers (R25), or
 //! the probes of all observers would overflow an equally slow member's socket.
 
 use crate::{
     Mono,
-    limits::{PAUSE_SLOWDOWN_MAX, VOLLEY},
+    limits::{PAUSE_SLOWDOWN_MAX, TRAIN_ROUNDS},
     params::Params,
 };
 use alloc::vec::Vec;
@@ -55,7 +55,7 @@ impl Schedule {
     /// Returns the time at which the test fails, if the slowdown stays the same and no step is late.
     pub(super) fn fails_at(&self, params: &Params) -> Mono {
         let mut projected = self.clone();
-        while projected.sent.len() < 2 * VOLLEY {
+        while projected.sent.len() < 2 * TRAIN_ROUNDS {
             projected.sent.push(projected.due(params));
         }
         projected.due(params).max(self.next)
@@ -67,8 +67,8 @@ impl Schedule {
     }
 
     /// Returns `true` while the test waits for its second volley.
-    pub(super) fn is_between_volleys(&self) -> bool {
-        self.sent.len() == VOLLEY
+    pub(super) fn is_between_trains(&self) -> bool {
+        self.sent.len() == TRAIN_ROUNDS
     }
 
     /// Returns the step that is due, if any.
@@ -80,10 +80,10 @@ impl Schedule {
         // A stalled observer may have lost the answers to a full socket buffer, so it repeats the
         // second volley, once.
         let is_late = now.since(self.next) > self.timeout;
-        let has_sent_all = self.sent.len() == 2 * VOLLEY;
+        let has_sent_all = self.sent.len() == 2 * TRAIN_ROUNDS;
         let step = if has_sent_all && is_late && !self.has_repeated {
             self.has_repeated = true;
-            self.sent.truncate(VOLLEY);
+            self.sent.truncate(TRAIN_ROUNDS);
             Some(Step::Send)
         } else if now < self.due(params) {
             None
@@ -101,7 +101,7 @@ impl Schedule {
         self.next = self.due(params);
         if params.slowdown > 1 {
             // The slowdown may fall before then.
-            self.next = self.next.min(now + params.delta / 2);
+            self.next = self.next.min(now + params.gossip_time / 2);
         }
         step
     }
@@ -117,15 +117,16 @@ impl Schedule {
         // This is the patience, or the longer one while it is being changed (R18).
         let pause =
             (params.rebuttal_timeout - params.push_time) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
-        let tick = if self.is_spread { tick.max(*last + pause / VOLLEY as u32) } else { tick };
+        let tick =
+            if self.is_spread { tick.max(*last + pause / TRAIN_ROUNDS as u32) } else { tick };
 
-        match self.sent.len().checked_sub(VOLLEY) {
+        match self.sent.len().checked_sub(TRAIN_ROUNDS) {
             // The first volley is being sent.
             None => tick,
             // Both volleys have been sent, and the last round awaits its answer.
-            Some(VOLLEY) => *last + params.ping_timeout * params.slowdown,
+            Some(TRAIN_ROUNDS) => *last + params.ping_timeout * params.slowdown,
             Some(counterpart) => {
-                planted!(OneVolley => return tick);
+                planted!(OneTrain => return tick);
                 tick.max(self.sent[counterpart] + pause)
             }
         }
@@ -151,11 +152,11 @@ mod tests {
         }
     }
 
-    /// Any `VOLLEY` rounds suffice, whichever of them are lost, so losses need no enumeration.
+    /// Any `TRAIN_ROUNDS` rounds suffice, whichever of them are lost, so losses need no enumeration.
     #[test]
-    fn r11_a_volley_escapes_every_pause_at_every_stall() {
+    fn r11_a_train_escapes_every_pause_at_every_stall() {
         let params = Params::derive(&network(RINGS));
-        for stalled in 0..=2 * VOLLEY {
+        for stalled in 0..=2 * TRAIN_ROUNDS {
             for stall in [0, 1, 9, 10, 149, 151, 1000, 1999, 2000, 5000] {
                 let (sent, failed) = run(&params, stalled, Duration::from_millis(stall));
 
@@ -164,7 +165,7 @@ mod tests {
                     let answered_in_time = |at: &&Mono| **at + params.ping_timeout <= failed;
                     let rounds = sent.iter().filter(answered_in_time);
                     let escaped = rounds.filter(|at| !pause.contains(at)).count();
-                    assert!(escaped >= VOLLEY, "{pause:?}, stall of {stall} ms at {stalled}");
+                    assert!(escaped >= TRAIN_ROUNDS, "{pause:?}, stall of {stall} ms at {stalled}");
                 }
             }
         }
@@ -173,21 +174,21 @@ mod tests {
     #[test]
     fn r25_slow_observer_waits_longer_but_sends_no_more() {
         let params = Params { slowdown: 32, ..Params::derive(&network(RINGS)) };
-        let (sent, failed) = run(&params, 2 * VOLLEY, params.patience);
+        let (sent, failed) = run(&params, 2 * TRAIN_ROUNDS, params.patience);
 
-        assert_eq!(sent.len(), 2 * VOLLEY);
+        assert_eq!(sent.len(), 2 * TRAIN_ROUNDS);
         assert!(sent.windows(2).all(|pair| pair[1] > pair[0] + params.probe_spacing * 31));
-        assert!(failed <= sent[0] + params.stretch(params.test_duration()));
+        assert!(failed <= sent[0] + params.stretch(params.check_duration()));
         assert_eq!(Schedule::new(sent[0]).fails_at(&params), run(&params, 0, Duration::ZERO).1);
     }
 
     #[test]
-    fn r11_late_observer_repeats_the_second_volley() {
+    fn r11_late_observer_repeats_the_second_train() {
         let params = Params::derive(&network(RINGS));
         let (sent, failed) = run(&params, 0, Duration::ZERO);
-        assert_eq!(sent.len(), 2 * VOLLEY);
-        assert!(failed <= sent[0] + params.test_duration());
+        assert_eq!(sent.len(), 2 * TRAIN_ROUNDS);
+        assert!(failed <= sent[0] + params.check_duration());
 
-        assert_eq!(run(&params, 2 * VOLLEY, params.patience).0.len(), 3 * VOLLEY);
+        assert_eq!(run(&params, 2 * TRAIN_ROUNDS, params.patience).0.len(), 3 * TRAIN_ROUNDS);
     }
 }

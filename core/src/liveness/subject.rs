@@ -2,20 +2,20 @@
 //!
 //! | the member is | its records cause | regardless of records |
 //! |---|---|---|
-//! | listed | a test while it is accused: down if that fails | a [`Check`] after an audit or alarm: down if that fails |
+//! | listed | a test while it is accused: down if that fails | a [`Audit`] after an audit or alarm: down if that fails |
 //! | not listed | a test after each new note: up if that passes | a retest every 5 s: a test if that is answered |
 
 use super::{
     Context, Shared,
-    check::{self, Check},
-    packet::{ANY_RUN, Nonce},
+    audit::{self, Audit},
+    packet::{ANY_GENERATION, Nonce},
     prober::{Failed, Matched, Prober},
-    route::{Probe, Route, direct_routes},
+    route::{Route, SentProbe, direct_routes},
 };
 use crate::{
     MemberId, Mono,
     api::action::Notification,
-    limits::{DIRECT_RETEST_DELAY, FLAP_MEMORY, RETEST_DELAY},
+    limits::{DIRECT_REPROBE_DELAY, FLAP_MEMORY, REPROBE_DELAY},
     membership::Ix,
     params::Params,
     records::{accusation::Accusation, note::Note},
@@ -38,15 +38,17 @@ pub(crate) enum Verdict {
 /// The probe that an answer claims to answer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Answered {
-    Test(Matched),
-    Check(Probe),
-    Retest(Probe),
+    LivenessCheck(Matched),
+    Audit(SentProbe),
+    Reprobe(SentProbe),
 }
 
 impl Answered {
-    pub(super) fn probe(&self) -> &Probe {
+    pub(super) fn probe(&self) -> &SentProbe {
         match self {
-            Self::Test(Matched { probe, .. }) | Self::Check(probe) | Self::Retest(probe) => probe,
+            Self::LivenessCheck(Matched { probe, .. })
+            | Self::Audit(probe)
+            | Self::Reprobe(probe) => probe,
         }
     }
 }
@@ -61,18 +63,18 @@ pub(super) struct Subject {
 
     prober: Prober,
     /// Time at which the next test is due.
-    test_at: Option<Mono>,
+    check_at: Option<Mono>,
     /// An accusation against the current note that has been valid since the last test started. It causes
     /// the next test, so an attacker gains nothing by making it invalid whenever a test is due (R12).
     accusation: Option<Arc<Accusation>>,
 
-    check: Option<Box<Check>>,
+    audit: Option<Box<Audit>>,
     /// Time at which the next check is due. No record clears it (R15).
-    check_at: Option<Mono>,
+    audit_at: Option<Mono>,
 
     /// Time at which the next retest is due, and the unanswered probes of the last one (R13).
-    retest_at: Option<Mono>,
-    retest_probes: Vec<Probe>,
+    reprobe_at: Option<Mono>,
+    reprobe_probes: Vec<SentProbe>,
     /// Whether the member was skippable at its last review while unlisted.
     is_skippable: bool,
 
@@ -93,12 +95,12 @@ impl Subject {
             since,
             heard: None,
             prober,
-            test_at: None,
-            accusation: None,
-            check: None,
             check_at: None,
-            retest_at: None,
-            retest_probes: Vec::new(),
+            accusation: None,
+            audit: None,
+            audit_at: None,
+            reprobe_at: None,
+            reprobe_probes: Vec::new(),
             is_skippable: false,
             returned: None,
             is_accused: false,
@@ -121,7 +123,7 @@ impl Subject {
 
     /// Returns the relay through which a listed member has last answered, unless it answered directly.
     pub(super) fn relay(&self) -> Option<MemberId> {
-        self.prober.relay().filter(|_| self.is_listed())
+        self.prober.relay().filter(|_| self.is_live())
     }
 
     pub(super) fn prober(&mut self) -> &mut Prober {
@@ -130,35 +132,38 @@ impl Subject {
 
     /// Returns the time at which [`Subject::poll`] is due.
     pub(super) fn next(&self) -> Option<Mono> {
-        [self.next_test_step(), self.next_check_step(), self.retest_at].into_iter().flatten().min()
-    }
-
-    fn next_test_step(&self) -> Option<Mono> {
-        self.prober.next().or(self.test_at)
+        [self.next_check_step(), self.next_audit_step(), self.reprobe_at]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn next_check_step(&self) -> Option<Mono> {
-        self.check.as_ref().map_or(self.check_at, |check| check.next())
+        self.prober.next().or(self.check_at)
+    }
+
+    fn next_audit_step(&self) -> Option<Mono> {
+        self.audit.as_ref().map_or(self.audit_at, |audit| audit.next())
     }
 
     /// Returns the member's place among the searches, if its check has reached that stage.
-    pub(super) fn search_queued_at(&self) -> Option<Mono> {
-        self.check.as_ref()?.queued_at()
+    pub(super) fn indirect_queued_at(&self) -> Option<Mono> {
+        self.audit.as_ref()?.queued_at()
     }
 
-    pub(super) fn admit_search(&mut self, now: Mono) {
-        if let Some(check) = &mut self.check {
-            check.admit(now);
+    pub(super) fn admit_indirect(&mut self, now: Mono) {
+        if let Some(audit) = &mut self.audit {
+            audit.admit(now);
         }
     }
 
     /// Returns the time at which an accused member fails its next test.
     pub(super) fn down_at(&self, params: &Params) -> Option<Mono> {
-        if !self.is_listed() {
+        if !self.is_live() {
             return None;
         }
 
-        let scheduled = || Some(self.test_at? + params.test_duration());
+        let scheduled = || Some(self.check_at? + params.check_duration());
         self.prober.fails_at(params).or_else(scheduled)
     }
 
@@ -167,13 +172,13 @@ impl Subject {
         self.verdict == Verdict::Up
             && !self.is_accused
             && self.next().is_none()
-            && self.check.is_none()
+            && self.audit.is_none()
             && self.prober.relay().is_none()
             && self.prober.is_idle(now)
             && !self.has_just_returned(now)
     }
 
-    pub(super) fn is_listed(&self) -> bool {
+    pub(super) fn is_live(&self) -> bool {
         self.verdict == Verdict::Up
     }
 
@@ -207,7 +212,8 @@ impl Subject {
         let now = ctx.now.mono;
 
         let is_newer = previous.is_none_or(|previous| previous.epoch() < epoch);
-        let has_restarted = previous.is_some_and(|previous| previous.run() != note.run());
+        let has_restarted =
+            previous.is_some_and(|previous| previous.generation() != note.generation());
         let was_running = previous.is_some_and(|previous| !previous.leaving());
 
         if note.leaving() {
@@ -227,16 +233,16 @@ impl Subject {
         }
 
         if is_newer {
-            self.cancel_test();
-            if let Some(check) = &mut self.check {
-                check.on_newer_note(now);
+            self.cancel_check();
+            if let Some(audit) = &mut self.audit {
+                audit.on_newer_note(now);
             }
         }
         if has_restarted {
             self.returned = None;
         }
 
-        if self.is_listed() {
+        if self.is_live() {
             if is_newer && self.is_accused {
                 self.is_accused = false;
                 shared.notify(Notification::Rebutted { member, epoch });
@@ -260,32 +266,32 @@ impl Subject {
             self.has_restarted = true;
         }
 
-        if !was_running && shared.is_young(ix, ctx) {
-            self.list(note, shared, now);
+        if !was_running && shared.has_just_started(ix, ctx) {
+            self.report_up(note, shared, now);
         } else if is_newer || !was_running {
-            self.test_at = Some(now);
+            self.check_at = Some(now);
         }
     }
 
     /// Tests an unlisted member at once, because it has been heard from.
     pub(super) fn on_contact(&mut self, now: Mono) {
-        if !self.is_listed() && self.prober.is_quiet() {
+        if !self.is_live() && self.prober.is_quiet() {
             self.prober.cancel();
-            self.test_at = Some(now);
+            self.check_at = Some(now);
         }
     }
 
     /// Checks a listed member as soon as no other check is running (R15).
     pub(super) fn on_audit(&mut self, now: Mono) {
-        self.check_at = Some(now);
+        self.audit_at = Some(now);
     }
 
-    /// Checks a listed member, at most once per `rest`. An early alarm is deferred, never dropped (R16).
-    pub(super) fn on_alarm(&mut self, rest: Duration, now: Mono) {
-        planted!(AlarmsDropped if self.prober.is_resting(now) => return);
-        planted!(NoAlarmRest => let rest = Duration::ZERO);
-        if self.check_at.is_none() {
-            self.check_at = Some(self.prober.reserve_alarm(rest, now));
+    /// Checks a listed member, at most once per `cooldown`. An early alarm is deferred, never dropped (R16).
+    pub(super) fn on_alarm(&mut self, cooldown: Duration, now: Mono) {
+        planted!(AlarmsDropped if self.prober.is_cooling_down(now) => return);
+        planted!(NoAlarmCooldown => let cooldown = Duration::ZERO);
+        if self.audit_at.is_none() {
+            self.audit_at = Some(self.prober.reserve_alarm(cooldown, now));
         }
     }
 
@@ -295,15 +301,15 @@ impl Subject {
             return;
         }
 
-        if self.is_listed() {
-            self.review_listed(ix, shared, ctx);
+        if self.is_live() {
+            self.review_live(ix, shared, ctx);
         } else {
-            self.review_unlisted(ix, ctx);
+            self.review_not_live(ix, ctx);
         }
     }
 
     /// Schedules a test if the member is accused, and reports whether it is (R12).
-    fn review_listed(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
+    fn review_live(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let members = ctx.members;
         let now = ctx.now.mono;
 
@@ -311,8 +317,8 @@ impl Subject {
         if let Some(accusation) = evidence {
             self.accusation = Some(accusation.clone());
         }
-        if self.accusation.is_some() && self.next_test_step().is_none() {
-            self.test_at = Some(now + members.params().push_time);
+        if self.accusation.is_some() && self.next_check_step().is_none() {
+            self.check_at = Some(now + members.params().push_time);
         }
 
         if self.is_accused != evidence.is_some() {
@@ -325,7 +331,7 @@ impl Subject {
     }
 
     /// Schedules a retest, unless the member is skippable (R13).
-    fn review_unlisted(&mut self, ix: Ix, ctx: &Context<'_>) {
+    fn review_not_live(&mut self, ix: Ix, ctx: &Context<'_>) {
         let now = ctx.now.mono;
         let was_skippable = self.is_skippable;
         self.is_skippable = ctx.members.is_skippable(ix);
@@ -335,12 +341,12 @@ impl Subject {
             return;
         }
 
-        if was_skippable && self.next_test_step().is_none() {
+        if was_skippable && self.next_check_step().is_none() {
             // Its accusations have lost their support, as when a partition heals, so no note will
             // come.
-            self.retest_at = Some(now);
+            self.reprobe_at = Some(now);
         } else {
-            self.retest_at.get_or_insert_with(|| now + RETEST_DELAY);
+            self.reprobe_at.get_or_insert_with(|| now + REPROBE_DELAY);
         }
     }
 
@@ -351,21 +357,21 @@ impl Subject {
         let now = ctx.now.mono;
         let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now);
 
-        if is_due(self.next_test_step()) {
-            self.poll_test(ix, shared, ctx);
-        } else if is_due(self.next_check_step()) {
+        if is_due(self.next_check_step()) {
             self.poll_check(ix, shared, ctx);
-        } else if is_due(self.retest_at) && self.is_listed() {
-            self.retest_direct_routes(ix, ctx);
-        } else if is_due(self.retest_at) {
-            self.retest(ix, shared, ctx);
+        } else if is_due(self.next_audit_step()) {
+            self.poll_audit(ix, shared, ctx);
+        } else if is_due(self.reprobe_at) && self.is_live() {
+            self.reprobe_direct_routes(ix, ctx);
+        } else if is_due(self.reprobe_at) {
+            self.reprobe(ix, shared, ctx);
         }
     }
 
-    fn poll_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+    fn poll_check(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
         if self.prober.next().is_none() {
-            self.test_at = None;
-            self.start_test(ix, shared, ctx);
+            self.check_at = None;
+            self.start_check(ix, shared, ctx);
             return;
         }
 
@@ -376,7 +382,7 @@ impl Subject {
                 self.report_down(ix, Some(accusation), shared, ctx);
             }
             Some(Failed(None)) => {
-                self.test_at = None;
+                self.check_at = None;
                 if self.verdict == Verdict::Unconfirmed {
                     self.verdict = Verdict::Silent;
                 }
@@ -384,20 +390,20 @@ impl Subject {
         }
     }
 
-    fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
+    fn start_check(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let note = &ctx.members.peer(ix).note;
         let now = ctx.now.mono;
 
-        let evidence = ctx.members.evidence(ix).filter(|_| self.is_listed());
+        let evidence = ctx.members.evidence(ix).filter(|_| self.is_live());
         let accusation = evidence.or(self.accusation.as_ref());
-        if note.leaving() || (self.is_listed() && accusation.is_none()) {
+        if note.leaving() || (self.is_live() && accusation.is_none()) {
             return;
         }
 
         let ready = self.prober.ready_at(accusation.is_some(), note, ctx);
         if ready > now {
             mark!(R11Postponed);
-            self.test_at = Some(ready);
+            self.check_at = Some(ready);
             return;
         }
 
@@ -408,31 +414,31 @@ impl Subject {
         self.accusation = evidence.cloned();
     }
 
-    fn cancel_test(&mut self) {
+    fn cancel_check(&mut self) {
         self.prober.cancel();
-        self.test_at = None;
+        self.check_at = None;
         self.accusation = None;
     }
 
-    fn poll_check(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+    fn poll_audit(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
         if !ctx.is_auditing {
-            self.check = None;
-            self.check_at = None;
+            self.audit = None;
+            self.audit_at = None;
             return;
         }
 
-        let Some(check) = &mut self.check else {
-            self.check_at = None;
+        let Some(audit) = &mut self.audit else {
+            self.audit_at = None;
             let start = shared.reserve_start(ctx.now.mono);
-            self.check = Some(Box::new(Check::new(start)));
+            self.audit = Some(Box::new(Audit::new(start)));
             return;
         };
 
         let note = &ctx.members.peer(ix).note;
-        match check.poll(note, &self.prober, shared, ctx) {
+        match audit.poll(note, &self.prober, shared, ctx) {
             None => {}
-            Some(check::Failed::Test) => shared.raise_alarm(note.id(), ctx),
-            Some(check::Failed::Search) => {
+            Some(audit::Failed::LivenessCheck) => shared.raise_alarm(note.id(), ctx),
+            Some(audit::Failed::Indirect) => {
                 mark!(R15Down);
                 self.report_down(ix, None, shared, ctx);
             }
@@ -440,13 +446,13 @@ impl Subject {
     }
 
     /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R13).
-    fn retest(&mut self, ix: Ix, shared: &Shared, ctx: &mut Context<'_>) {
+    fn reprobe(&mut self, ix: Ix, shared: &Shared, ctx: &mut Context<'_>) {
         let note = &ctx.members.peer(ix).note;
         let member = note.id();
         let now = ctx.now.mono;
 
-        self.retest_at = None;
-        self.retest_probes = Vec::new();
+        self.reprobe_at = None;
+        self.reprobe_probes = Vec::new();
         if ctx.members.is_skippable(ix) {
             return;
         }
@@ -459,15 +465,16 @@ impl Subject {
         routes.extend(self.prober.relay().map(Route::Relay));
         routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
 
-        let probes = routes.into_iter().map(|route| Probe::send(&member, route, ANY_RUN, ctx));
-        self.retest_probes = probes.collect();
-        self.retest_at = Some(now + ctx.members.params().stretch(RETEST_DELAY));
+        let probes =
+            routes.into_iter().map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx));
+        self.reprobe_probes = probes.collect();
+        self.reprobe_at = Some(now + ctx.members.params().stretch(REPROBE_DELAY));
     }
 
     /// Finds out whether a listed member still needs its relay. Its next audit may be hours away (R17).
-    fn retest_direct_routes(&mut self, ix: Ix, ctx: &mut Context<'_>) {
-        self.retest_at = None;
-        self.retest_probes = Vec::new();
+    fn reprobe_direct_routes(&mut self, ix: Ix, ctx: &mut Context<'_>) {
+        self.reprobe_at = None;
+        self.reprobe_probes = Vec::new();
         if self.relay().is_none() {
             return;
         }
@@ -475,22 +482,22 @@ impl Subject {
         let note = &ctx.members.peer(ix).note;
         let member = note.id();
         let routes = direct_routes(note, ctx).into_iter();
-        self.retest_probes =
-            routes.map(|route| Probe::send(&member, route, ANY_RUN, ctx)).collect();
-        self.retest_at = Some(ctx.now.mono + DIRECT_RETEST_DELAY);
+        self.reprobe_probes =
+            routes.map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx)).collect();
+        self.reprobe_at = Some(ctx.now.mono + DIRECT_REPROBE_DELAY);
     }
 
     // ---- answers and verdicts ----
 
     /// Spends an outstanding nonce, which entitles one answer to a signature check.
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Answered> {
-        if let Some(probe) = self.check.as_mut().and_then(|check| check.take_probe(nonce)) {
-            return Some(Answered::Check(probe));
+        if let Some(probe) = self.audit.as_mut().and_then(|audit| audit.take_probe(nonce)) {
+            return Some(Answered::Audit(probe));
         }
-        if let Some(at) = self.retest_probes.iter().position(|probe| probe.has_nonce(nonce)) {
-            return Some(Answered::Retest(self.retest_probes.swap_remove(at)));
+        if let Some(at) = self.reprobe_probes.iter().position(|probe| probe.has_nonce(nonce)) {
+            return Some(Answered::Reprobe(self.reprobe_probes.swap_remove(at)));
         }
-        self.prober.take_probe(nonce).map(Answered::Test)
+        self.prober.take_probe(nonce).map(Answered::LivenessCheck)
     }
 
     /// Handles a verified answer.
@@ -510,12 +517,12 @@ impl Subject {
         }
 
         match answered {
-            Answered::Check(_) => self.check = None,
-            Answered::Retest(_) => {
-                self.retest_probes = Vec::new();
+            Answered::Audit(_) => self.audit = None,
+            Answered::Reprobe(_) => {
+                self.reprobe_probes = Vec::new();
                 self.on_contact(ctx.now.mono);
             }
-            Answered::Test(matched) => {
+            Answered::LivenessCheck(matched) => {
                 let may_be_lossy = self.may_be_lossy();
                 planted!(OneAnswerReturns => let may_be_lossy = false);
                 if self.prober.on_answer(matched, may_be_lossy) {
@@ -531,25 +538,25 @@ impl Subject {
             shared.notify(Notification::Unreachable { member: ctx.members.id(ix) });
         }
         if self.is_relayed {
-            self.retest_at.get_or_insert(ctx.now.mono + DIRECT_RETEST_DELAY);
+            self.reprobe_at.get_or_insert(ctx.now.mono + DIRECT_REPROBE_DELAY);
         }
     }
 
     fn on_alive(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let members = ctx.members;
         let now = ctx.now.mono;
-        if !self.is_listed() {
-            self.list(&members.peer(ix).note, shared, now);
+        if !self.is_live() {
+            self.report_up(&members.peer(ix).note, shared, now);
         }
 
         // A member that passes a test despite an accusation is tested again later (R12).
         let accusation = members.evidence(ix).or(self.accusation.as_ref());
-        self.test_at = accusation.map(|_| now + members.params().ping_interval());
+        self.check_at = accusation.map(|_| now + members.params().ping_interval());
         self.review(ix, shared, ctx);
     }
 
     /// **Reports a member up** (R13).
-    fn list(&mut self, note: &Note, shared: &mut Shared, now: Mono) {
+    fn report_up(&mut self, note: &Note, shared: &mut Shared, now: Mono) {
         let member = note.id();
         if self.may_be_lossy() {
             self.returned = Some(now);
@@ -557,9 +564,9 @@ impl Subject {
 
         self.verdict = Verdict::Up;
         self.since = now;
-        self.cancel_test();
-        self.retest_at = None;
-        self.retest_probes = Vec::new();
+        self.cancel_check();
+        self.reprobe_at = None;
+        self.reprobe_probes = Vec::new();
         self.is_skippable = false;
 
         shared.notify(Notification::Up { member, epoch: note.epoch() });
@@ -586,10 +593,10 @@ impl Subject {
         self.verdict = Verdict::Down;
         self.since = now;
         self.is_accused = false;
-        self.cancel_test();
-        self.check = None;
-        self.check_at = None;
-        self.retest_at = None;
+        self.cancel_check();
+        self.audit = None;
+        self.audit_at = None;
+        self.reprobe_at = None;
 
         shared.notify(Notification::Down { member, epoch, accusation });
         if self.has_just_returned(now) {

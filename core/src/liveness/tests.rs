@@ -4,7 +4,7 @@ use super::{packet::Packet, *};
 use crate::{
     RngSeed,
     api::action::Action,
-    limits::VOLLEY,
+    limits::TRAIN_ROUNDS,
     membership::fixture::{
         DummySigner, MEMBERS, accuse, before, certificate, id, ix, network, note, note_fields, now,
         world,
@@ -151,7 +151,7 @@ fn r11_expiry_does_not_reset_the_budget() {
     }
 
     // A burst of two tests, and one for each of two ping intervals.
-    assert!((1..=4 * 2 * VOLLEY).contains(&observer.probes), "{} probes", observer.probes);
+    assert!((1..=4 * 2 * TRAIN_ROUNDS).contains(&observer.probes), "{} probes", observer.probes);
 }
 
 /// The address that answered last may have stopped working.
@@ -172,7 +172,7 @@ fn r11_decisive_test_sends_every_round_to_every_address() {
         });
 
         let mut nonces = [Vec::new(), Vec::new()];
-        while nonces[0].len() < 2 * VOLLEY {
+        while nonces[0].len() < 2 * TRAIN_ROUNDS {
             observer.ms = prober.next().unwrap().0.div_ceil(1_000_000);
             observer
                 .call(|liveness, ctx| assert!(prober.poll(&note, &liveness.shared, ctx).is_none()));
@@ -182,7 +182,7 @@ fn r11_decisive_test_sends_every_round_to_every_address() {
                 }
             }
         }
-        assert_eq!(nonces[1].len(), 2 * VOLLEY);
+        assert_eq!(nonces[1].len(), 2 * TRAIN_ROUNDS);
 
         let probe = prober.take_probe(&nonces[0][0]).unwrap();
         prober.on_reached(probe.probe.route);

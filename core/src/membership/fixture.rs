@@ -76,7 +76,7 @@ pub(crate) fn note_fields(network: &NetworkParams, member: u8, epoch: u64) -> no
         mask: Mask::all(network.rings),
         addrs: Vec::new(),
         tags: Vec::new(),
-        run: None,
+        generation: None,
         values: None,
     }
 }

@@ -45,7 +45,7 @@ use crate::{
     codes::{HASH_LEAF, HASH_VIEW},
     crypto::{self, Hash, ShortHash},
     limits::NEWCOMER_TIME,
-    merkle::walk::{self, Differences, WalkRequest, WalkResponse},
+    merkle::walk::{self, Differences, SyncRequest, SyncResponse},
     params::{NetworkParams, Params},
     records::{note::Note, revocation::Revocations, revocation_set::RevocationSet},
     types::id::IdPrefix,
@@ -120,13 +120,13 @@ impl Membership {
 
     /// Returns Δ, the time within which a message from a correct member reaches all correct
     /// members.
-    pub(crate) fn delta(&self) -> Duration {
-        self.params().delta
+    pub(crate) fn gossip_time(&self) -> Duration {
+        self.params().gossip_time
     }
 
     /// Returns Δ for timers that batch work or give up on a peer, which follow the slowdown (R25).
-    pub(crate) fn slow_delta(&self) -> Duration {
-        self.params().delta * self.params().slowdown
+    pub(crate) fn slow_gossip_time(&self) -> Duration {
+        self.params().gossip_time * self.params().slowdown
     }
 
     /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
@@ -148,8 +148,8 @@ impl Membership {
     }
 
     #[cfg(ifrit_bug)]
-    pub(crate) fn set_delta(&mut self, delta: Duration) {
-        self.timing.set_delta(delta);
+    pub(crate) fn set_gossip_time(&mut self, gossip_time: Duration) {
+        self.timing.set_gossip_time(gossip_time);
     }
 
     /// Returns the number of members with a valid lease.
@@ -475,13 +475,13 @@ impl Membership {
     }
 
     /// Responds to a hash tree query.
-    pub(crate) fn respond(&mut self, request: &WalkRequest) -> WalkResponse {
+    pub(crate) fn respond(&mut self, request: &SyncRequest) -> SyncResponse {
         self.rehash();
         walk::respond(self.tree.trie(), self.records.roster(), request)
     }
 
     /// Compares a peer's hash tree nodes with the local tree.
-    pub(crate) fn compare(&mut self, response: &WalkResponse) -> Differences {
+    pub(crate) fn compare(&mut self, response: &SyncResponse) -> Differences {
         self.rehash();
         walk::compare(self.tree.trie(), self.records.roster(), response)
     }

@@ -6,7 +6,7 @@ use crate::{
     codes::{SAVED_LEFT_PEERS, SAVED_UNCONFIRMED},
     crypto::Verifier,
     membership::{Ix, Membership, Roster},
-    merkle::RunStore,
+    merkle::ChunkStore,
     params::NetworkParams,
     records::{accusation::Accusation, note::Note, revocation_set::RevocationSet},
     wire::{Bundle, Frame},
@@ -17,7 +17,7 @@ use alloc::{sync::Arc, vec, vec::Vec};
 /// trees.
 ///
 /// Each method returns the interned record that equals `new`, interning `new` if there is none.
-pub trait RecordInterner: RunStore + core::fmt::Debug + Send + Sync {
+pub trait RecordInterner: ChunkStore + core::fmt::Debug + Send + Sync {
     /// Interns a certificate.
     fn certificate(&self, new: Certificate) -> Arc<Certificate>;
     /// Interns a note.
@@ -30,7 +30,7 @@ pub trait RecordInterner: RunStore + core::fmt::Debug + Send + Sync {
 #[derive(Clone, Copy, Debug)]
 pub struct NoInterning;
 
-impl RunStore for NoInterning {}
+impl ChunkStore for NoInterning {}
 
 impl RecordInterner for NoInterning {
     fn certificate(&self, new: Certificate) -> Arc<Certificate> {
@@ -108,8 +108,11 @@ impl SharedView {
     }
 
     /// Returns the snapshot that a member starting from this view would save.
-    pub fn saved(&self) -> Snapshot {
-        Snapshot::of(&self.members, PreviousRun { is_confirmed: true, has_left_peers: false })
+    pub fn saved(&self) -> ViewSnapshot {
+        ViewSnapshot::of(
+            &self.members,
+            PreviousGeneration { is_confirmed: true, has_left_peers: false },
+        )
     }
 
     /// Returns the initial state for a member that starts from this view, or `None` if `network`
@@ -128,17 +131,17 @@ impl SharedView {
 /// A snapshot shares its records with the view. It excludes accusations and any state derived from
 /// them.
 #[derive(Clone, Debug)]
-pub struct Snapshot {
+pub struct ViewSnapshot {
     roster: Roster,
     /// Sorted indices of the members against which an accusation has timed out.
     timed_out: Vec<Ix>,
     revoked: RevocationSet,
-    run: PreviousRun,
+    generation: PreviousGeneration,
 }
 
 /// What the next run needs to know about the run that saved a view.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PreviousRun {
+pub(crate) struct PreviousGeneration {
     /// Whether it joined with enough contacts.
     pub(crate) is_confirmed: bool,
     /// Whether it left a network that had other members. If those had left too, none of them is
@@ -146,13 +149,13 @@ pub(crate) struct PreviousRun {
     pub(crate) has_left_peers: bool,
 }
 
-impl Snapshot {
-    pub(crate) fn of(members: &Membership, run: PreviousRun) -> Self {
+impl ViewSnapshot {
+    pub(crate) fn of(members: &Membership, generation: PreviousGeneration) -> Self {
         Self {
             roster: members.records.roster().clone(),
             timed_out: members.timed_out().collect(),
             revoked: members.revoked.clone(),
-            run,
+            generation,
         }
     }
 
@@ -162,10 +165,10 @@ impl Snapshot {
     /// Skippable members are marked by an empty accusation. They may be running on the other side
     /// of a partition, so the next run needs their addresses.
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
-        if self.run.has_left_peers {
+        if self.generation.has_left_peers {
             out.push(SAVED_LEFT_PEERS);
         }
-        if !self.run.is_confirmed {
+        if !self.generation.is_confirmed {
             out.push(SAVED_UNCONFIRMED);
         }
 
@@ -199,7 +202,7 @@ impl Snapshot {
 /// The result of [`Membership::restore`].
 #[derive(Debug)]
 pub(crate) struct Restored {
-    pub(crate) run: PreviousRun,
+    pub(crate) generation: PreviousGeneration,
     /// The members that were skippable. They are poor contacts, so they are added to the view only
     /// after the contacts have been chosen.
     pub(crate) skippable: Vec<(Arc<Certificate>, Arc<Note>)>,
@@ -218,8 +221,9 @@ impl Membership {
     ) -> Restored {
         // A shared view contains other members even if nothing was saved.
         let Ok(saved) = Frame::decode_saved(saved) else {
-            let run = PreviousRun { is_confirmed: self.len() > 1, has_left_peers: false };
-            return Restored { run, skippable: Vec::new() };
+            let generation =
+                PreviousGeneration { is_confirmed: self.len() > 1, has_left_peers: false };
+            return Restored { generation, skippable: Vec::new() };
         };
 
         let mut skippable = Vec::new();
@@ -246,9 +250,11 @@ impl Membership {
             }
         }
 
-        let run =
-            PreviousRun { is_confirmed: saved.is_confirmed, has_left_peers: saved.has_left_peers };
-        Restored { run, skippable }
+        let generation = PreviousGeneration {
+            is_confirmed: saved.is_confirmed,
+            has_left_peers: saved.has_left_peers,
+        };
+        Restored { generation, skippable }
     }
 }
 

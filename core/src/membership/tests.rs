@@ -271,14 +271,14 @@ fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
 /// Without this delay, an accused member that pauses while rate-limited would get less than the
 /// full patience.
 #[test]
-fn r5_ageing_is_delayed_by_delta_after_last_note() {
+fn r5_ageing_is_delayed_by_gossip_time_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
 
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
     assert_eq!(
         state.next_timer(),
-        Some(now(0).mono + state.delta() + state.params().rebuttal_timeout)
+        Some(now(0).mono + state.gossip_time() + state.params().rebuttal_timeout)
     );
 }
 
@@ -288,11 +288,14 @@ fn r25_rebuttal_timeout_is_at_most_eight_times_as_long() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
-    let delta = state.delta();
+    let gossip_time = state.gossip_time();
 
     state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
     state.set_slowdown(crate::limits::SLOWDOWN_MAX);
-    assert_eq!(state.next_timer(), Some(now(0).mono + delta + state.params().rebuttal_timeout * 8));
+    assert_eq!(
+        state.next_timer(),
+        Some(now(0).mono + gossip_time + state.params().rebuttal_timeout * 8)
+    );
 }
 
 /// Without a restart, the closer accusation could take effect immediately, before the accused has

@@ -29,9 +29,9 @@ impl Timing {
     }
 
     #[cfg(ifrit_bug)]
-    pub(super) fn set_delta(&mut self, delta: core::time::Duration) {
-        self.params.delta = delta;
-        self.params.rebuttal_timeout = delta * 2;
+    pub(super) fn set_gossip_time(&mut self, gossip_time: core::time::Duration) {
+        self.params.gossip_time = gossip_time;
+        self.params.rebuttal_timeout = gossip_time * 2;
     }
 
     /// Applies the CA's change, which peers may not have seen yet. For two rebuttal timeouts, this
@@ -42,7 +42,7 @@ impl Timing {
         let new = Params::derive(network);
 
         self.params = Params {
-            delta: old.delta.min(new.delta),
+            gossip_time: old.gossip_time.min(new.gossip_time),
             rebuttal_timeout: old.rebuttal_timeout.max(new.rebuttal_timeout),
             push_time: old.push_time.min(new.push_time),
             ping_timeout: old.ping_timeout.max(new.ping_timeout),

@@ -7,7 +7,7 @@ mod prefix;
 mod tests;
 pub(crate) mod walk;
 
-pub use node::Run;
+pub use node::Chunk;
 pub use prefix::Prefix;
 
 use crate::{MemberId, crypto::Hash, rings::Ids};
@@ -31,19 +31,19 @@ pub struct Trie {
     root: Node,
 }
 
-/// Deduplicates runs across all members in a process, so that each run is hashed once. Leaf hashes
+/// Deduplicates chunks across all members in a process, so that each chunk is hashed once. Leaf hashes
 /// must depend on the ids. The default implementation stores nothing.
-pub trait RunStore {
-    /// Returns the stored run that equals `run`, if any.
-    fn find_run(&self, _run: &Run) -> Option<Arc<Run>> {
+pub trait ChunkStore {
+    /// Returns the stored chunk that equals `chunk`, if any.
+    fn find_chunk(&self, _chunk: &Chunk) -> Option<Arc<Chunk>> {
         None
     }
 
-    /// Stores a run that was not found.
-    fn store_run(&self, _run: &Arc<Run>) {}
+    /// Stores a chunk that was not found.
+    fn store_chunk(&self, _chunk: &Arc<Chunk>) {}
 }
 
-impl RunStore for () {}
+impl ChunkStore for () {}
 
 /// The contents of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,9 +100,9 @@ impl Trie {
         self.settle_with(ids, &())
     }
 
-    /// Like [`Trie::settle`], but reuses runs that other members in this process have already
+    /// Like [`Trie::settle`], but reuses chunks that other members in this process have already
     /// hashed.
-    pub fn settle_with<I: Ids + ?Sized>(&mut self, ids: &I, store: &dyn RunStore) -> Hash {
+    pub fn settle_with<I: Ids + ?Sized>(&mut self, ids: &I, store: &dyn ChunkStore) -> Hash {
         self.root.settle(ids, 0, store)
     }
 

@@ -1,10 +1,10 @@
-//! In-memory trie: 16-way inner nodes above runs of at most [`RUN_MAX`] entries, all shared through
+//! In-memory trie: 16-way inner nodes above chunks of at most [`CHUNK_MAX`] entries, all shared through
 //! `Arc`.
 //!
-//! Runs are longer than buckets, which reduces the node count. Hashes inside a run are computed on
-//! demand. Digests are independent of run boundaries.
+//! Chunks are longer than buckets, which reduces the node count. Hashes inside a chunk are computed on
+//! demand. Digests are independent of chunk boundaries.
 
-use super::{Prefix, RunStore, prefix::nibble};
+use super::{ChunkStore, Prefix, prefix::nibble};
 use crate::{
     MemberId,
     codes::{HASH_BUCKET, HASH_NODE},
@@ -15,14 +15,14 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// Maximum number of members in a bucket. Part of the wire format, because digests depend on it.
 pub(super) const BUCKET: usize = 16;
-/// Maximum number of entries in a run. Rehashing a run takes less than 10 µs, and the smallest runs
+/// Maximum number of entries in a chunk. Rehashing a chunk takes less than 10 µs, and the smallest chunks
 /// after a split average 8 entries, which keeps the overhead low. Tests use a lower limit.
-pub(super) const RUN_MAX: usize = if cfg!(test) { 34 } else { 128 };
-/// Entry count at which an inner node collapses into a run. Well below [`RUN_MAX`], so that a
+pub(super) const CHUNK_MAX: usize = if cfg!(test) { 34 } else { 128 };
+/// Entry count at which an inner node collapses into a chunk. Well below [`CHUNK_MAX`], so that a
 /// flapping member does not cause repeated splits and merges.
-const RUN_JOIN: usize = RUN_MAX / 2;
+const CHUNK_JOIN: usize = CHUNK_MAX / 2;
 const _: () =
-    assert!(RUN_JOIN >= BUCKET, "an in-memory inner node must also be an inner node on the wire");
+    assert!(CHUNK_JOIN >= BUCKET, "an in-memory inner node must also be an inner node on the wire");
 
 /// The digest of an empty node.
 pub(super) const EMPTY: Hash = [0; 32];
@@ -37,29 +37,29 @@ pub(super) struct Entry {
 pub(super) enum Node {
     #[default]
     Empty,
-    Run(Arc<Run>),
+    Chunk(Arc<Chunk>),
     Inner(Arc<Inner>),
 }
 
-/// A non-empty sequence of adjacent leaves, sorted by id. Members in one process can share runs
-/// through a [`RunStore`].
+/// A non-empty sequence of adjacent leaves, sorted by id. Members in one process can share chunks
+/// through a [`ChunkStore`].
 #[derive(Clone, Debug)]
-pub struct Run {
-    /// Cached digest, or `None` if the run was modified.
+pub struct Chunk {
+    /// Cached digest, or `None` if the chunk was modified.
     digest: Option<Hash>,
     depth: u8,
     entries: Box<[Entry]>,
 }
 
 /// Ignores the digest, which is derived from the other fields.
-impl PartialEq for Run {
+impl PartialEq for Chunk {
     fn eq(&self, other: &Self) -> bool {
         self.depth == other.depth && self.entries == other.entries
     }
 }
 
-impl Run {
-    /// Returns a cheap hash of the run that rarely collides. Leaves are already hashes, so their
+impl Chunk {
+    /// Returns a cheap hash of the chunk that rarely collides. Leaves are already hashes, so their
     /// first bytes suffice.
     pub fn fingerprint(&self) -> u64 {
         let add = |sum: u64, entry: &Entry| {
@@ -70,7 +70,7 @@ impl Run {
     }
 }
 
-/// An inner node with at least [`RUN_JOIN`] entries, partitioned by their next nibble.
+/// An inner node with at least [`CHUNK_JOIN`] entries, partitioned by their next nibble.
 #[derive(Clone)]
 pub(super) struct Inner {
     /// Cached digest, or `None` if the subtree was modified.
@@ -83,8 +83,8 @@ impl Node {
     fn new<I: Ids + ?Sized>(ids: &I, entries: &[Entry], depth: u8) -> Self {
         match entries.len() {
             0 => Self::Empty,
-            1..=RUN_MAX => {
-                Self::Run(Arc::new(Run { digest: None, depth, entries: entries.into() }))
+            1..=CHUNK_MAX => {
+                Self::Chunk(Arc::new(Chunk { digest: None, depth, entries: entries.into() }))
             }
             count => {
                 let children =
@@ -97,7 +97,7 @@ impl Node {
     pub(super) fn count(&self) -> usize {
         match self {
             Self::Empty => 0,
-            Self::Run(run) => run.entries.len(),
+            Self::Chunk(chunk) => chunk.entries.len(),
             Self::Inner(inner) => inner.count,
         }
     }
@@ -106,7 +106,7 @@ impl Node {
     pub(super) fn digest(&self) -> Option<Hash> {
         match self {
             Self::Empty => Some(EMPTY),
-            Self::Run(run) => run.digest,
+            Self::Chunk(chunk) => chunk.digest,
             Self::Inner(inner) => inner.digest,
         }
     }
@@ -116,7 +116,7 @@ impl Node {
         &mut self,
         ids: &I,
         depth: u8,
-        store: &dyn RunStore,
+        store: &dyn ChunkStore,
     ) -> Hash {
         if let Some(digest) = self.digest() {
             return digest;
@@ -124,18 +124,18 @@ impl Node {
 
         match self {
             Self::Empty => EMPTY,
-            Self::Run(run) => {
-                // Another member in this process may already have hashed an equal run.
-                if let Some(shared) = store.find_run(run) {
-                    *run = shared;
+            Self::Chunk(chunk) => {
+                // Another member in this process may already have hashed an equal chunk.
+                if let Some(shared) = store.find_chunk(chunk) {
+                    *chunk = shared;
                 }
-                if let Some(digest) = run.digest {
+                if let Some(digest) = chunk.digest {
                     return digest;
                 }
 
-                let digest = digest(ids, &run.entries, depth);
-                Arc::make_mut(run).digest = Some(digest);
-                store.store_run(run);
+                let digest = digest(ids, &chunk.entries, depth);
+                Arc::make_mut(chunk).digest = Some(digest);
+                store.store_chunk(chunk);
                 digest
             }
             Self::Inner(inner) => {
@@ -160,17 +160,17 @@ impl Node {
     ) {
         match self {
             Self::Empty => *self = Self::new(ids, new.as_slice(), depth),
-            Self::Run(run) => match (find(ids, &run.entries, id), new) {
+            Self::Chunk(chunk) => match (find(ids, &chunk.entries, id), new) {
                 (Ok(at), Some(new)) => {
-                    let run = Arc::make_mut(run);
-                    run.entries[at] = new;
-                    run.digest = None;
+                    let chunk = Arc::make_mut(chunk);
+                    chunk.entries[at] = new;
+                    chunk.digest = None;
                 }
                 // An insertion or a removal rebuilds the node, which splits it if necessary.
                 (Ok(at) | Err(at), new) => {
                     let after = at + usize::from(new.is_none());
                     let entries =
-                        [&run.entries[..at], new.as_slice(), &run.entries[after..]].concat();
+                        [&chunk.entries[..at], new.as_slice(), &chunk.entries[after..]].concat();
                     *self = Self::new(ids, &entries, depth);
                 }
             },
@@ -182,7 +182,7 @@ impl Node {
                 inner.count = inner.count - count_before + child.count();
                 inner.digest = None;
 
-                if inner.count <= RUN_JOIN {
+                if inner.count <= CHUNK_JOIN {
                     let mut entries = Vec::with_capacity(inner.count);
                     self.collect(&mut entries);
                     *self = Self::new(ids, &entries, depth);
@@ -194,7 +194,7 @@ impl Node {
     fn collect(&self, out: &mut Vec<Entry>) {
         match self {
             Self::Empty => {}
-            Self::Run(run) => out.extend_from_slice(&run.entries),
+            Self::Chunk(chunk) => out.extend_from_slice(&chunk.entries),
             Self::Inner(inner) => {
                 for child in &inner.children {
                     child.collect(out);
@@ -212,7 +212,7 @@ impl Node {
         }
 
         match node {
-            Self::Run(run) => find(ids, &run.entries, id).ok().map(|at| &run.entries[at]),
+            Self::Chunk(chunk) => find(ids, &chunk.entries, id).ok().map(|at| &chunk.entries[at]),
             Self::Empty | Self::Inner(_) => None,
         }
     }
@@ -229,13 +229,13 @@ impl Node {
         match node {
             Self::Empty => Subtree::Entries(&[]),
             Self::Inner(inner) => Subtree::Inner(inner),
-            Self::Run(run) if path.next().is_none() => Subtree::Run(run),
-            Self::Run(run) => {
-                // The prefix is longer than the path to the run, so it selects a range of it.
+            Self::Chunk(chunk) if path.next().is_none() => Subtree::Chunk(chunk),
+            Self::Chunk(chunk) => {
+                // The prefix is longer than the path to the chunk, so it selects a range of it.
                 let side = |entry: &Entry| prefix.cmp_id(ids.id(entry.index));
-                let from = run.entries.partition_point(|entry| side(entry).is_lt());
-                let to = run.entries.partition_point(|entry| side(entry).is_le());
-                Subtree::Entries(&run.entries[from..to])
+                let from = chunk.entries.partition_point(|entry| side(entry).is_lt());
+                let to = chunk.entries.partition_point(|entry| side(entry).is_le());
+                Subtree::Entries(&chunk.entries[from..to])
             }
         }
     }
@@ -243,11 +243,11 @@ impl Node {
 
 /// The part of the trie under a prefix.
 pub(super) enum Subtree<'a> {
-    /// Part of a run.
+    /// Part of a chunk.
     Entries(&'a [Entry]),
-    /// A whole run.
-    Run(&'a Run),
-    /// An inner node, which is too large for a run.
+    /// A whole chunk.
+    Chunk(&'a Chunk),
+    /// An inner node, which is too large for a chunk.
     Inner(&'a Inner),
 }
 
@@ -256,7 +256,7 @@ impl<'a> Subtree<'a> {
     pub(super) fn entries(&self) -> Option<&'a [Entry]> {
         match self {
             Self::Entries(entries) => Some(entries),
-            Self::Run(run) => Some(&run.entries),
+            Self::Chunk(chunk) => Some(&chunk.entries),
             Self::Inner(_) => None,
         }
     }
@@ -265,7 +265,7 @@ impl<'a> Subtree<'a> {
     pub(super) fn digest<I: Ids + ?Sized>(&self, ids: &I, depth: u8) -> Option<Hash> {
         match self {
             Self::Entries(entries) => Some(digest(ids, entries, depth)),
-            Self::Run(run) => run.digest,
+            Self::Chunk(chunk) => chunk.digest,
             Self::Inner(inner) => inner.digest,
         }
     }
@@ -275,7 +275,7 @@ impl<'a> Subtree<'a> {
         let digests = |entries| split(ids, entries, depth).map(|part| digest(ids, part, depth + 1));
         match self {
             Self::Entries(entries) => digests(entries),
-            Self::Run(run) => digests(&run.entries),
+            Self::Chunk(chunk) => digests(&chunk.entries),
             Self::Inner(inner) => {
                 inner.children.each_ref().map(|child| child.digest().unwrap_or(EMPTY))
             }
@@ -296,7 +296,7 @@ pub(super) fn find<I: Ids + ?Sized>(
 fn split<'a, I: Ids + ?Sized>(ids: &I, mut entries: &'a [Entry], depth: u8) -> [&'a [Entry]; 16] {
     core::array::from_fn(|child| {
         let child_of = |entry: &Entry| usize::from(nibble(&ids.id(entry.index).0, depth));
-        // Runs are short: one pass is cheaper than 16 searches.
+        // Chunks are short: one pass is cheaper than 16 searches.
         let len = entries.iter().take_while(|entry| child_of(entry) <= child).count();
         let (part, rest) = entries.split_at(len);
         entries = rest;

@@ -1,11 +1,11 @@
 use super::{
-    walk::{Differences, RemoteNode, WalkRequest, WalkResponse, compare, respond},
+    walk::{Differences, RemoteNode, SyncRequest, SyncResponse, compare, respond},
     *,
 };
 use crate::{
     codes::{HASH_BUCKET, HASH_NODE},
     crypto::{ShortHash, hash},
-    limits::{FRAME_MAX, WALK_MAX},
+    limits::{FRAME_MAX, SYNC_MAX},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -72,16 +72,16 @@ fn oracle(ids: &[MemberId], leaves: &BTreeMap<u32, u8>, prefix: &Prefix) -> Hash
     }
 }
 
-/// Runs a walk to completion. Returns the differing members and the total size of all messages.
+/// Chunks a walk to completion. Returns the differing members and the total size of all messages.
 fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, usize) {
     let (mut found, mut bytes) = (BTreeSet::new(), 0);
-    let mut todo = WalkRequest::root(local).nodes;
+    let mut todo = SyncRequest::root(local).nodes;
     while !todo.is_empty() {
-        let request = WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
+        let request = SyncRequest { nodes: todo.split_off(todo.len().saturating_sub(SYNC_MAX)) };
         let response = respond(
             remote,
             ids,
-            &WalkRequest::decode(&request.encode()).expect("request round-trips"),
+            &SyncRequest::decode(&request.encode()).expect("request round-trips"),
         );
         assert_eq!(response.nodes.len(), request.nodes.len());
         let is_redundant = |(prefix, shown): &(Prefix, RemoteNode)| {
@@ -92,7 +92,7 @@ fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, u
         let Differences { deeper, members, .. } = compare(
             local,
             ids,
-            &WalkResponse::decode(&response.encode()).expect("response round-trips"),
+            &SyncResponse::decode(&response.encode()).expect("response round-trips"),
         );
         todo.extend(deeper);
         for id in members {
@@ -182,9 +182,9 @@ proptest! {
     ) {
         let ids = ids(120);
         let trie = trie(&ids, &model);
-        let Differences { deeper, members, .. } = compare(&trie, &ids, &WalkResponse { nodes: nodes.clone() });
-        prop_assert!(deeper.len() <= WALK_MAX * 16);
-        prop_assert!(members.len() <= WALK_MAX * 272);
+        let Differences { deeper, members, .. } = compare(&trie, &ids, &SyncResponse { nodes: nodes.clone() });
+        prop_assert!(deeper.len() <= SYNC_MAX * 16);
+        prop_assert!(members.len() <= SYNC_MAX * 272);
         for (prefix, digest) in &deeper {
             prop_assert_eq!(*digest, trie.digest(&ids, prefix).into());
             let below = |asked: &Prefix| (0..16).any(|nibble| asked.child(nibble).as_ref() == Some(prefix));
@@ -193,28 +193,28 @@ proptest! {
         for id in &members {
             prop_assert!(nodes.iter().any(|(asked, _)| asked.contains(id)));
         }
-        let request = WalkRequest { nodes: deeper };
+        let request = SyncRequest { nodes: deeper };
         let response = respond(&trie, &ids, &request);
-        prop_assert!(response.nodes.len() <= WALK_MAX && response.nodes.iter().all(|(_, shown)| *shown == RemoteNode::Same));
+        prop_assert!(response.nodes.len() <= SYNC_MAX && response.nodes.iter().all(|(_, shown)| *shown == RemoteNode::Same));
     }
 
     #[test]
     fn trie_responses_fit_in_one_frame(asked in collection::vec(prefixes(&ids(255)), 0..80), model in leaves(255)) {
         let ids = ids(255);
         let nodes = asked.into_iter().map(|prefix| (prefix, ShortHash([7; 16]))).collect();
-        let response = respond(&trie(&ids, &model), &ids, &WalkRequest { nodes });
+        let response = respond(&trie(&ids, &model), &ids, &SyncRequest { nodes });
         prop_assert!(response.is_well_formed() && response.encode().len() < FRAME_MAX);
     }
 
     #[test]
     fn trie_messages_round_trip(nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..40)) {
         let digests = nodes.iter().map(|(prefix, _)| (*prefix, ShortHash([1; 16]))).collect();
-        let request = WalkRequest { nodes: digests };
-        prop_assert_eq!(WalkRequest::decode(&request.encode()), (nodes.len() <= WALK_MAX).then_some(request));
-        let response = WalkResponse { nodes };
+        let request = SyncRequest { nodes: digests };
+        prop_assert_eq!(SyncRequest::decode(&request.encode()), (nodes.len() <= SYNC_MAX).then_some(request));
+        let response = SyncResponse { nodes };
         let fits = |shown: &RemoteNode| !matches!(shown, RemoteNode::Bucket(list) if list.len() > BUCKET);
-        let legal = response.is_well_formed() && response.nodes.len() <= WALK_MAX && response.nodes.iter().all(|(_, s)| fits(s));
-        prop_assert_eq!(WalkResponse::decode(&response.encode()), legal.then_some(response));
+        let legal = response.is_well_formed() && response.nodes.len() <= SYNC_MAX && response.nodes.iter().all(|(_, s)| fits(s));
+        prop_assert_eq!(SyncResponse::decode(&response.encode()), legal.then_some(response));
     }
 
     #[test]
@@ -223,13 +223,13 @@ proptest! {
         nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..4), at in any::<Index>(), flip in any::<u8>(),
     ) {
         if small {
-            let request = WalkRequest { nodes: nodes.iter().map(|(prefix, _)| (*prefix, [flip; 32].into())).collect() };
-            bytes = if bytes.len() % 2 == 0 { request.encode() } else { WalkResponse { nodes }.encode() };
+            let request = SyncRequest { nodes: nodes.iter().map(|(prefix, _)| (*prefix, [flip; 32].into())).collect() };
+            bytes = if bytes.len() % 2 == 0 { request.encode() } else { SyncResponse { nodes }.encode() };
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
         }
-        prop_assert!(WalkRequest::decode(&bytes).is_none_or(|request| request.encode() == bytes));
-        prop_assert!(WalkResponse::decode(&bytes).is_none_or(|response| response.encode() == bytes));
+        prop_assert!(SyncRequest::decode(&bytes).is_none_or(|request| request.encode() == bytes));
+        prop_assert!(SyncResponse::decode(&bytes).is_none_or(|response| response.encode() == bytes));
         if let Ok((prefix, rest)) = postcard::take_from_bytes::<Prefix>(&bytes) {
             let own = postcard::to_allocvec(&prefix).expect("prefix serialises");
             prop_assert_eq!([&own, rest].concat(), bytes);
@@ -300,10 +300,10 @@ fn trie_walk_of_equal_views_sends_one_digest() {
     let all: BTreeMap<u32, u8> = (0..1000).map(|index| (index, 0)).collect();
     let (mine, theirs) = (trie(&ids, &all), trie(&ids, &all));
     assert_eq!(mine.root(), theirs.root());
-    let request = WalkRequest::root(&mine);
+    let request = SyncRequest::root(&mine);
     assert_eq!(request.encode().len(), 18);
     let response = respond(&theirs, &ids, &request);
-    assert_eq!(response, WalkResponse { nodes: vec![(Prefix::ROOT, RemoteNode::Same)] });
+    assert_eq!(response, SyncResponse { nodes: vec![(Prefix::ROOT, RemoteNode::Same)] });
     assert_eq!(compare(&mine, &ids, &response), Differences::default());
 }
 

@@ -1,17 +1,17 @@
-//! Finds the differences between two views (R8). One side sends its digests in a [`WalkRequest`],
-//! and the peer returns the nodes that differ in a [`WalkResponse`]. [`compare`] then yields the
+//! Finds the differences between two views (R8). One side sends its digests in a [`SyncRequest`],
+//! and the peer returns the nodes that differ in a [`SyncResponse`]. [`compare`] then yields the
 //! differing members and the nodes to request next.
 //!
-//! Digests are sent truncated. A message covers at most [`WALK_MAX`] nodes, which bounds the work
+//! Digests are sent truncated. A message covers at most [`SYNC_MAX`] nodes, which bounds the work
 //! per message. A Byzantine peer can still make a walk unproductive, so the caller must detect and
-//! limit such walks. Request nodes from the end of [`Differences::deeper`], [`WALK_MAX`] at a time:
+//! limit such walks. Request nodes from the end of [`Differences::deeper`], [`SYNC_MAX`] at a time:
 //! a depth-first walk keeps the list short.
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};
 use crate::{
     MemberId,
     crypto::{Hash, ShortHash},
-    limits::{FRAME_MAX, WALK_MAX},
+    limits::{FRAME_MAX, SYNC_MAX},
     rings::Ids,
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
@@ -21,28 +21,28 @@ use serde::{
     de::{DeserializeOwned, Error, SeqAccess, Visitor},
 };
 
-/// Maximum encoded size of a node in a [`WalkResponse`]: prefix, kind, count and a full bucket.
+/// Maximum encoded size of a node in a [`SyncResponse`]: prefix, kind, count and a full bucket.
 const NODE_LEN_MAX: usize = 33 + 1 + 1 + BUCKET * (32 + 16);
 const _: () =
-    assert!(1 + WALK_MAX * NODE_LEN_MAX < FRAME_MAX, "a full response must fit in a frame");
+    assert!(1 + SYNC_MAX * NODE_LEN_MAX < FRAME_MAX, "a full response must fit in a frame");
 
-/// A request for the nodes that differ from the given digests. Covers at most [`WALK_MAX`] nodes.
+/// A request for the nodes that differ from the given digests. Covers at most [`SYNC_MAX`] nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WalkRequest {
+pub struct SyncRequest {
     /// Node prefixes, each with the sender's digest.
-    #[serde(deserialize_with = "bounded::<WALK_MAX, _, _>")]
+    #[serde(deserialize_with = "bounded::<SYNC_MAX, _, _>")]
     pub nodes: Vec<(Prefix, ShortHash)>,
 }
 
-/// The response to a [`WalkRequest`], with one entry per requested node.
+/// The response to a [`SyncRequest`], with one entry per requested node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WalkResponse {
+pub struct SyncResponse {
     /// The sender's nodes.
-    #[serde(deserialize_with = "bounded::<WALK_MAX, _, _>")]
+    #[serde(deserialize_with = "bounded::<SYNC_MAX, _, _>")]
     pub nodes: Vec<(Prefix, RemoteNode)>,
 }
 
-/// A trie node as reported in a [`WalkResponse`].
+/// A trie node as reported in a [`SyncResponse`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemoteNode {
     /// The digests are equal.
@@ -64,31 +64,31 @@ pub struct Differences {
     pub local_only: Vec<MemberId>,
 }
 
-impl WalkRequest {
+impl SyncRequest {
     /// Creates a request for the root, which starts a walk.
     pub fn root(trie: &Trie) -> Self {
         Self { nodes: [(Prefix::ROOT, trie.root().into())].into() }
     }
 
-    /// Encodes the request. Inverse of [`WalkRequest::decode`].
+    /// Encodes the request. Inverse of [`SyncRequest::decode`].
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
-    /// Decodes a request. Accepts only the canonical encoding produced by [`WalkRequest::encode`].
+    /// Decodes a request. Accepts only the canonical encoding produced by [`SyncRequest::encode`].
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         decode(bytes)
     }
 }
 
-impl WalkResponse {
-    /// Encodes the response. Inverse of [`WalkResponse::decode`].
+impl SyncResponse {
+    /// Encodes the response. Inverse of [`SyncResponse::decode`].
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
     /// Decodes a response. Accepts only the canonical encoding produced by
-    /// [`WalkResponse::encode`]. Buckets must be sorted and contain only members under their
+    /// [`SyncResponse::encode`]. Buckets must be sorted and contain only members under their
     /// prefix.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         decode(bytes).filter(Self::is_well_formed)
@@ -108,11 +108,11 @@ impl WalkResponse {
 }
 
 /// Builds the response to a request from a settled trie. Ignores nodes beyond the first
-/// [`WALK_MAX`].
-pub fn respond<I: Ids + ?Sized>(trie: &Trie, ids: &I, request: &WalkRequest) -> WalkResponse {
-    let requested = request.nodes.iter().take(WALK_MAX);
+/// [`SYNC_MAX`].
+pub fn respond<I: Ids + ?Sized>(trie: &Trie, ids: &I, request: &SyncRequest) -> SyncResponse {
+    let requested = request.nodes.iter().take(SYNC_MAX);
     let nodes = requested.map(|(prefix, remote)| (*prefix, describe(trie, ids, prefix, remote)));
-    WalkResponse { nodes: nodes.collect() }
+    SyncResponse { nodes: nodes.collect() }
 }
 
 /// Describes a local node to a peer whose digest of it is `remote`.
@@ -141,9 +141,9 @@ fn short(list: Vec<(MemberId, Hash)>) -> impl Iterator<Item = (MemberId, ShortHa
 /// Compares a settled trie with a peer's nodes. Every difference under those nodes is either listed
 /// in `members` or covered by a node in `deeper`. Each received node yields at most 16 nodes and
 /// 272 members.
-pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, response: &WalkResponse) -> Differences {
+pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, response: &SyncResponse) -> Differences {
     let mut found = Differences::default();
-    for (prefix, node) in response.nodes.iter().take(WALK_MAX) {
+    for (prefix, node) in response.nodes.iter().take(SYNC_MAX) {
         match node {
             RemoteNode::Same => {}
             RemoteNode::Inner(remote) => found.compare_children(trie, ids, prefix, remote),

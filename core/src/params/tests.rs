@@ -134,7 +134,8 @@ fn r5_rebuttal_timeout_is_patience_plus_push_time() {
                     Params::derive(&with_patience(members, preset, patience).expect("valid spec"));
                 assert_eq!(params.rebuttal_timeout, params.patience + push);
                 assert!(
-                    params.rebuttal_timeout >= params.delta * 2 && params.delta >= push * 2,
+                    params.rebuttal_timeout >= params.gossip_time * 2
+                        && params.gossip_time >= push * 2,
                     "{params:?}"
                 );
             }

@@ -26,8 +26,8 @@ impl Protocol {
     }
 
     pub(super) fn next_audit(&self) -> Option<Mono> {
-        let lists_others = self.membership.len() > 1 + self.liveness.unlisted().len();
-        (self.is_auditing() && lists_others).then(|| self.liveness.next_audit())
+        let has_live_peers = self.membership.len() > 1 + self.liveness.not_live().len();
+        (self.is_auditing() && has_live_peers).then(|| self.liveness.next_audit())
     }
 
     pub(super) fn poll_audit(&mut self, now: Mono) {
@@ -39,14 +39,14 @@ impl Protocol {
     /// Handles an alarm. Only ring neighbours may raise one, so an attacker can provoke checks at
     /// few members.
     pub(super) fn on_alarm(&mut self, from: MemberId, named: &[IdPrefix], now: Mono) {
-        if self.detector.is_neighbour(&from) {
+        if self.monitor.is_neighbour(&from) {
             self.work.charge(from, RING_STEP_WORK * named.len() as u64, self.links.len(), now);
-            self.check_members(named, now);
+            self.audit_members(named, now);
         }
     }
 
     /// Checks those of the `named` members that are listed.
-    pub(super) fn check_members(&mut self, named: &[IdPrefix], now: Mono) {
+    pub(super) fn audit_members(&mut self, named: &[IdPrefix], now: Mono) {
         if !self.is_auditing() {
             return;
         }
@@ -54,10 +54,11 @@ impl Protocol {
         // A new member would count as listed until it is reviewed.
         self.review_members();
 
-        let rest = self.membership.params().alarm_rest(self.membership.len(), self.has_packets);
+        let cooldown =
+            self.membership.params().alarm_cooldown(self.membership.len(), self.has_packets);
         let known = named.iter().filter_map(|id| self.membership.ix_by_prefix(id));
         for ix in known.filter(|ix| *ix != self.my_ix) {
-            self.liveness.on_alarm(ix, rest, &self.membership, now);
+            self.liveness.on_alarm(ix, cooldown, &self.membership, now);
         }
     }
 
@@ -69,7 +70,7 @@ impl Protocol {
         let named: Vec<IdPrefix> = members.iter().map(MemberId::prefix).collect();
         for chunk in named.chunks(ALARM_MAX) {
             let frame = Frame::Alarm(chunk.to_vec()).encode();
-            for neighbour in self.detector.neighbours().iter() {
+            for neighbour in self.monitor.neighbours().iter() {
                 self.out.send(*neighbour, Lane::Records, frame.clone());
             }
         }

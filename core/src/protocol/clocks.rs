@@ -35,10 +35,10 @@ impl Protocol {
 
     /// Starts a vote on the local clock, which lasts at most Δ.
     pub(super) fn query_clocks(&mut self, now: Mono) {
-        let until = now + self.membership.delta();
+        let until = now + self.membership.gossip_time();
         let others = self.membership.non_skippable().saturating_sub(1);
         self.clock_check.start_vote(
-            self.detector.neighbours(),
+            self.monitor.neighbours(),
             others,
             &mut self.out,
             &mut self.rng,

@@ -130,7 +130,7 @@ impl Protocol {
                     self.report_update();
                 }
 
-                self.detector.set_reachable(!addrs.is_empty());
+                self.monitor.set_reachable(!addrs.is_empty());
                 self.own.set_addrs(addrs, now.mono);
             }
             Command::SetCertificate(der) => {

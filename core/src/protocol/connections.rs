@@ -15,7 +15,7 @@ impl Protocol {
     pub(super) fn on_link_up(&mut self, member: MemberId, der: &[u8], now: Now) {
         let is_dialed = self.dialer.on_link_up(member);
         if is_dialed {
-            self.detector.on_dial_possible(now.mono);
+            self.monitor.on_dial_possible(now.mono);
         }
 
         let certificate = match self.check_certificate(&member, der, now) {
@@ -37,7 +37,7 @@ impl Protocol {
             return;
         }
 
-        if !is_dialed && self.links.is_crowded_for(&member, self.detector.neighbours()) {
+        if !is_dialed && self.links.is_crowded_for(&member, self.monitor.neighbours()) {
             let Some(evicted) = self.least_needed_link(now.mono) else {
                 self.refuse_link(member, DisconnectReason::Crowded);
                 return;
@@ -79,8 +79,8 @@ impl Protocol {
         self.handshakes.on_link_up(member);
         self.liveness.on_contact(member, now.mono);
         self.reconciler.sync_mut().on_link_up(member, now.mono);
-        self.detector.on_links_changed();
-        self.detector.on_link_up(&member, now.mono);
+        self.monitor.on_links_changed();
+        self.monitor.on_link_up(&member, now.mono);
 
         self.greet(member, now.mono);
         self.serve_waiters(member);
@@ -131,15 +131,15 @@ impl Protocol {
 
     /// Returns the non-neighbour whose link is the best to close in favour of a new one (R9).
     fn least_needed_link(&self, now: Mono) -> Option<MemberId> {
-        let delta = self.membership.slow_delta();
+        let gossip_time = self.membership.slow_gossip_time();
         let is_served = |peer: &MemberId, is_silent: bool| {
             self.out.is_drained(peer)
                 && !self.reconciler.requests().has_in_flight(peer)
                 && self.inboxes.is_empty_for(peer)
-                && (is_silent || self.referrals.was_referred(peer, now - delta / 8))
+                && (is_silent || self.referrals.was_referred(peer, now - gossip_time / 8))
         };
 
-        self.links.least_needed(self.detector.neighbours(), is_served, delta, now)
+        self.links.least_needed(self.monitor.neighbours(), is_served, gossip_time, now)
     }
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {
@@ -155,7 +155,7 @@ impl Protocol {
         self.links.close(member);
 
         self.liveness.on_link_down(member, heard);
-        self.link_checks.end(member);
+        self.keep_alives.end(member);
         self.out.link_down(member);
         self.messages.on_link_down(*member, &mut self.out);
         self.inboxes.on_link_down(member);
@@ -165,7 +165,7 @@ impl Protocol {
         self.lists.on_link_down(member);
         self.referrals.on_link_down(member);
         self.values.on_link_down(member);
-        self.detector.on_links_changed();
+        self.monitor.on_links_changed();
     }
 
     pub(super) fn disconnect(&mut self, member: MemberId, reason: DisconnectReason) {

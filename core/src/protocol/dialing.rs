@@ -27,8 +27,8 @@ impl Protocol {
     /// Dials a member that has no link, or checks a link that is stale or soon will be.
     pub(super) fn demand_link(&mut self, member: MemberId, now: Mono) {
         self.dialer.demand(member, &self.membership, &mut self.out, now);
-        if self.links.is_half_stale(&member, self.membership.slow_delta(), now) {
-            self.check_link(member, now);
+        if self.links.is_half_stale(&member, self.membership.slow_gossip_time(), now) {
+            self.start_keep_alive(member, now);
         }
     }
 
@@ -63,7 +63,7 @@ impl Protocol {
             match event {
                 DialEvent::Probe(member) => self.probe_directly(member),
                 DialEvent::RoundFailed(member) => {
-                    self.detector.on_dial_possible(now);
+                    self.monitor.on_dial_possible(now);
                     self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, now);
                 }
                 DialEvent::DemandFailed(member, error) => self.fail_waiters(member, error),
@@ -79,14 +79,14 @@ impl Protocol {
     /// Handles the verified answer to such a probe.
     pub(super) fn on_direct_answer(&mut self, member: MemberId, route: Route, now: Now) {
         // If only an address answers a volley, the link may be dead.
-        if self.detector.is_silent(&member) && route != Route::Link {
-            self.check_link(member, now.mono);
+        if self.monitor.is_silent(&member) && route != Route::Link {
+            self.start_keep_alive(member, now.mono);
         }
-        self.detector.on_response(&member, now, self.membership.params());
+        self.monitor.on_response(&member, now, self.membership.params());
 
         // The links to neighbours are paced.
-        if self.detector.is_neighbour(&member) {
-            self.detector.request_link(member, &self.out, now.mono);
+        if self.monitor.is_neighbour(&member) {
+            self.monitor.request_link(member, &self.out, now.mono);
         } else {
             self.dialer.maintain(member, &self.membership, &mut self.out, now.mono);
         }

@@ -13,7 +13,7 @@ use crate::{
     liveness::{Path, packet::Packet},
     merkle::{
         Prefix,
-        walk::{WalkRequest, WalkResponse},
+        walk::{SyncRequest, SyncResponse},
     },
     types::id::IdPrefix,
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
@@ -37,8 +37,8 @@ impl Protocol {
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
             Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
-            Ok(Frame::WalkRequest(request)) => self.on_sync_request(from, &request, now.mono),
-            Ok(Frame::WalkResponse(response)) => {
+            Ok(Frame::SyncRequest(request)) => self.on_sync_request(from, &request, now.mono),
+            Ok(Frame::SyncResponse(response)) => {
                 let is_complete = self.reconcile().on_sync_response(from, &response);
                 if is_complete {
                     self.bootstrap.wake(now.mono);
@@ -46,7 +46,12 @@ impl Protocol {
             }
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
             Ok(Frame::ClockRequest) => {
-                self.handshakes.reply_with_clock(from, self.membership.delta(), &mut self.out, now);
+                self.handshakes.reply_with_clock(
+                    from,
+                    self.membership.gossip_time(),
+                    &mut self.out,
+                    now,
+                );
             }
             Ok(Frame::ListVersions(theirs)) => {
                 self.lists.on_advertised(from, theirs, &self.membership, &mut self.out, now.mono);
@@ -66,13 +71,13 @@ impl Protocol {
             Ok(Frame::ValuesPush(base, change)) => {
                 self.on_values(from, &change, Some(base), now.mono)
             }
-            Ok(Frame::ValuesWalkRequest(request)) => {
+            Ok(Frame::ValuesSyncRequest(request)) => {
                 let (values, mut context) = self.values(now.mono);
-                values.on_walk_request(from, &request, &mut context);
+                values.on_sync_request(from, &request, &mut context);
             }
-            Ok(Frame::ValuesWalkResponse(response)) => {
+            Ok(Frame::ValuesSyncResponse(response)) => {
                 let (values, mut context) = self.values(now.mono);
-                values.on_walk_response(from, &response, bytes.len(), &mut context);
+                values.on_sync_response(from, &response, bytes.len(), &mut context);
             }
             Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed) => {
@@ -136,7 +141,7 @@ impl Protocol {
 
     fn on_pong(&mut self, from: MemberId, pong: &Datagram, now: Now) {
         let params = self.membership.params();
-        let (is_response, round_trip) = self.detector.on_pong(&from, pong.token, now, params);
+        let (is_response, round_trip) = self.monitor.on_pong(&from, pong.token, now, params);
         if let Some(round_trip) = round_trip {
             self.on_round_trip(from, round_trip);
         }
@@ -154,7 +159,7 @@ impl Protocol {
     /// Handles a transport-level acknowledgement of the last ping (R1). Returns `true` if it is the
     /// first response to that ping.
     pub(super) fn on_acked(&mut self, from: MemberId, round_trip: Duration, now: Now) -> bool {
-        let is_response = self.detector.on_acked(&from, round_trip, now, self.membership.params());
+        let is_response = self.monitor.on_acked(&from, round_trip, now, self.membership.params());
         if is_response {
             self.probes.cancel(&from);
             self.on_round_trip(from, round_trip);
@@ -168,11 +173,11 @@ impl Protocol {
     /// (R5).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
-        planted!(OwnDelta => self.membership.set_delta(round_trip * 4));
+        planted!(OwnGossipTime => self.membership.set_gossip_time(round_trip * 4));
 
-        if self.detector.is_slow(&peer, round_trip, self.membership.params()) {
+        if self.monitor.is_slow(&peer, round_trip, self.membership.params()) {
             let rtt_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
-            let is_distant = self.detector.is_distant(&peer, self.membership.params());
+            let is_distant = self.monitor.is_distant(&peer, self.membership.params());
             self.out.notify(Notification::Slow { peer, rtt_ms, is_distant });
         }
     }
@@ -198,7 +203,7 @@ impl Protocol {
             return;
         }
 
-        let is_neighbour = self.detector.is_neighbour(&from);
+        let is_neighbour = self.monitor.is_neighbour(&from);
         self.own.on_skipped_by_peer(from, is_neighbour, hello.skippable_at, now);
 
         if hello.skippable_at < self.own.epoch() {
@@ -210,7 +215,7 @@ impl Protocol {
 
     fn on_announce(&mut self, from: MemberId, summaries: &[Summary], now: Mono) {
         let has_joined = self.bootstrap.has_joined();
-        if has_joined && !self.detector.is_neighbour(&from) {
+        if has_joined && !self.monitor.is_neighbour(&from) {
             self.referrals.refer(from, &self.membership, &mut self.out, now);
             return;
         }
@@ -243,7 +248,7 @@ impl Protocol {
     /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members
     /// that it can sync with (R9).
     pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
-        let busy = Frame::WalkResponse(WalkResponse { nodes: Vec::new() });
+        let busy = Frame::SyncResponse(SyncResponse { nodes: Vec::new() });
         self.out.send(peer, Lane::Sync, busy.encode());
 
         if !self.is_settled(&peer, now) {
@@ -254,7 +259,8 @@ impl Protocol {
 
     /// Returns `true` if the peer is a ring neighbour that has been connected for at least Δ.
     fn is_settled(&self, peer: &MemberId, now: Mono) -> bool {
-        self.detector.is_neighbour(peer) && self.links.is_older(peer, self.membership.delta(), now)
+        self.monitor.is_neighbour(peer)
+            && self.links.is_older(peer, self.membership.gossip_time(), now)
     }
 
     /// Handles a response from `from` that either contains a member's records or states that there
@@ -269,12 +275,12 @@ impl Protocol {
     // ---- view sync ----
 
     pub(super) fn reconcile(&mut self) -> Reconcile<'_> {
-        let detector = self.bootstrap.has_joined().then_some(&self.detector);
+        let monitor = self.bootstrap.has_joined().then_some(&self.monitor);
         let Self { reconciler: state, me, membership: members, lists, out, rng, now, .. } = self;
-        Reconcile { state, me: *me, members, detector, lists, out, rng, now: now.mono }
+        Reconcile { state, me: *me, members, monitor, lists, out, rng, now: now.mono }
     }
 
-    fn on_sync_request(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
+    fn on_sync_request(&mut self, from: MemberId, request: &SyncRequest, now: Mono) {
         if request.nodes.first().is_some_and(|(prefix, _)| *prefix == Prefix::ROOT) {
             // The difference may be in the revocation list (R18).
             self.lists.advertise(from, &self.membership, &mut self.out);

@@ -20,7 +20,7 @@ impl Protocol {
         for member in heal.poll(lost, membership.params().heal_period, rng, now) {
             if self.links.contains(&member) {
                 // The pong makes the two members synchronise.
-                self.check_link(member, now);
+                self.start_keep_alive(member, now);
             } else {
                 self.probe_lost_member(member, now);
             }
@@ -30,7 +30,7 @@ impl Protocol {
     }
 
     /// Contacts all members of the saved view, because no contact has responded.
-    pub(super) fn search_saved_view(&mut self, now: Mono) {
+    pub(super) fn probe_saved_view(&mut self, now: Mono) {
         let Self { heal, me, membership, rng, .. } = self;
         let others =
             |_: &mut _| membership.iter().map(|(id, _)| *id).filter(|id| id != me).collect();

@@ -60,8 +60,8 @@ impl Protocol {
             return Some(now);
         }
 
-        if self.bootstrap.is_searching() {
-            self.search_saved_view(now);
+        if self.bootstrap.is_probing_saved_view() {
+            self.probe_saved_view(now);
         }
         for member in self.bootstrap.find_more(exchange!(self), now) {
             self.links.on_useful(&member, now);
@@ -73,8 +73,11 @@ impl Protocol {
 
         // Poll less often without links: a new link triggers a wake-up anyway, and members waiting
         // for a busy seed must not take CPU time from members that are joining.
-        let checks_per_delta = if self.links.is_empty() { 2 } else { 16 };
-        Some(now + self.membership.params().stretch(self.membership.delta()) / checks_per_delta)
+        let checks_per_gossip_time = if self.links.is_empty() { 2 } else { 16 };
+        Some(
+            now + self.membership.params().stretch(self.membership.gossip_time())
+                / checks_per_gossip_time,
+        )
     }
 
     /// Tests the members of the synced view (R13).
@@ -86,8 +89,8 @@ impl Protocol {
 
         // The real deadline is known only now that the tests are queued.
         let params = self.membership.params();
-        let volley = params.stretch(params.volley_duration());
-        self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + volley);
+        let train = params.stretch(params.train_duration());
+        self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + train);
     }
 
     fn on_joined(&mut self, now: Mono) {
@@ -103,7 +106,7 @@ impl Protocol {
             self.publish(notifications);
         }
 
-        self.membership.end_joining(self.liveness.unlisted(), now);
+        self.membership.end_joining(self.liveness.not_live(), now);
         // Contacts announce this member to their neighbours. This member dials its own neighbours
         // once it starts monitoring them.
         self.announcements.add(self.me, None);
@@ -127,7 +130,8 @@ impl Protocol {
         }
 
         let should_retry = has_more || self.bootstrap.waits_for_contacts(&self.links);
-        should_retry.then(|| now + self.membership.params().stretch(self.membership.delta()) / 4)
+        should_retry
+            .then(|| now + self.membership.params().stretch(self.membership.gossip_time()) / 4)
     }
 
     fn sync_with_contacts(&mut self, now: Mono) {
@@ -137,7 +141,7 @@ impl Protocol {
             }
 
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
-                Some(ContactStep::Compare) => self.reconcile().start_sync(contact),
+                Some(ContactStep::Sync) => self.reconcile().start_sync(contact),
                 Some(ContactStep::Disconnect) if !self.messages.has_pending(&contact) => {
                     self.disconnect(contact, DisconnectReason::Idle)
                 }

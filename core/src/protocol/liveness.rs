@@ -8,7 +8,7 @@ use crate::{
     intake::trust::Trust,
     liveness::{
         Context, DirectProbes, Liveness, Path, Route,
-        packet::{self, ANY_RUN, Answer, Challenge, Packet},
+        packet::{self, ANY_GENERATION, Answer, Challenge, Packet},
     },
 };
 use alloc::vec::Vec;
@@ -85,7 +85,7 @@ impl Protocol {
     /// deadline.
     fn on_probe(&mut self, from: Path, challenge: Challenge, now: Mono) -> bool {
         let deadline = self.responder.next();
-        if [ANY_RUN, self.own.run()].contains(&challenge.run) {
+        if [ANY_GENERATION, self.own.generation()].contains(&challenge.generation) {
             self.responder.on_probe(from, challenge);
             self.answer_probes(now);
         }
@@ -128,8 +128,8 @@ impl Protocol {
         let is_linked = self.links.contains(&member);
         self.dialer.on_answer(&peer.note, addr, is_linked, now);
 
-        if !is_linked && self.detector.is_neighbour(&member) {
-            self.detector.on_dial_possible(now);
+        if !is_linked && self.monitor.is_neighbour(&member) {
+            self.monitor.on_dial_possible(now);
         }
     }
 
@@ -139,7 +139,7 @@ impl Protocol {
         self.counters.answer_batches += 1;
 
         // The first set is signed only after the join, with a number of at least the run's (R31).
-        let first = if self.values.has_local() { self.own.run() } else { 0 };
+        let first = if self.values.has_local() { self.own.generation() } else { 0 };
         planted!(UnsignedOmitted => let first = 0);
         let values = self.values.number(&self.me).max(first);
 
@@ -160,7 +160,7 @@ impl Protocol {
             {
                 self.liveness.remove(member, self.now.mono);
             } else if let Notification::Updated { member, .. } = *notification
-                && self.liveness.unlisted().contains(&member)
+                && self.liveness.not_live().contains(&member)
             {
                 // `Updated` implies a live member, but the grant still decides what its values
                 // may say.
@@ -187,12 +187,12 @@ impl Protocol {
 
     /// Runs the tests that are due (R11).
     pub(super) fn poll_liveness(&mut self) {
-        if self.next_test().is_some_and(|at| at <= self.now.mono) {
+        if self.next_check().is_some_and(|at| at <= self.now.mono) {
             self.with_liveness(|liveness, _, ctx| liveness.poll(ctx));
         }
     }
 
-    pub(super) fn next_test(&self) -> Option<Mono> {
+    pub(super) fn next_check(&self) -> Option<Mono> {
         self.liveness.next().filter(|_| !self.own.is_leaving())
     }
 

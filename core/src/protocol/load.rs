@@ -14,7 +14,7 @@ const BUNDLE_MIN: usize = 32;
 /// Current resource usage. Per-link and per-lane values are the maximum over all links or lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Load {
+pub struct ResourceUsage {
     /// Number of links to members that are not ring neighbours.
     pub non_neighbours: usize,
     /// Number of records on a link awaiting signature verification.
@@ -37,7 +37,7 @@ pub struct Load {
     pub outbox: usize,
 }
 
-impl Load {
+impl ResourceUsage {
     /// Upper bound on each value: its limit plus the amount that one input can add.
     pub const MAX: Self = Self {
         // Links to former neighbours are kept for a while.
@@ -72,10 +72,10 @@ impl Load {
 }
 
 impl Protocol {
-    pub(super) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> ResourceUsage {
         let (inbox, inbox_bytes) = self.inboxes.fullest();
-        Load {
-            non_neighbours: self.links.non_neighbours(self.detector.neighbours()),
+        ResourceUsage {
+            non_neighbours: self.links.non_neighbours(self.monitor.neighbours()),
             inbox,
             inbox_bytes,
             wants: self.reconciler.requests().longest_queue(),

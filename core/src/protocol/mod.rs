@@ -12,7 +12,7 @@ mod dialing;
 mod frames;
 mod healing;
 mod joining;
-mod link_checks;
+mod keep_alives;
 mod liveness;
 mod load;
 mod messages;
@@ -34,7 +34,6 @@ use crate::{
     },
     bootstrap::{Bootstrap, Heal},
     crypto::{Signature, Signer},
-    detector::{Detector, Step, join_burst::JoinBurst},
     dissemination::{
         Announcements, ListExchange, Push, Reconciler, Referrals, handshake::Handshakes,
     },
@@ -45,12 +44,13 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
     limits::{CHECK_WORK, SIGNS_PER_INPUT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
-    liveness::{DirectProbes, Forwarder, LinkChecks, Liveness, Path, Responder, packet::Packet},
+    liveness::{DirectProbes, Forwarder, KeepAlives, Liveness, Path, Responder, packet::Packet},
     membership::{
         Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
     },
     messages::Messages,
+    monitor::{Monitor, Step, join_burst::JoinBurst},
     params::Params,
     rebuttal::LocalNote,
     values::Values,
@@ -97,7 +97,7 @@ pub struct Protocol {
     trust: Trust,
 
     membership: Membership,
-    detector: Detector,
+    monitor: Monitor,
     liveness: Liveness,
     probes: DirectProbes,
     responder: Responder,
@@ -111,7 +111,7 @@ pub struct Protocol {
     validity: Validity,
 
     links: LinkTable,
-    link_checks: LinkChecks,
+    keep_alives: KeepAlives,
     out: Outbox,
     dialer: Dialer,
     /// The members whose [`Input::NeedLink`] has no outcome yet.
@@ -241,7 +241,7 @@ impl Protocol {
 
         let contacts = membership.params().contacts;
         // The contacts get a head start, because they are a random sample (R9).
-        let first_heal = membership.delta() * 2;
+        let first_heal = membership.gossip_time() * 2;
         let audit_period = membership.params().audit_period(has_packets);
         let liveness = Liveness::new(audit_period, &mut seed.child("audit").rng(), now);
 
@@ -253,7 +253,7 @@ impl Protocol {
             reseed: Reseed::new(mono),
             trust: Trust::new(root, verifier, store),
             membership,
-            detector: Detector::new(id, is_reachable, mono),
+            monitor: Monitor::new(id, is_reachable, mono),
             liveness,
             probes: DirectProbes::default(),
             responder: Responder::default(),
@@ -264,7 +264,7 @@ impl Protocol {
             own,
             validity: Validity::Valid,
             links: LinkTable::default(),
-            link_checks: LinkChecks::default(),
+            keep_alives: KeepAlives::default(),
             out: Outbox::default(),
             dialer: Dialer::new(has_packets),
             needed_links: BTreeSet::new(),
@@ -459,7 +459,7 @@ impl Protocol {
             verified,
             failed,
             work: self.work_done(),
-            pings_missed: self.detector.missed(),
+            pings_missed: self.monitor.missed(),
             syncs: self.reconciler.syncs(),
             unknown: self.counters.unknown + self.messages.unknown(),
             ..self.counters
@@ -513,7 +513,7 @@ impl Protocol {
         // React once to all of the above: update the monitored set, and sign any note that is due,
         // such as a rebuttal or the clock check's renewal. The pings then go to the updated set.
         self.propagate_changes(now);
-        self.poll_detector(now);
+        self.poll_monitor(now);
 
         // These follow the inboxes, so that a rebuttal cancels a deferred announcement and a
         // response ends its request before that times out. `flush` sends what they queue.
@@ -535,7 +535,7 @@ impl Protocol {
             self.poll_audit(now.mono);
             self.poll_liveness();
             self.send_alarm(now.mono);
-            self.poll_link_checks(now.mono);
+            self.poll_keep_alives(now.mono);
         }
 
         // These depend on the verdicts above, because they wait for members to be tested (R9, R31).
@@ -551,7 +551,7 @@ impl Protocol {
         // the monitored set now rather than at the next input.
         if self.membership.changes().has_changed() {
             self.propagate_changes(now);
-            self.poll_detector(now);
+            self.poll_monitor(now);
         }
 
         // Any step above may have asked for a link.
@@ -594,7 +594,7 @@ impl Protocol {
         // Only pings and join steps count. Anybody can arm other timers at will, and a loop that
         // ticks would be late for each.
         let own_timer =
-            if self.is_monitoring() { self.detector.next() } else { self.bootstrap.next() };
+            if self.is_monitoring() { self.monitor.next() } else { self.bootstrap.next() };
         let Params { hop, ping_timeout_min, .. } = *self.membership.params();
         // Timers can be coarse on an idle machine too.
         let overdue = (self.lateness(own_timer, now) + hop).saturating_sub(ping_timeout_min);
@@ -642,7 +642,7 @@ impl Protocol {
         if self.own.is_leaving() {
             // A departing member monitors nobody, so this work is discarded.
             self.membership.changes().take_touched();
-            self.detector.take_pending_accusations();
+            self.monitor.take_pending_accusations();
         }
 
         // Signing an accusation changes the view again, hence the loop.
@@ -651,8 +651,8 @@ impl Protocol {
             self.bootstrap.wake(now.mono);
             self.out.quota().set_view(self.membership.wire_size());
             if self.bootstrap.has_joined() {
-                self.detector.on_changes(&changes, &self.membership, now);
-                self.out.quota().set_neighbours(self.detector.neighbours());
+                self.monitor.on_changes(&changes, &self.membership, now);
+                self.out.quota().set_neighbours(self.monitor.neighbours());
                 self.sign_pending(now);
             }
         }
@@ -674,7 +674,7 @@ impl Protocol {
 
         for accusation in pushes {
             let accused = accusation.accused;
-            self.detector.on_accused(&accused, &self.membership, self.now);
+            self.monitor.on_accused(&accused, &self.membership, self.now);
             let is_frequent = self.notes.is_frequent(&accused, now);
             self.push().spread_accusation(&accusation, is_frequent, now);
         }
@@ -704,7 +704,7 @@ impl Protocol {
         if now.mono < self.next_sweep {
             return;
         }
-        self.next_sweep = now.mono + self.membership.delta() * 4;
+        self.next_sweep = now.mono + self.membership.gossip_time() * 4;
 
         self.membership.settle_timing(now.mono);
         self.dialer.sweep(&self.membership, now.mono);
@@ -717,17 +717,18 @@ impl Protocol {
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
         self.liveness.sweep(now.mono);
-        self.forwarder.sweep(self.membership.slow_delta() * 2, now.mono);
+        self.forwarder.sweep(self.membership.slow_gossip_time() * 2, now.mono);
 
         self.close_idle_links(now.mono);
-        self.check_silent_links(now.mono);
+        self.keep_silent_links_alive(now.mono);
         let expired = self.links.expired(&self.membership, now);
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
 
     /// Drains the links that are no longer needed, and closes those that have not drained (R34).
     fn close_idle_links(&mut self, now: Mono) {
-        let idle = self.links.idle(|peer| self.needs_link(peer), self.membership.slow_delta(), now);
+        let idle =
+            self.links.idle(|peer| self.needs_link(peer), self.membership.slow_gossip_time(), now);
         for peer in idle {
             if self.messages.outgoing().is_draining(&peer) {
                 // The peer has not responded since the last sweep.
@@ -741,13 +742,13 @@ impl Protocol {
     /// Returns `true` if the link to `peer` must be kept even while it is unused.
     fn needs_link(&self, peer: &MemberId) -> bool {
         // Links to skippable members help to heal a partition.
-        let is_wanted = self.detector.is_neighbour(peer) || self.membership.is_timed_out(peer);
+        let is_wanted = self.monitor.is_neighbour(peer) || self.membership.is_timed_out(peer);
         (is_wanted && self.messages.is_open(peer, &self.out)) || self.messages.has_pending(peer)
     }
 
     /// Returns the next wake-up deadline and its reason.
     fn next_wait(&mut self) -> Wait {
-        if !self.inboxes.is_empty() || self.detector.has_pending_accusations() {
+        if !self.inboxes.is_empty() || self.monitor.has_pending_accusations() {
             return Wait { until: Some(self.now.mono), reason: WaitReason::Backlog };
         }
 
@@ -759,25 +760,25 @@ impl Protocol {
 
         let is_monitoring = self.is_monitoring();
         let next_values = self.next_values();
-        let next_ping = self.detector.next();
-        let next_dial = self.detector.next_dial(&self.out);
+        let next_ping = self.monitor.next();
+        let next_dial = self.monitor.next_dial(&self.out);
         let params = self.membership.params();
 
         let deadlines = [
             (self.leave_deadline, WaitReason::OwnNote),
             (self.clock_check.next(), WaitReason::OwnNote),
             (self.own.next(), WaitReason::OwnNote),
-            (self.next_test(), WaitReason::Suspicion),
+            (self.next_check(), WaitReason::Suspicion),
             (self.next_audit(), WaitReason::Monitor),
             (self.responder.next(), WaitReason::Suspicion),
-            (self.link_checks.next(), WaitReason::Monitor),
+            (self.keep_alives.next(), WaitReason::Monitor),
             (self.membership.next_timer(), WaitReason::Suspicion),
             (if is_monitoring { next_ping } else { None }, WaitReason::Monitor),
             (if is_monitoring { next_dial } else { None }, WaitReason::Monitor),
             (self.announcements.next(), WaitReason::Gossip),
             (self.reconciler.requests().next(), WaitReason::Gossip),
             (self.notes.next(params.note_limit()), WaitReason::Gossip),
-            (self.reconciler.sync().next(self.membership.slow_delta()), WaitReason::Gossip),
+            (self.reconciler.sync().next(self.membership.slow_gossip_time()), WaitReason::Gossip),
             (next_values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
             (self.dialer.next(), WaitReason::Dial),
@@ -808,12 +809,12 @@ impl Protocol {
     }
 
     /// Pings the monitored members and accuses those that do not respond.
-    fn poll_detector(&mut self, now: Now) {
+    fn poll_monitor(&mut self, now: Now) {
         if !self.is_monitoring() {
             return;
         }
 
-        while let Some(step) = self.detector.poll(self.membership.params(), now) {
+        while let Some(step) = self.monitor.poll(self.membership.params(), now) {
             match step {
                 Step::Ping(member) => self.ping(member, now.mono),
                 Step::Probe(member) => self.probe_directly(member),
@@ -821,17 +822,17 @@ impl Protocol {
             }
         }
 
-        let Self { detector, dialer, membership, burst, out, .. } = self;
-        detector.connect(dialer, membership, burst, out, now.mono);
+        let Self { monitor, dialer, membership, burst, out, .. } = self;
+        monitor.connect(dialer, membership, burst, out, now.mono);
     }
 
     fn on_unresponsive(&mut self, member: MemberId, now: Now) {
         self.counters.ping_failures += 1;
-        self.check_link(member, now.mono);
+        self.start_keep_alive(member, now.mono);
         // The member may have disabled this monitor's rings, or attackers may void the accusation.
-        self.check_members(&[member.prefix()], now.mono);
+        self.audit_members(&[member.prefix()], now.mono);
 
-        for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
+        for (accused, ring) in self.monitor.rings_to_accuse(&member, &self.membership) {
             mark!(R1Accuse);
             self.accuse(accused, ring, now);
         }
@@ -843,15 +844,15 @@ impl Protocol {
         let has_addrs =
             || self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
         let can_probe = self.has_packets && (is_linked || has_addrs());
-        let token = self.detector.on_ping(&member, can_probe, now);
+        let token = self.monitor.on_ping(&member, can_probe, now);
 
         if is_linked {
-            let kind = if self.detector.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
+            let kind = if self.monitor.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
             self.counters.pings += 1;
             self.send_datagram(member, kind, token);
         } else if self.has_packets {
             mark!(R1Unlinked);
-            planted!(NoLinkNoMiss => self.detector.on_response(&member, self.now, self.membership.params()));
+            planted!(NoLinkNoMiss => self.monitor.on_response(&member, self.now, self.membership.params()));
             self.probe_directly(member);
         } else {
             self.demand_link(member, now);
@@ -886,7 +887,7 @@ impl Protocol {
         Push {
             me: self.me,
             members: &self.membership,
-            detector: &self.detector,
+            monitor: &self.monitor,
             out: &mut self.out,
             rng: &mut self.rng,
             announcements: &mut self.announcements,

@@ -1,7 +1,7 @@
 //! Tracks whether the local member can rely on its view (R18, R9).
 
 use super::Protocol;
-use crate::{MemberId, Mono, Now, Wall, api::action::Notification, bootstrap::DIAL_DELTAS};
+use crate::{MemberId, Mono, Now, Wall, api::action::Notification, bootstrap::DIAL_GOSSIP_TIMES};
 use core::{fmt, time::Duration};
 use serde::{Deserialize, Serialize};
 
@@ -124,8 +124,8 @@ impl Protocol {
     /// Returns `true` if the rejoin is complete. As in a join, any peer's view is accepted,
     /// unconfirmed, once the contacts have had time to respond (R9).
     fn has_rejoined(&self, elapsed: Duration) -> bool {
-        let may_join =
-            self.bootstrap.is_confirmed() || elapsed >= self.membership.slow_delta() * DIAL_DELTAS;
+        let may_join = self.bootstrap.is_confirmed()
+            || elapsed >= self.membership.slow_gossip_time() * DIAL_GOSSIP_TIMES;
         self.bootstrap.is_only_member()
             || (may_join && self.links.peers().any(|peer| self.has_caught_up_with(peer)))
     }

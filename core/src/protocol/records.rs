@@ -40,7 +40,7 @@ impl Protocol {
 
         let sender = Sender {
             id: from,
-            is_neighbour: self.detector.is_neighbour(&from),
+            is_neighbour: self.monitor.is_neighbour(&from),
             is_solicited: self.reconciler.requests().has_in_flight(&from)
                 || self.reconciler.sync().is_running(&from),
         };
@@ -212,10 +212,10 @@ impl Protocol {
     ) -> Result<(), Rejection> {
         let intake = intake!(self, now);
         if let Some(stored) = intake.stored_note(bundle) {
-            let run = stored.run();
+            let generation = stored.generation();
             let has_skew = intake.reveals_clock_skew(&from, stored);
             if from == bundle.id {
-                self.links.set_run(&from, run);
+                self.links.set_generation(&from, generation);
             }
             if has_skew {
                 self.on_clock_skew(from, now);
@@ -231,10 +231,10 @@ impl Protocol {
             self.on_clock_skew(from, now);
         }
         if from == bundle.id {
-            self.links.set_run(&from, note.run());
+            self.links.set_generation(&from, note.generation());
         }
 
-        let is_from_neighbour = self.detector.is_neighbour(&from);
+        let is_from_neighbour = self.monitor.is_neighbour(&from);
         let new = intake!(self, now).note(from, bundle, note, is_urgent, is_from_neighbour)?;
         self.apply_note(from, new, now)
     }
@@ -259,10 +259,10 @@ impl Protocol {
         self.end_outdated_link(&note);
 
         if is_new_member {
-            self.burst.on_new_member(now.mono, self.membership.slow_delta());
+            self.burst.on_new_member(now.mono, self.membership.slow_gossip_time());
         }
         if has_rebutted && note.is_rebuttal() {
-            self.detector.on_rebuttal(self.membership.params(), now.mono);
+            self.monitor.on_rebuttal(self.membership.params(), now.mono);
         }
 
         let is_urgent = has_rebutted || is_pushed;
@@ -394,7 +394,7 @@ impl Protocol {
         let epoch = note.epoch();
         let is_will = self.own.on_will(&note, now.mono);
         if !is_will {
-            let should_notify = self.own.on_foreign(epoch, self.membership.delta());
+            let should_notify = self.own.on_foreign(epoch, self.membership.gossip_time());
             if should_notify {
                 self.out.notify(Notification::IdentityInUse { epoch });
             }

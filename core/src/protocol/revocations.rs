@@ -59,7 +59,7 @@ impl Protocol {
             // Peers no longer accept anything from this member, so it shuts down as if it had left.
             self.own.end();
             self.dialer.stop();
-            self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
+            self.leave_deadline = Some(now.mono + self.membership.gossip_time() / 2);
             self.out.notify(Notification::Revoked { member: self.me });
         }
     }

@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 impl Protocol {
     /// Signs pending accusations (R6) until the signing budget is exhausted.
     pub(super) fn sign_pending(&mut self, now: Now) {
-        for (accused, ring) in self.detector.take_pending_accusations() {
+        for (accused, ring) in self.monitor.take_pending_accusations() {
             mark!(R6Duty);
             self.accuse(accused, ring, now);
         }
@@ -26,7 +26,7 @@ impl Protocol {
             return;
         }
         if self.signs_left == 0 {
-            self.detector.defer_accusation(accused, ring);
+            self.monitor.defer_accusation(accused, ring);
             return;
         }
 
@@ -54,7 +54,7 @@ impl Protocol {
         if !self.membership.is_skippable(accused) {
             self.push().send_to_accused(&accusation, now.mono);
         }
-        self.announcements.add_later(accusation.accused, self.membership.delta(), now.mono);
+        self.announcements.add_later(accusation.accused, self.membership.gossip_time(), now.mono);
     }
 
     pub(super) fn certificate(&self) -> &Arc<Certificate> {
@@ -64,7 +64,7 @@ impl Protocol {
     /// Signs and disseminates a new note if one is due.
     pub(super) fn sign_note(&mut self, now: Now) {
         let Some(mut draft) = self.own.poll(&self.membership, now, &mut self.rng) else { return };
-        draft.fields.values = self.values.promise(self.me, self.own.run(), now.mono);
+        draft.fields.values = self.values.promise(self.me, self.own.generation(), now.mono);
         if draft.fields.rebuttal {
             mark!(R4Answer);
             self.counters.rebuttals += 1;
@@ -86,7 +86,7 @@ impl Protocol {
         handshakes.send_note_to_all(draft.previous, my_ix, membership, out, now.mono);
 
         if note.leaving() {
-            self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
+            self.leave_deadline = Some(now.mono + self.membership.gossip_time() / 2);
             self.own.end();
             // The next run must know that it left other members behind.
             self.reconciler.on_new_records(1);

@@ -16,9 +16,9 @@ use core::time::Duration;
 impl Protocol {
     /// Returns the values component together with the context it needs from other components.
     pub(super) fn values(&mut self, now: Mono) -> (&mut Values, ValuesContext<'_>) {
-        let Self { me, values, membership: members, detector, out, rng, .. } = self;
+        let Self { me, values, membership: members, monitor, out, rng, .. } = self;
         let context =
-            ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
+            ValuesContext { me: *me, members, neighbours: monitor.neighbours(), out, rng, now };
         (values, context)
     }
 
@@ -77,13 +77,13 @@ impl Protocol {
 
         // A member that is alone has no evidence of what others have published.
         if !self.values.is_complete() && self.view().live() > 1 {
-            let may_grow = || self.liveness.has_untested(&self.membership);
+            let may_grow = || self.liveness.has_unchecked(&self.membership);
             let timeout = self.membership.params().slow_detection();
             self.values.poll_complete(may_grow, timeout, now.mono);
         }
 
         while let Some(member) = self.values.poll_overdue(now.mono) {
-            if !self.liveness.unlisted().contains(&member) {
+            if !self.liveness.not_live().contains(&member) {
                 self.out.notify(Notification::ValuesMissing { member });
             }
         }
@@ -125,9 +125,9 @@ impl Protocol {
     /// Signs the local changes if they are due, and pushes or announces them (R30).
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.own.epoch();
-        let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
+        let Self { me, values, membership: members, monitor, out, rng, trust, signer, .. } = self;
         let context =
-            ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
+            ValuesContext { me: *me, members, neighbours: monitor.neighbours(), out, rng, now };
 
         let base = values.number(me);
         let Some((hash, size)) = values.publish(epoch, trust.network(), &mut **signer, &context)
@@ -138,7 +138,7 @@ impl Protocol {
 
         // Those that receive a push assume that all ring neighbours did.
         if size <= VALUES_PUSH_MAX
-            && self.detector.neighbours().iter().all(|id| self.out.is_connected(id))
+            && self.monitor.neighbours().iter().all(|id| self.out.is_connected(id))
         {
             let (values, mut context) = self.values(now);
             values.push(base, &mut context);

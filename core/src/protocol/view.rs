@@ -1,7 +1,7 @@
 //! Queries on a member's view.
 
 use super::Protocol;
-pub use super::{load::Load, readiness::Readiness};
+pub use super::{load::ResourceUsage, readiness::Readiness};
 use crate::{
     MemberId, Mono, Wall,
     certificate::{Certificate, Grant, Root},
@@ -9,7 +9,7 @@ use crate::{
     liveness::Verdict,
     membership::{
         Ix, Slot,
-        shared::{PreviousRun, Snapshot},
+        shared::{PreviousGeneration, ViewSnapshot},
     },
     params::Params,
     records::{accusation::Accusation, cause::Cause, mask::Mask, revocation_set::RevocationSet},
@@ -22,7 +22,7 @@ pub use crate::{
     api::counters::{
         AccusationCounts, Counters, DisconnectCounts, NotificationCounts, RoundTrips, Traffic,
     },
-    detector::{Monitored, RecentPings, RoundTrip},
+    monitor::{Monitored, RecentPings, RoundTrip},
 };
 
 /// The state of a member in a view. Displayed and serialised as a single lower-case word.
@@ -106,7 +106,7 @@ pub struct MemberView {
     /// Epoch of the member's note.
     pub epoch: u64,
     /// Epoch of the first note of the member's current run. It changes when the member restarts.
-    pub run: u64,
+    pub generation: u64,
     /// The member's ring mask.
     pub mask: Mask,
     /// The member's advertised addresses.
@@ -239,7 +239,7 @@ impl View<'_> {
 
     /// Returns the number of live members, including the local member.
     pub fn live(&self) -> usize {
-        let others = self.known().saturating_sub(1 + self.0.liveness.unlisted().len());
+        let others = self.known().saturating_sub(1 + self.0.liveness.not_live().len());
         let local = usize::from(self.state(self.0.my_ix).is_live());
         if self.0.has_view { local + others } else { local }
     }
@@ -309,8 +309,8 @@ impl View<'_> {
     /// A member that has restarted, or is live again, has no values until a set has arrived that is
     /// at least as new as its note (R33).
     pub fn values(&self, id: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
-        let run = self.0.membership.by_id(id).map_or(0, |peer| peer.note.run());
-        self.0.values.of(id, run, &self.0.me)
+        let generation = self.0.membership.by_id(id).map_or(0, |peer| peer.note.generation());
+        self.0.values.of(id, generation, &self.0.me)
     }
 
     /// Returns the values that [`View::values`] hides, and the time until which they may stand in: the
@@ -341,14 +341,14 @@ impl View<'_> {
     /// That is Δ/2 after signing, when the next note may follow (R24). It is an estimate: nobody confirms the note.
     pub fn drain_known_at(&self) -> Option<Mono> {
         let has_peers = self.is_ready() && self.live() > 1;
-        let spread = if has_peers { self.0.membership.delta() / 2 } else { Duration::ZERO };
+        let spread = if has_peers { self.0.membership.gossip_time() / 2 } else { Duration::ZERO };
         Some(self.0.own.drain_signed()? + spread)
     }
 
     /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R29),
     /// or fewer than `neighbours` have [confirmed](crate::Command::ConfirmValues) it. After 4Δ, one suffices.
     pub fn has_unconfirmed_values(&self, neighbours: usize) -> bool {
-        let since = self.0.now.mono - self.0.membership.delta() * 4;
+        let since = self.0.now.mono - self.0.membership.gossip_time() * 4;
         (self.joined() || self.0.values.has_local())
             && self.0.values.is_unconfirmed(neighbours, since)
     }
@@ -411,7 +411,7 @@ impl View<'_> {
 
     /// Returns the local member's successors and predecessors that are not skippable, which are its gossip partners.
     pub fn neighbours(&self) -> impl Iterator<Item = &MemberId> {
-        self.0.detector.neighbours().iter()
+        self.0.monitor.neighbours().iter()
     }
 
     /// Returns the local member's closest predecessor and successor on a ring that are not skippable. The result has
@@ -461,7 +461,7 @@ impl View<'_> {
     /// for non-neighbours, whose last ping may be old.
     pub fn agrees_with(&self, id: &MemberId) -> Option<bool> {
         let theirs = self.0.reconciler.sync().digest(id)?;
-        if !self.0.detector.is_neighbour(id) {
+        if !self.0.monitor.is_neighbour(id) {
             return None;
         }
         Some(theirs == ShortHash::from(self.digest()))
@@ -469,20 +469,20 @@ impl View<'_> {
 
     /// Returns the monitored members and their ping statistics, ordered by id.
     pub fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
-        self.0.detector.monitored()
+        self.0.monitor.monitored()
     }
 
     /// Returns how well the local member reaches another. O(log N).
     pub fn reachability(&self, id: &MemberId) -> Reachability {
-        let Protocol { detector, dialer, links, liveness, .. } = self.0;
+        let Protocol { monitor, dialer, links, liveness, .. } = self.0;
         let relay = liveness.relay(id);
         // Pings need a link, so their statistics are out of date without one.
         let is_pinged = links.contains(id) && relay.is_none();
 
         Reachability {
             heard: links.last_heard(id).max(liveness.heard(id)),
-            round_trip: detector.current_round_trip(id).filter(|_| is_pinged),
-            pings: if is_pinged { detector.recent_pings(id) } else { RecentPings::default() },
+            round_trip: monitor.current_round_trip(id).filter(|_| is_pinged),
+            pings: if is_pinged { monitor.recent_pings(id) } else { RecentPings::default() },
             relay,
             blocked_dials: dialer.blocked(id),
             dial_error: dialer.error(id),
@@ -553,7 +553,7 @@ impl View<'_> {
     }
 
     /// Returns the resources currently held on behalf of peers.
-    pub fn load(&self) -> Load {
+    pub fn load(&self) -> ResourceUsage {
         self.0.load()
     }
 
@@ -566,8 +566,8 @@ impl View<'_> {
             Some(State::Revoked | State::Expired) => false,
             // The note of a later run may not have arrived yet.
             Some(State::Left) => {
-                let left_run = membership.by_id(id).map(|peer| peer.note.run());
-                links.contains(id) && links.run(id) != left_run
+                let left_generation = membership.by_id(id).map(|peer| peer.note.generation());
+                links.contains(id) && links.generation(id) != left_generation
             }
             Some(State::Live | State::Accused | State::Down | State::Remembered) => true,
             None => links.is_certified(id, now.mono),
@@ -590,11 +590,12 @@ impl View<'_> {
 
     /// Captures the records that [`View::snapshot`] would append, so that they can be written
     /// later.
-    pub fn saved(&self) -> Snapshot {
+    pub fn saved(&self) -> ViewSnapshot {
         let Protocol { membership, bootstrap, own, .. } = self.0;
         let has_left_peers = (own.is_leaving() && membership.len() > 1) || bootstrap.is_returning();
-        let run = PreviousRun { is_confirmed: bootstrap.is_confirmed(), has_left_peers };
-        Snapshot::of(membership, run)
+        let generation =
+            PreviousGeneration { is_confirmed: bootstrap.is_confirmed(), has_left_peers };
+        ViewSnapshot::of(membership, generation)
     }
 
     fn member_view(&self, ix: Ix) -> MemberView {
@@ -621,7 +622,7 @@ impl View<'_> {
             since: since.unwrap_or_else(|| members.status_since(ix)).min(self.0.now.mono),
             epoch: peer.note.epoch(),
             mask: peer.note.mask(),
-            run: peer.note.run(),
+            generation: peer.note.generation(),
             addrs,
             tags: tags.to_vec(),
             grant: self.revocations().grant(&peer.certificate),
@@ -636,7 +637,7 @@ impl View<'_> {
             cause: None,
             since: self.0.membership.revoked_since(&id).unwrap_or_default(),
             epoch: 0,
-            run: 0,
+            generation: 0,
             mask: Mask::all(self.0.membership.params().rings),
             addrs: Vec::new(),
             tags: Vec::new(),

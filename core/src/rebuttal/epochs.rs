@@ -12,7 +12,7 @@ use core::time::Duration;
 pub(super) struct Epochs {
     current: u64,
     /// First epoch of this run, or 0 before the first note.
-    run: u64,
+    generation: u64,
     /// Highest epoch seen in a validly signed note with this member's id that this process did not
     /// sign.
     foreign: u64,
@@ -44,7 +44,7 @@ impl Epochs {
         planted!(EpochRepeats => let current = 0);
         Self {
             current,
-            run: 0,
+            generation: 0,
             foreign: 0,
             has_twin: false,
             jump_next: now,
@@ -58,8 +58,8 @@ impl Epochs {
         self.current
     }
 
-    pub(super) fn run(&self) -> u64 {
-        self.run
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// Returns the highest known epoch of any note with this member's id.
@@ -73,14 +73,14 @@ impl Epochs {
 
     /// Handles a note signed with this member's key by another process. Returns `true` if the
     /// application should be notified.
-    pub(super) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
+    pub(super) fn on_foreign(&mut self, epoch: u64, gossip_time: Duration) -> bool {
         let is_new = epoch > self.highest() || (epoch == self.current && !self.has_twin);
         planted!(NoJump => return is_new);
 
         self.has_twin |= epoch == self.current;
         self.foreign = self.foreign.max(epoch);
         if is_new && self.jump_backoff.is_zero() {
-            self.jump_backoff = delta;
+            self.jump_backoff = gossip_time;
         }
         is_new
     }
@@ -111,19 +111,19 @@ impl Epochs {
     }
 
     /// Advances to the epoch of the next note.
-    pub(super) fn advance(&mut self, now: Now, delta: Duration) -> Reservation {
+    pub(super) fn advance(&mut self, now: Now, gossip_time: Duration) -> Reservation {
         // After a jump, the run starts anew: it must be above the run of the other process.
-        let is_new_run = self.run == 0 || self.must_jump();
+        let is_new_run = self.generation == 0 || self.must_jump();
         if self.must_jump() {
             mark!(R19Jump);
             self.jump_backoff =
-                (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
+                (self.jump_backoff * 2).clamp(gossip_time.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
             self.jump_next = now.mono + self.jump_backoff;
         }
 
         self.current = self.highest().saturating_add(1 + Cause::WILLS).max(clock_epoch(now.wall));
         if is_new_run {
-            self.run = self.current;
+            self.generation = self.current;
         }
         self.has_twin = false;
 
@@ -158,7 +158,7 @@ fn clock_epoch(wall: Wall) -> u64 {
 mod tests {
     use super::*;
 
-    const DELTA: Duration = Duration::from_millis(900);
+    const GOSSIP_TIME: Duration = Duration::from_millis(900);
 
     fn at(ms: u64) -> Now {
         Now { mono: Mono(ms * 1_000_000), wall: Wall(ms) }
@@ -167,51 +167,51 @@ mod tests {
     #[test]
     fn r19_epochs_increase_with_stopped_clock_and_after_restart() {
         let mut epochs = Epochs::new(0, Mono(0));
-        let reservation = epochs.advance(at(1_000), DELTA);
+        let reservation = epochs.advance(at(1_000), GOSSIP_TIME);
         assert_eq!((epochs.current(), reservation.ceiling), (1_000, Some(1_000 + EPOCH_BLOCK)));
 
         epochs.on_persisted(1_000 + EPOCH_BLOCK);
-        assert_eq!(epochs.advance(at(1_000), DELTA), Reservation::default());
+        assert_eq!(epochs.advance(at(1_000), GOSSIP_TIME), Reservation::default());
         assert_eq!(epochs.current(), 1_001 + Cause::WILLS);
 
         let mut restarted = Epochs::new(1_000 + EPOCH_BLOCK, Mono(0));
-        restarted.advance(at(5), DELTA);
+        restarted.advance(at(5), GOSSIP_TIME);
         assert_eq!(restarted.current(), 1_000 + EPOCH_BLOCK);
     }
 
     #[test]
     fn r19_repeated_epoch_jumps_back_off() {
         let mut epochs = Epochs::new(0, Mono(0));
-        epochs.advance(at(1_000), DELTA);
+        epochs.advance(at(1_000), GOSSIP_TIME);
 
         assert!(
-            epochs.on_foreign(5_000, DELTA) && !epochs.on_foreign(5_000, DELTA),
+            epochs.on_foreign(5_000, GOSSIP_TIME) && !epochs.on_foreign(5_000, GOSSIP_TIME),
             "a foreign epoch is reported only once"
         );
         assert_eq!(epochs.next_jump(), Some(Mono(0)), "the first jump is immediate");
 
-        epochs.advance(at(1_001), DELTA);
+        epochs.advance(at(1_001), GOSSIP_TIME);
         assert_eq!(epochs.current(), 5_001 + Cause::WILLS);
 
-        assert!(epochs.on_foreign(epochs.current(), DELTA) && epochs.has_twin());
-        assert_eq!(epochs.next_jump(), Some(at(1_001).mono + DELTA * 2));
+        assert!(epochs.on_foreign(epochs.current(), GOSSIP_TIME) && epochs.has_twin());
+        assert_eq!(epochs.next_jump(), Some(at(1_001).mono + GOSSIP_TIME * 2));
     }
 
     #[test]
     fn r19_max_foreign_epoch_exhausts_epochs() {
         let mut epochs = Epochs::new(0, Mono(0));
-        epochs.advance(at(1_000), DELTA);
+        epochs.advance(at(1_000), GOSSIP_TIME);
         assert!(!epochs.is_exhausted());
 
-        epochs.on_foreign(u64::MAX, DELTA);
+        epochs.on_foreign(u64::MAX, GOSSIP_TIME);
         assert!(epochs.is_exhausted());
     }
 
     #[test]
     fn r19_slow_disk_is_reported_as_overrun() {
         let mut epochs = Epochs::new(0, Mono(0));
-        epochs.advance(at(1_000), DELTA);
-        assert!(!epochs.advance(at(1_000 + EPOCH_BLOCK - 1), DELTA).is_overrun);
-        assert!(epochs.advance(at(1_000 + 2 * EPOCH_BLOCK), DELTA).is_overrun);
+        epochs.advance(at(1_000), GOSSIP_TIME);
+        assert!(!epochs.advance(at(1_000 + EPOCH_BLOCK - 1), GOSSIP_TIME).is_overrun);
+        assert!(epochs.advance(at(1_000 + 2 * EPOCH_BLOCK), GOSSIP_TIME).is_overrun);
     }
 }

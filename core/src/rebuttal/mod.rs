@@ -111,8 +111,8 @@ impl LocalNote {
     }
 
     /// Returns the epoch of the first note of this run.
-    pub(crate) fn run(&self) -> u64 {
-        self.epochs.run()
+    pub(crate) fn generation(&self) -> u64 {
+        self.epochs.generation()
     }
 
     /// Returns the addresses and tags that were set last, which may not be signed yet.
@@ -213,8 +213,8 @@ impl LocalNote {
 
     /// Handles evidence that another process has this member's key (R19). Returns `true` if the
     /// application should be notified.
-    pub(crate) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
-        let is_new = self.epochs.on_foreign(epoch, delta);
+    pub(crate) fn on_foreign(&mut self, epoch: u64, gossip_time: Duration) -> bool {
+        let is_new = self.epochs.on_foreign(epoch, gossip_time);
         self.is_stale |= self.epochs.must_jump();
         is_new
     }
@@ -347,7 +347,7 @@ impl LocalNote {
             self.rings.disable(accusation.ring, members, now.mono);
         }
 
-        let reservation = self.epochs.advance(now, members.delta());
+        let reservation = self.epochs.advance(now, members.gossip_time());
 
         // The new note rebuts all accusations for older epochs.
         self.accusations.clear();
@@ -381,7 +381,7 @@ impl LocalNote {
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),
             tags: self.tags.clone(),
-            run: (self.run() != self.epoch()).then_some(self.run()),
+            generation: (self.generation() != self.epoch()).then_some(self.generation()),
             values: None,
         }
     }

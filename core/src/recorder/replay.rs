@@ -219,7 +219,7 @@ pub fn replay_with(
     verifier: Arc<dyn Verifier>,
     mut on_step: impl FnMut(Step<'_>),
 ) -> Result<Replayed, ReplayError> {
-    Run::new(bytes, verifier)?.run(&mut on_step)
+    Playback::new(bytes, verifier)?.run(&mut on_step)
 }
 
 fn describe(item: &impl fmt::Debug) -> String {
@@ -227,7 +227,7 @@ fn describe(item: &impl fmt::Debug) -> String {
 }
 
 /// A replay in progress.
-struct Run<'a> {
+struct Playback<'a> {
     records: Records<'a>,
     header: Header<'a>,
     member: Protocol,
@@ -248,7 +248,7 @@ struct RecordedInput<'a> {
     input: Input<'a>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> Playback<'a> {
     fn new(bytes: &'a [u8], verifier: Arc<dyn Verifier>) -> Result<Self, ReplayError> {
         let (header, records) = Records::open(bytes)?;
         let root = Root::from_bundle(&header.root, &*verifier)?;

@@ -13,16 +13,16 @@ use alloc::vec::Vec;
 /// Identifies the broadcasts to one topic in one run of an author's process. They are numbered
 /// from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RunId {
+pub struct SeriesId {
     /// The author.
     pub author: MemberId,
     /// An epoch from this run, higher than the epochs of all earlier runs (R19).
-    pub run: u64,
-    /// The [hash](RunId::topic_hash) of the topic.
+    pub generation: u64,
+    /// The [hash](SeriesId::topic_hash) of the topic.
     pub topic: [u8; 8],
 }
 
-impl RunId {
+impl SeriesId {
     /// Returns the first 8 bytes of the topic's SHA-256 hash, or zeros for the default topic.
     pub fn topic_hash(topic: &str) -> [u8; 8] {
         if topic.is_empty() {
@@ -43,7 +43,7 @@ impl RunId {
 /// have since joined or rejoined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BroadcastMessage {
-    run_id: RunId,
+    series_id: SeriesId,
     sequence: u64,
     at: Wall,
     /// Length of the payload.
@@ -76,7 +76,7 @@ impl BroadcastMessage {
     /// topic of at most [`TOPIC_MAX`] bytes. `sign` is called with the body.
     pub fn new(
         network: &NetworkParams,
-        run_id: RunId,
+        series_id: SeriesId,
         sequence: u64,
         at: Wall,
         (topic, bytes): (&str, &[u8]),
@@ -85,8 +85,8 @@ impl BroadcastMessage {
         let mut out = Vec::with_capacity(BYTES_AT + bytes.len() + Signed::SIGNATURE);
         out.extend([BODY_VERSION, BODY_BROADCAST]);
         out.extend(network.id.prefix());
-        out.extend(run_id.author.0);
-        out.extend(run_id.run.to_be_bytes());
+        out.extend(series_id.author.0);
+        out.extend(series_id.generation.to_be_bytes());
         out.extend(sequence.to_be_bytes());
         out.extend(at.0.to_be_bytes());
         out.extend((bytes.len() as u32).to_be_bytes());
@@ -97,8 +97,8 @@ impl BroadcastMessage {
         out.extend(signature.0);
         let signed = Signed::from_bytes(&out).expect("buffer includes a signature");
 
-        let run_id = RunId { topic: RunId::topic_hash(topic), ..run_id };
-        Self { run_id, sequence, at, len: bytes.len(), signed }
+        let series_id = SeriesId { topic: SeriesId::topic_hash(topic), ..series_id };
+        Self { series_id, sequence, at, len: bytes.len(), signed }
     }
 
     /// Parses `body ‖ signature`. Does not check the signature.
@@ -131,7 +131,7 @@ impl BroadcastMessage {
         reader.take(2 + 8)?;
 
         let author = MemberId(reader.array()?);
-        let run = reader.u64()?;
+        let generation = reader.u64()?;
         let sequence = reader.u64().filter(|sequence| *sequence < u64::MAX)?;
         let at = Wall(reader.u64()?);
 
@@ -142,13 +142,13 @@ impl BroadcastMessage {
             return None;
         }
 
-        let run_id = RunId { author, run, topic: RunId::topic_hash(topic) };
-        Some(Self { run_id, sequence, at, len, signed })
+        let series_id = SeriesId { author, generation, topic: SeriesId::topic_hash(topic) };
+        Some(Self { series_id, sequence, at, len, signed })
     }
 
     /// Returns the author and its run.
-    pub fn run_id(&self) -> RunId {
-        self.run_id
+    pub fn series_id(&self) -> SeriesId {
+        self.series_id
     }
 
     /// Returns the sequence number within the run and topic.
@@ -197,12 +197,16 @@ mod tests {
     #[test]
     fn broadcast_encoding_is_canonical_and_domain_separated() {
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
-        let run_id = RunId { author: MemberId([1; 32]), run: 9, topic: [0; 8] };
+        let series_id = SeriesId { author: MemberId([1; 32]), generation: 9, topic: [0; 8] };
         for bytes in [vec![], vec![5], vec![5; BROADCAST_MAX]] {
-            let message =
-                BroadcastMessage::new(&network(1), run_id, 3, Wall(5), ("chat", &bytes), |body| {
-                    signer.sign(body)
-                });
+            let message = BroadcastMessage::new(
+                &network(1),
+                series_id,
+                3,
+                Wall(5),
+                ("chat", &bytes),
+                |body| signer.sign(body),
+            );
             assert!(message.signed().verify(&P256Verifier, &signer.public_key()));
             assert_eq!((message.at(), message.bytes()), (Wall(5), &bytes[..]));
             let encoded = message.signed().bytes();
@@ -228,7 +232,7 @@ mod tests {
             );
         }
         let last =
-            BroadcastMessage::new(&network(1), run_id, u64::MAX, Wall(5), ("", b""), |body| {
+            BroadcastMessage::new(&network(1), series_id, u64::MAX, Wall(5), ("", b""), |body| {
                 signer.sign(body)
             });
         assert_eq!(

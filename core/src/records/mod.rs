@@ -14,7 +14,7 @@ pub(crate) mod values;
 pub use self::{
     accusation::{Accusation, AccusationError, AccusationFields},
     application::application_body,
-    broadcast::{BroadcastMessage, BroadcastMessageError, RunId},
+    broadcast::{BroadcastMessage, BroadcastMessageError, SeriesId},
     cause::Cause,
     mask::Mask,
     note::{Note, NoteError, NoteFields},

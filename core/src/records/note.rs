@@ -21,7 +21,7 @@ const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DRAINING | FLAG_REBUTTAL | FLAG_WILL
 /// Field number of the cause in a will.
 const FIELD_CAUSE: u8 = 1;
 /// Field number of the run. Omitted from the first note of a run.
-const FIELD_RUN: u8 = 2;
+const FIELD_GENERATION: u8 = 2;
 /// Field number of the current value set's sequence number. Omitted if there is no set.
 const FIELD_VALUES: u8 = 3;
 
@@ -47,7 +47,7 @@ pub struct NoteFields {
     /// Application data, at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
     /// Epoch of the first note of the owner's current run, or `None` if this is that note.
-    pub run: Option<u64>,
+    pub generation: Option<u64>,
     /// Sequence number of the set that holds the owner's current values, which may not be signed
     /// yet (R33). `None` if the owner has no set.
     pub values: Option<u64>,
@@ -72,7 +72,7 @@ impl NoteFields {
         out.extend((self.tags.len() as u16).to_be_bytes());
         out.extend_from_slice(&self.tags);
 
-        for (field, value) in [(FIELD_RUN, self.run), (FIELD_VALUES, self.values)] {
+        for (field, value) in [(FIELD_GENERATION, self.generation), (FIELD_VALUES, self.values)] {
             if let Some(value) = value {
                 write_number(field, value, &mut out);
             }
@@ -277,8 +277,8 @@ impl Note {
             body[FLAGS_AT] = FLAG_LEAVING | FLAG_WILL;
 
             // Without this field, the will would look like the first note of another run.
-            if self.number(FIELD_RUN).is_none() {
-                write_number(FIELD_RUN, self.epoch(), &mut body);
+            if self.number(FIELD_GENERATION).is_none() {
+                write_number(FIELD_GENERATION, self.epoch(), &mut body);
             }
 
             body.extend([FIELD_CAUSE, Cause::LEN as u8]);
@@ -311,8 +311,8 @@ impl Note {
     }
 
     /// Returns the epoch of the first note of the owner's run. It changes when the owner restarts.
-    pub fn run(&self) -> u64 {
-        self.number(FIELD_RUN).unwrap_or_else(|| self.epoch())
+    pub fn generation(&self) -> u64 {
+        self.number(FIELD_GENERATION).unwrap_or_else(|| self.epoch())
     }
 
     /// Returns the lowest sequence number of a value set that is at least as new as this note.
@@ -373,7 +373,7 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
         mask,
         addrs,
         tags: tags.to_vec(),
-        run: read_number(FIELD_RUN, fields),
+        generation: read_number(FIELD_GENERATION, fields),
         values: read_number(FIELD_VALUES, fields),
     })
 }
@@ -436,7 +436,7 @@ mod tests {
             mask: Mask::all(RINGS),
             addrs: addrs.clone(),
             tags: Vec::new(),
-            run: None,
+            generation: None,
             values: None,
         };
 
@@ -457,7 +457,7 @@ mod tests {
             mask: Mask::all(RINGS),
             addrs: Vec::new(),
             tags: tags.to_vec(),
-            run: None,
+            generation: None,
             values: None,
         };
         let later = fields(b"web").sign_as(true, &network, &mut signer);

@@ -44,8 +44,8 @@ impl Ids for Vec<MemberId> {
 ///
 /// An entry occupies 6 bytes: the first 2 bytes of the position, and an index into the caller's
 /// member table. If those 2 bytes are equal, the full position is computed again: in one of seven
-/// lookups among 10⁴ members, and about once per lookup among 10⁵. A ring is a list of short sorted runs shared through `Arc`. An
-/// update therefore rewrites one run per ring, and a clone, which the simulator makes for each
+/// lookups among 10⁴ members, and about once per lookup among 10⁵. A ring is a list of short sorted chunks shared through `Arc`. An
+/// update therefore rewrites one chunk per ring, and a clone, which the simulator makes for each
 /// member, copies only k pointers.
 #[derive(Clone)]
 pub struct Rings {
@@ -88,7 +88,7 @@ impl Rings {
     }
 
     /// Adds the members at `indices` to every ring, skipping any that are already present. Rewrites
-    /// each run at most once, regardless of the batch size.
+    /// each chunk at most once, regardless of the batch size.
     pub fn insert_batch<I: Ids + ?Sized>(&mut self, ids: &I, indices: &[u32]) {
         let mut added = 0;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {

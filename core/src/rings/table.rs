@@ -1,47 +1,47 @@
-//! A single ring, stored as a sorted list of runs shared through `Arc`.
+//! A single ring, stored as a sorted list of chunks shared through `Arc`.
 
 use super::{Entry, Ids, Order, SortKey};
 use crate::MemberId;
 use alloc::{sync::Arc, vec::Vec};
 use core::ops::Range;
 
-/// Maximum number of entries in a run. An update copies at most 1.5 kB, and the overhead of runs
-/// stays below 3 %. Tests use a lower limit so that small rings have many runs.
-pub(super) const RUN_MAX: usize = if cfg!(test) { 8 } else { 256 };
-/// Target length of a run after a split, which leaves space to grow.
-const RUN_TARGET: usize = RUN_MAX / 4 * 3;
-/// Minimum number of entries in a run. Shorter runs are merged with a neighbour.
-pub(super) const RUN_MIN: usize = RUN_MAX / 4;
+/// Maximum number of entries in a chunk. An update copies at most 1.5 kB, and the overhead of chunks
+/// stays below 3 %. Tests use a lower limit so that small rings have many chunks.
+pub(super) const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
+/// Target length of a chunk after a split, which leaves space to grow.
+const CHUNK_TARGET: usize = CHUNK_MAX / 4 * 3;
+/// Minimum number of entries in a chunk. Shorter chunks are merged with a neighbour.
+pub(super) const CHUNK_MIN: usize = CHUNK_MAX / 4;
 
-/// A non-empty sequence of entries in ring order. Runs are immutable, so clones can share them.
+/// A non-empty sequence of entries in ring order. Chunks are immutable, so clones can share them.
 #[derive(Clone)]
-pub(super) struct Run {
-    /// Prefix of the first entry, cached so that searching for a run touches only one array.
+pub(super) struct Chunk {
+    /// Prefix of the first entry, cached so that searching for a chunk touches only one array.
     first: u16,
     pub(super) entries: Arc<[Entry]>,
 }
 
-impl Run {
+impl Chunk {
     fn new(entries: &[Entry]) -> Self {
         Self { first: entries[0].prefix, entries: entries.into() }
     }
 }
 
-/// A cursor just before entry `at` of run `run`. The end cursor points to the start of the run
+/// A cursor just before entry `at` of chunk `chunk`. The end cursor points to the start of the chunk
 /// after the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
-    run: usize,
+    chunk: usize,
     at: usize,
 }
 
 impl Cursor {
-    pub(super) const START: Self = Self { run: 0, at: 0 };
+    pub(super) const START: Self = Self { chunk: 0, at: 0 };
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Table {
-    pub(super) runs: Arc<Vec<Run>>,
+    pub(super) chunks: Arc<Vec<Chunk>>,
 }
 
 impl Table {
@@ -50,18 +50,18 @@ impl Table {
         let key = order.sort_key(order.ids.id(index));
         let entry = order.entry(index, &key.position);
 
-        let Some((run, found)) = self.find(order, &key) else {
+        let Some((chunk, found)) = self.find(order, &key) else {
             self.replace(0..0, &[entry]);
             return true;
         };
         let Err(at) = found else { return false };
 
-        let entries = &self.runs[run].entries;
+        let entries = &self.chunks[chunk].entries;
         let mut grown = Vec::with_capacity(entries.len() + 1);
         grown.extend_from_slice(&entries[..at]);
         grown.push(entry);
         grown.extend_from_slice(&entries[at..]);
-        self.replace(run..run + 1, &grown);
+        self.replace(chunk..chunk + 1, &grown);
         true
     }
 
@@ -74,63 +74,63 @@ impl Table {
         let batch = sorted_entries(order, indices);
         let mut rest = batch.as_slice();
 
-        let mut old = core::mem::take(Arc::make_mut(&mut self.runs)).into_iter();
-        let mut runs = Vec::with_capacity(old.len());
+        let mut old = core::mem::take(Arc::make_mut(&mut self.chunks)).into_iter();
+        let mut chunks = Vec::with_capacity(old.len());
         let mut added = 0;
         let mut merged = Vec::new();
 
         while let Some(first) = rest.first() {
-            // Find the run in which `first` belongs, and keep the earlier runs unchanged. An entry
-            // that sorts before all existing entries belongs in the first run.
-            let begins_after = old.as_slice().partition_point(|run| {
-                run.first < first.prefix
-                    || (run.first == first.prefix && order.cmp(&run.entries[0], first).is_le())
+            // Find the chunk in which `first` belongs, and keep the earlier chunks unchanged. An entry
+            // that sorts before all existing entries belongs in the first chunk.
+            let begins_after = old.as_slice().partition_point(|chunk| {
+                chunk.first < first.prefix
+                    || (chunk.first == first.prefix && order.cmp(&chunk.entries[0], first).is_le())
             });
-            runs.extend(old.by_ref().take(begins_after.saturating_sub(1)));
-            let Some(run) = old.next() else { break };
+            chunks.extend(old.by_ref().take(begins_after.saturating_sub(1)));
+            let Some(chunk) = old.next() else { break };
 
-            // This run receives all entries that sort before the next run.
+            // This chunk receives all entries that sort before the next chunk.
             let count = match old.as_slice().first() {
                 Some(next) => {
                     rest.partition_point(|entry| order.cmp(entry, &next.entries[0]).is_lt())
                 }
                 None => rest.len(),
             };
-            let (for_run, later) = rest.split_at(count);
+            let (for_chunk, later) = rest.split_at(count);
             rest = later;
 
             merged.clear();
-            merge(order, &run.entries, for_run, &mut merged);
-            added += merged.len() - run.entries.len();
-            runs.extend(split_into_runs(&merged));
+            merge(order, &chunk.entries, for_chunk, &mut merged);
+            added += merged.len() - chunk.entries.len();
+            chunks.extend(split_into_chunks(&merged));
         }
-        runs.extend(old);
+        chunks.extend(old);
 
         // Entries are left over only if the ring was empty.
         added += rest.len();
-        runs.extend(split_into_runs(rest));
+        chunks.extend(split_into_chunks(rest));
 
-        self.runs = Arc::new(runs);
+        self.chunks = Arc::new(chunks);
         added
     }
 
     /// Removes a member. Returns `false` if it is not present.
     pub(super) fn remove<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, id: &MemberId) -> bool {
-        let Some((run, Ok(at))) = self.find(order, &order.sort_key(id)) else { return false };
-        let entries = &self.runs[run].entries;
+        let Some((chunk, Ok(at))) = self.find(order, &order.sort_key(id)) else { return false };
+        let entries = &self.chunks[chunk].entries;
         let mut remaining = [&entries[..at], &entries[at + 1..]].concat();
 
-        // A short run is merged with the next run, or with the previous one if it is the last.
-        let mut range = run..run + 1;
-        if remaining.len() < RUN_MIN && self.runs.len() > 1 {
-            match self.runs.get(run + 1) {
+        // A short chunk is merged with the next chunk, or with the previous one if it is the last.
+        let mut range = chunk..chunk + 1;
+        if remaining.len() < CHUNK_MIN && self.chunks.len() > 1 {
+            match self.chunks.get(chunk + 1) {
                 Some(next) => {
                     remaining.extend_from_slice(&next.entries);
                     range.end += 1;
                 }
                 None => {
                     range.start -= 1;
-                    remaining.splice(0..0, self.runs[range.start].entries.iter().copied());
+                    remaining.splice(0..0, self.chunks[range.start].entries.iter().copied());
                 }
             }
         }
@@ -147,22 +147,22 @@ impl Table {
     ) -> (Cursor, Cursor) {
         match self.find(order, key) {
             None => (Cursor::START, Cursor::START),
-            Some((run, Ok(at))) => (self.cursor(run, at), self.cursor(run, at + 1)),
-            Some((run, Err(at))) => (self.cursor(run, at), self.cursor(run, at)),
+            Some((chunk, Ok(at))) => (self.cursor(chunk, at), self.cursor(chunk, at + 1)),
+            Some((chunk, Err(at))) => (self.cursor(chunk, at), self.cursor(chunk, at)),
         }
     }
 
     /// Returns the cursor after the last entry.
     pub(super) fn end(&self) -> Cursor {
-        Cursor { run: self.runs.len(), at: 0 }
+        Cursor { chunk: self.chunks.len(), at: 0 }
     }
 
     /// Iterates over the members between two cursors. `from` must not be after `to`.
     pub(super) fn span(&self, from: Cursor, to: Cursor) -> Span<'_> {
-        Span { runs: &self.runs, from, to }
+        Span { chunks: &self.chunks, from, to }
     }
 
-    /// Returns the run for `key` and the result of a binary search within that run, or `None` if
+    /// Returns the chunk for `key` and the result of a binary search within that chunk, or `None` if
     /// the ring is empty.
     fn find<I: Ids + ?Sized>(
         &self,
@@ -170,31 +170,31 @@ impl Table {
         key: &SortKey<'_>,
     ) -> Option<(usize, Result<usize, usize>)> {
         let prefix = order.prefix(&key.position);
-        let begins_after = self.runs.partition_point(|run| {
-            let cmp = run.first.cmp(&prefix);
-            cmp.then_with(|| order.cmp_full(run.entries[0].index, key)).is_le()
+        let begins_after = self.chunks.partition_point(|chunk| {
+            let cmp = chunk.first.cmp(&prefix);
+            cmp.then_with(|| order.cmp_full(chunk.entries[0].index, key)).is_le()
         });
 
-        let run = begins_after.saturating_sub(1);
-        let entries = &self.runs.get(run)?.entries;
-        Some((run, entries.binary_search_by(|entry| order.cmp_key(entry, key))))
+        let chunk = begins_after.saturating_sub(1);
+        let entries = &self.chunks.get(chunk)?.entries;
+        Some((chunk, entries.binary_search_by(|entry| order.cmp_key(entry, key))))
     }
 
-    fn cursor(&self, run: usize, at: usize) -> Cursor {
-        if at < self.runs[run].entries.len() {
-            Cursor { run, at }
+    fn cursor(&self, chunk: usize, at: usize) -> Cursor {
+        if at < self.chunks[chunk].entries.len() {
+            Cursor { chunk, at }
         } else {
-            Cursor { run: run + 1, at: 0 }
+            Cursor { chunk: chunk + 1, at: 0 }
         }
     }
 
-    /// Replaces the runs in `range` with as many runs as `entries` needs.
+    /// Replaces the chunks in `range` with as many chunks as `entries` needs.
     fn replace(&mut self, range: Range<usize>, entries: &[Entry]) {
-        let runs = Arc::make_mut(&mut self.runs);
-        if range.len() == 1 && (1..=RUN_MAX).contains(&entries.len()) {
-            runs[range.start] = Run::new(entries);
+        let chunks = Arc::make_mut(&mut self.chunks);
+        if range.len() == 1 && (1..=CHUNK_MAX).contains(&entries.len()) {
+            chunks[range.start] = Chunk::new(entries);
         } else {
-            runs.splice(range, split_into_runs(entries));
+            chunks.splice(range, split_into_chunks(entries));
         }
     }
 }
@@ -208,13 +208,13 @@ fn sorted_entries<I: Ids + ?Sized>(order: &Order<'_, I>, indices: &[u32]) -> Vec
     entries
 }
 
-/// Splits entries evenly into runs of at most [`RUN_MAX`].
-fn split_into_runs(entries: &[Entry]) -> impl Iterator<Item = Run> {
+/// Splits entries evenly into chunks of at most [`CHUNK_MAX`].
+fn split_into_chunks(entries: &[Entry]) -> impl Iterator<Item = Chunk> {
     let pieces = match entries.len() {
-        ..=RUN_MAX => 1,
-        len => len.div_ceil(RUN_TARGET),
+        ..=CHUNK_MAX => 1,
+        len => len.div_ceil(CHUNK_TARGET),
     };
-    entries.chunks(entries.len().div_ceil(pieces).max(1)).map(Run::new)
+    entries.chunks(entries.len().div_ceil(pieces).max(1)).map(Chunk::new)
 }
 
 /// Merges two sorted lists into `out`, keeping the old entry on a tie. `new` is expected to be
@@ -241,7 +241,7 @@ fn merge<I: Ids + ?Sized>(
 /// A double-ended iterator over the members between two cursors.
 #[derive(Clone)]
 pub(super) struct Span<'a> {
-    runs: &'a [Run],
+    chunks: &'a [Chunk],
     from: Cursor,
     to: Cursor,
 }
@@ -254,12 +254,12 @@ impl Iterator for Span<'_> {
             return None;
         }
 
-        let Cursor { run, at } = self.from;
-        let entries = &self.runs[run].entries;
+        let Cursor { chunk, at } = self.from;
+        let entries = &self.chunks[chunk].entries;
         self.from = if at + 1 < entries.len() {
-            Cursor { run, at: at + 1 }
+            Cursor { chunk, at: at + 1 }
         } else {
-            Cursor { run: run + 1, at: 0 }
+            Cursor { chunk: chunk + 1, at: 0 }
         };
         Some(entries[at].index)
     }
@@ -272,10 +272,10 @@ impl DoubleEndedIterator for Span<'_> {
         }
 
         if self.to.at == 0 {
-            self.to.run -= 1;
-            self.to.at = self.runs[self.to.run].entries.len();
+            self.to.chunk -= 1;
+            self.to.at = self.chunks[self.to.chunk].entries.len();
         }
         self.to.at -= 1;
-        Some(self.runs[self.to.run].entries[self.to.at].index)
+        Some(self.chunks[self.to.chunk].entries[self.to.at].index)
     }
 }

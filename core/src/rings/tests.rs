@@ -1,5 +1,5 @@
 use super::{
-    table::{RUN_MAX, RUN_MIN},
+    table::{CHUNK_MAX, CHUNK_MIN},
     *,
 };
 use alloc::vec;
@@ -64,13 +64,14 @@ impl<'a> Oracle<'a> {
 }
 
 fn check(rings: &Rings, ids: &[MemberId], present: &[u32], crashed: &dyn Fn(u32) -> bool) {
-    let runs = |ring: u8| rings.tables[usize::from(ring)].runs.iter().map(|run| run.entries.len());
+    let chunks =
+        |ring: u8| rings.tables[usize::from(ring)].chunks.iter().map(|chunk| chunk.entries.len());
     for ring in 0..rings.k() {
         let oracle = Oracle::new(ids, ring, present);
         assert_eq!(oracle.order.len(), rings.len());
-        assert_eq!(runs(ring).sum::<usize>(), rings.len());
-        assert!(runs(ring).all(|len| (1..=RUN_MAX).contains(&len)));
-        assert!(runs(ring).len() < 2 || runs(ring).all(|len| len >= RUN_MIN));
+        assert_eq!(chunks(ring).sum::<usize>(), rings.len());
+        assert!(chunks(ring).all(|len| (1..=CHUNK_MAX).contains(&len)));
+        assert!(chunks(ring).len() < 2 || chunks(ring).all(|len| len >= CHUNK_MIN));
         for of in ids {
             let before: Vec<u32> = rings.predecessors(ids, ring, of).collect();
             assert_eq!(before, oracle.predecessors(of));
@@ -86,7 +87,7 @@ fn operations() -> impl Strategy<Value = Vec<(u8, Vec<u32>)>> {
 }
 
 /// Applies single and batch operations. Returns the members that are expected to be present.
-fn run(rings: &mut Rings, ids: &[MemberId], operations: &[(u8, Vec<u32>)]) -> Vec<u32> {
+fn chunk(rings: &mut Rings, ids: &[MemberId], operations: &[(u8, Vec<u32>)]) -> Vec<u32> {
     let mut present = alloc::collections::BTreeSet::new();
     for (kind, indices) in operations {
         match kind {
@@ -118,7 +119,7 @@ proptest! {
         operations in operations(), crashes in any::<u64>(),
     ) {
         let (ids, mut rings) = (ids(48), rings(2 * half + 1, bits));
-        let present = run(&mut rings, &ids, &operations);
+        let present = chunk(&mut rings, &ids, &operations);
         check(&rings, &ids, &present, &|i| crashes >> i & 1 == 1);
     }
 
@@ -128,7 +129,7 @@ proptest! {
         pairs in collection::vec((0usize..48, 0usize..48), 1..40),
     ) {
         let (ids, mut rings) = (ids(48), rings(3, bits));
-        let present = run(&mut rings, &ids, &operations);
+        let present = chunk(&mut rings, &ids, &operations);
         for ((accuser, accused), ring) in pairs.iter().zip((0..3).cycle()) {
             let (accuser, accused) = (&ids[*accuser], &ids[*accused]);
             let found: Vec<u32> = rings.between(&ids, ring, accuser, accused).collect();
@@ -148,7 +149,7 @@ proptest! {
     #[test]
     fn rings_clone_is_independent(operations in operations(), more in operations()) {
         let (ids, mut rings) = (ids(48), rings(3, 3));
-        let present = run(&mut rings, &ids, &operations);
+        let present = chunk(&mut rings, &ids, &operations);
         let mut clone = rings.clone();
         for i in more.iter().flat_map(|(_, indices)| indices) {
             clone.remove(&ids, *i);

@@ -30,14 +30,14 @@ use crate::{
     codes::HASH_VALUES_DIGEST,
     crypto::{Hash, ShortHash, Signer, hash},
     limits::{
-        BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_REMOVED_MAX,
-        VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
+        BULK, SYNC_MAX, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX,
+        VALUES_REMOVED_MAX, VALUES_SYNC_BURST, VALUES_SYNC_RATE,
     },
     links::Outbox,
     membership::Membership,
     merkle::{
         Prefix,
-        walk::{WalkRequest, WalkResponse},
+        walk::{SyncRequest, SyncResponse},
     },
     params::NetworkParams,
     records::{
@@ -71,7 +71,7 @@ pub(crate) struct Values {
     /// Peers whose last pong had a different digest, in the order in which they are compared.
     differing: VecDeque<(MemberId, Datagram)>,
     /// Time at which the next comparison starts even if others are still running.
-    next_walk: Mono,
+    next_sync: Mono,
     /// Bytes spent on comparisons with each peer.
     walked: BTreeMap<MemberId, TokenBucket>,
     /// Bytes sent to each peer.
@@ -144,14 +144,14 @@ impl ValuesContext<'_> {
     /// Returns the rate limit for serving a peer (R30): its comparisons, and twice all stored data.
     /// [`Values::put`] adds each change.
     fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
-        let walks = self.walk_limit();
+        let walks = self.sync_limit();
         RateLimit { burst: walks.burst + stored_bytes as u64 * 2, ..walks }
     }
 
     /// Returns the rate limit for comparisons (R30).
-    fn walk_limit(&self) -> RateLimit {
-        let burst = VALUES_BURST + VALUES_WALK_BURST * self.members.len() as u64;
-        RateLimit::per_second(burst, VALUES_WALK_RATE)
+    fn sync_limit(&self) -> RateLimit {
+        let burst = VALUES_BURST + VALUES_SYNC_BURST * self.members.len() as u64;
+        RateLimit::per_second(burst, VALUES_SYNC_RATE)
     }
 }
 
@@ -179,13 +179,13 @@ impl Values {
 
     /// Returns the number of the set that holds the current values, for the next note (R33). If
     /// that set is not signed yet, it will be, even if the pending changes cancel out.
-    pub(crate) fn promise(&mut self, me: MemberId, run: u64, now: Mono) -> Option<u64> {
+    pub(crate) fn promise(&mut self, me: MemberId, generation: u64, now: Mono) -> Option<u64> {
         if self.local.expire(now) {
             self.changed.insert(me);
         }
 
         let last = self.store.get(&me)?.head().version().number;
-        if !self.local.is_stale() && last >= run {
+        if !self.local.is_stale() && last >= generation {
             return Some(last);
         }
         Some(self.local.promise(last))
@@ -295,7 +295,7 @@ impl Values {
     fn put(&mut self, set: ValueSet, cost: usize, limit: RateLimit, ctx: &ValuesContext<'_>) {
         self.store.put(set.head().owner(), set, cost, limit, ctx.now);
         for served in self.served.values_mut() {
-            served.refund(cost as u64, ctx.walk_limit());
+            served.refund(cost as u64, ctx.sync_limit());
         }
     }
 
@@ -416,13 +416,13 @@ impl Values {
     /// Requests the sets that peers have offered, and starts the comparisons that are due.
     pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
         self.send_requests(ctx);
-        self.poll_walks(ctx);
+        self.poll_syncs(ctx);
     }
 
     /// Sends the requests that are due, in one frame per peer.
     fn send_requests(&mut self, ctx: &mut ValuesContext<'_>) {
         let base = |id: &MemberId| self.store.may_fetch(id, ctx).then(|| self.store.version(id));
-        let due = self.requests.due(base, ctx.members.slow_delta(), ctx.now);
+        let due = self.requests.due(base, ctx.members.slow_gossip_time(), ctx.now);
 
         let mut wants: BTreeMap<MemberId, Vec<AdvertisedSet>> = BTreeMap::new();
         for Due { peer, owner, base } in due {
@@ -437,24 +437,24 @@ impl Values {
     }
 
     /// Ends the comparisons that have timed out, and starts those that are due.
-    fn poll_walks(&mut self, ctx: &mut ValuesContext<'_>) {
+    fn poll_syncs(&mut self, ctx: &mut ValuesContext<'_>) {
         let now = ctx.now;
         self.walks.retain(|_, walk| walk.deadline > now);
 
         // Concurrent comparisons would find the same sets, so they are staggered.
-        while (self.next_walk <= now || (self.walks.is_empty() && self.requests.is_idle()))
+        while (self.next_sync <= now || (self.walks.is_empty() && self.requests.is_idle()))
             && let Some((peer, pong)) = self.differing.pop_front()
         {
             if pong.values == self.digest(pong.token) {
                 continue;
             }
 
-            let delta = ctx.members.delta();
-            self.next_walk = now + delta / 4;
+            let gossip_time = ctx.members.gossip_time();
+            self.next_sync = now + gossip_time / 4;
             let walk = Walk {
-                deadline: now + ctx.members.params().stretch(delta * 4),
+                deadline: now + ctx.members.params().stretch(gossip_time * 4),
                 frontier: alloc::vec![(Prefix::ROOT, self.store.root().into())],
-                budget: WALK_MAX + ctx.members.len(),
+                budget: SYNC_MAX + ctx.members.len(),
             };
             self.request_nodes(peer, walk, ctx);
         }
@@ -546,7 +546,7 @@ impl Values {
         let id = set.head().owner();
         let number = set.head().version().number;
         if id == ctx.me {
-            planted!(OldRunKept => return false);
+            planted!(OldGenerationKept => return false);
             // An earlier run or another process with this member's key signed the set, so it must
             // be superseded (R32).
             self.local.on_foreign(number);
@@ -598,50 +598,50 @@ impl Values {
     pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram, ctx: &ValuesContext<'_>) {
         let differs =
             pong.values != ValuesDigest::default() && pong.values != self.digest(pong.token);
-        let may_walk =
-            self.walked.get(&from).is_none_or(|walked| walked.has(1, ctx.walk_limit(), ctx.now));
+        let may_sync =
+            self.walked.get(&from).is_none_or(|walked| walked.has(1, ctx.sync_limit(), ctx.now));
 
         if let Some((_, queued)) = self.differing.iter_mut().find(|(peer, _)| *peer == from) {
             *queued = *pong;
-        } else if differs && may_walk && !self.walks.contains_key(&from) {
+        } else if differs && may_sync && !self.walks.contains_key(&from) {
             self.differing.push_back((from, *pong));
         }
     }
 
     /// Requests nodes from the end of the frontier. A depth-first walk keeps the frontier short.
     fn request_nodes(&mut self, peer: MemberId, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
-        let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(WALK_MAX));
+        let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(SYNC_MAX));
         walk.budget = walk.budget.saturating_sub(nodes.len());
 
-        let frame = Frame::ValuesWalkRequest(WalkRequest { nodes }).encode();
-        self.walked.entry(peer).or_default().take(frame.len() as u64, ctx.walk_limit(), ctx.now);
+        let frame = Frame::ValuesSyncRequest(SyncRequest { nodes }).encode();
+        self.walked.entry(peer).or_default().take(frame.len() as u64, ctx.sync_limit(), ctx.now);
         ctx.out.send(peer, Lane::Sync, frame);
         self.walks.insert(peer, walk);
     }
 
-    pub(crate) fn on_walk_request(
+    pub(crate) fn on_sync_request(
         &mut self,
         from: MemberId,
-        request: &WalkRequest,
+        request: &SyncRequest,
         ctx: &mut ValuesContext<'_>,
     ) {
         if ctx.neighbours.contains(&from) && self.may_serve(from, ctx) {
-            let frame = Frame::ValuesWalkResponse(self.store.respond(request)).encode();
+            let frame = Frame::ValuesSyncResponse(self.store.respond(request)).encode();
             self.send(from, frame, ctx);
         }
     }
 
     /// Handles a walk response by requesting all sets that differ. If the local set is newer, the
     /// peer requests it in turn.
-    pub(crate) fn on_walk_response(
+    pub(crate) fn on_sync_response(
         &mut self,
         from: MemberId,
-        response: &WalkResponse,
+        response: &SyncResponse,
         bytes: usize,
         ctx: &mut ValuesContext<'_>,
     ) {
         let Some(mut walk) = self.walks.remove(&from) else { return };
-        self.walked.entry(from).or_default().take(bytes as u64, ctx.walk_limit(), ctx.now);
+        self.walked.entry(from).or_default().take(bytes as u64, ctx.sync_limit(), ctx.now);
 
         let differences = self.store.compare(response);
         for id in &differences.members {
@@ -708,7 +708,7 @@ impl Values {
     /// not extend.
     pub(crate) fn on_returned(&mut self, note: &Note, until: Mono) {
         let id = note.id();
-        let number = note.values().max(note.run());
+        let number = note.values().max(note.generation());
         let stored = self.store.get(&id).map(|set| set.head().version().number);
 
         let must_hide = match stored {
@@ -751,16 +751,17 @@ impl Values {
     }
 
     /// Iterates over a member's keys and values, sorted by key. A set from before the member's
-    /// current `run`, or from before its return, counts as empty (R33).
+    /// current `generation`, or from before its return, counts as empty (R33).
     pub(crate) fn of(
         &self,
         id: &MemberId,
-        run: u64,
+        generation: u64,
         me: &MemberId,
     ) -> impl Iterator<Item = (&str, &[u8])> {
         let own = (id == me).then(|| self.local.iter());
-        let is_current =
-            |set: &&ValueSet| set.head().version().number >= run && !self.required.contains_key(id);
+        let is_current = |set: &&ValueSet| {
+            set.head().version().number >= generation && !self.required.contains_key(id)
+        };
         let others =
             self.store.get(id).filter(|set| id != me && is_current(set)).map(ValueSet::iter);
         own.into_iter().flatten().chain(others.into_iter().flatten())
@@ -793,8 +794,8 @@ impl Values {
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
         let local = self.local.next(publish_limit(ctx.members), ctx.now);
-        let requests = self.requests.next(ctx.members.slow_delta());
-        let walk = (!self.differing.is_empty()).then_some(self.next_walk);
+        let requests = self.requests.next(ctx.members.slow_gossip_time());
+        let walk = (!self.differing.is_empty()).then_some(self.next_sync);
         let timeout = ctx.members.params().slow_detection();
         let complete = self.completeness.deadline(timeout).filter(|at| *at > ctx.now);
 

@@ -45,8 +45,8 @@ pub(super) struct Request {
 
 impl Request {
     /// Returns the time at which the request times out.
-    fn deadline(&self, delta: Duration) -> Mono {
-        self.since + delta * 2
+    fn deadline(&self, gossip_time: Duration) -> Mono {
+        self.since + gossip_time * 2
     }
 }
 
@@ -92,16 +92,16 @@ impl Requests {
     pub(super) fn due(
         &mut self,
         base: impl Fn(&MemberId) -> Option<SetVersion>,
-        delta: Duration,
+        gossip_time: Duration,
         now: Mono,
     ) -> Vec<Due> {
         for peer in self.peers.values_mut() {
-            peer.in_flight.retain(|_, request| request.deadline(delta) > now);
+            peer.in_flight.retain(|_, request| request.deadline(gossip_time) > now);
         }
 
         let mut due = Vec::new();
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
-            while let Some(owner) = self.next_offer(&id, delta, now)
+            while let Some(owner) = self.next_offer(&id, gossip_time, now)
                 && let Some(peer) = self.peers.get_mut(&id)
             {
                 let version = peer.offers.remove(&owner).and_then(|offer| offer.version);
@@ -123,8 +123,8 @@ impl Requests {
 
     /// Returns the owner of the next set to request from `peer`. Sets that no other peer is sending
     /// come first, so that peers share a download.
-    fn next_offer(&self, peer: &MemberId, delta: Duration, now: Mono) -> Option<MemberId> {
-        let due = || self.offer_times(peer, delta).filter(|(_, at)| *at <= now);
+    fn next_offer(&self, peer: &MemberId, gossip_time: Duration, now: Mono) -> Option<MemberId> {
+        let due = || self.offer_times(peer, gossip_time).filter(|(_, at)| *at <= now);
         let unrequested = due().find(|(owner, _)| !self.is_requested(owner));
         unrequested.or_else(|| due().next()).map(|(owner, _)| owner)
     }
@@ -133,7 +133,7 @@ impl Requests {
     fn offer_times(
         &self,
         peer: &MemberId,
-        delta: Duration,
+        gossip_time: Duration,
     ) -> impl Iterator<Item = (MemberId, Mono)> {
         let peer = self.peers.get(peer).filter(|peer| peer.has_capacity());
         let offers = peer.into_iter().flat_map(|peer| {
@@ -141,7 +141,7 @@ impl Requests {
         });
 
         offers.map(move |(owner, offer)| {
-            let delay = if self.is_requested(owner) { delta / 4 } else { Duration::ZERO };
+            let delay = if self.is_requested(owner) { gossip_time / 4 } else { Duration::ZERO };
             (*owner, offer.since + delay)
         })
     }
@@ -175,10 +175,10 @@ impl Requests {
     }
 
     /// Returns the next timer deadline.
-    pub(super) fn next(&self, delta: Duration) -> Option<Mono> {
+    pub(super) fn next(&self, gossip_time: Duration) -> Option<Mono> {
         let requests = self.peers.values().flat_map(|peer| peer.in_flight.values());
-        let offers = self.peers.keys().flat_map(|peer| self.offer_times(peer, delta));
-        requests.map(|request| request.deadline(delta)).chain(offers.map(|(_, at)| at)).min()
+        let offers = self.peers.keys().flat_map(|peer| self.offer_times(peer, gossip_time));
+        requests.map(|request| request.deadline(gossip_time)).chain(offers.map(|(_, at)| at)).min()
     }
 }
 
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
     use crate::membership::fixture::id;
 
-    const DELTA: Duration = Duration::from_millis(800);
+    const GOSSIP_TIME: Duration = Duration::from_millis(800);
 
     fn at(ms: u64) -> Mono {
         Mono(0) + Duration::from_millis(ms)
@@ -195,7 +195,7 @@ mod tests {
 
     /// Returns the peers that are asked at `ms`.
     fn asked(requests: &mut Requests, ms: u64) -> Vec<MemberId> {
-        let due = requests.due(|_| Some(SetVersion::default()), DELTA, at(ms));
+        let due = requests.due(|_| Some(SetVersion::default()), GOSSIP_TIME, at(ms));
         due.into_iter().map(|request| request.peer).collect()
     }
 
@@ -208,7 +208,7 @@ mod tests {
 
         for ms in [0, 50, 199] {
             assert_eq!(asked(&mut requests, ms), [attacker]);
-            assert_eq!(requests.next(DELTA), Some(at(200)));
+            assert_eq!(requests.next(GOSSIP_TIME), Some(at(200)));
             requests.set(owner, attacker, None);
             requests.add(owner, attacker, None, at(ms));
         }
@@ -236,7 +236,7 @@ mod tests {
             requests.add(id(owner), id(peer), None, at(0));
         }
 
-        let due = requests.due(|_| Some(SetVersion::default()), DELTA, at(1000));
+        let due = requests.due(|_| Some(SetVersion::default()), GOSSIP_TIME, at(1000));
         let owners: BTreeMap<_, _> = due.iter().map(|due| (due.owner, due.peer)).collect();
         assert_eq!(owners.len(), 2 * VALUES_ASKED_PER_PEER);
     }

@@ -5,7 +5,7 @@ use crate::{
     crypto::Hash,
     merkle::{
         Trie,
-        walk::{self, Differences, WalkRequest, WalkResponse},
+        walk::{self, Differences, SyncRequest, SyncResponse},
     },
     records::values::{SetVersion, ValueSet},
     util::rate_limit::{RateLimit, TokenBucket},
@@ -115,11 +115,11 @@ impl SetStore {
         self.tree.root()
     }
 
-    pub(super) fn respond(&self, request: &WalkRequest) -> WalkResponse {
+    pub(super) fn respond(&self, request: &SyncRequest) -> SyncResponse {
         walk::respond(&self.tree, &self.ids, request)
     }
 
-    pub(super) fn compare(&self, response: &WalkResponse) -> Differences {
+    pub(super) fn compare(&self, response: &SyncResponse) -> Differences {
         walk::compare(&self.tree, &self.ids, response)
     }
 }

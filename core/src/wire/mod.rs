@@ -17,7 +17,7 @@ use crate::{
         ALARM_MAX, ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX, VALUES_ASKED_MAX,
         WANT_MAX,
     },
-    merkle::walk::{WalkRequest, WalkResponse},
+    merkle::walk::{SyncRequest, SyncResponse},
     records::{
         revocation::ListVersion,
         values::{Change, SetVersion},
@@ -140,8 +140,8 @@ pub(crate) enum Frame<'a> {
     Records(Vec<Bundle<'a>>),
     Announce(Vec<Summary>),
     Want(Vec<Want>),
-    WalkRequest(WalkRequest),
-    WalkResponse(WalkResponse),
+    SyncRequest(SyncRequest),
+    SyncResponse(SyncResponse),
     /// Redirects the receiver to other members, whose records are available on request.
     Redirect(Vec<Summary>),
     /// The sender's wall clock in milliseconds. Sent in response to a note with a bad timestamp, or
@@ -164,8 +164,8 @@ pub(crate) enum Frame<'a> {
     Values(Change<'a>),
     /// A change to the sender's own values, and the number of the set to which it applies (R30).
     ValuesPush(u64, Change<'a>),
-    ValuesWalkRequest(WalkRequest),
-    ValuesWalkResponse(WalkResponse),
+    ValuesSyncRequest(SyncRequest),
+    ValuesSyncResponse(SyncResponse),
 }
 
 /// The contents of a snapshot.
@@ -212,8 +212,8 @@ impl<'a> Frame<'a> {
                 well_formed(wants.iter().all(Want::is_well_formed))?;
                 Ok(Self::Want(wants))
             }
-            codes::FRAME_WALK_REQUEST => Ok(Self::WalkRequest(decode_walk_request(body)?)),
-            codes::FRAME_WALK_RESPONSE => Ok(Self::WalkResponse(decode_walk_response(body)?)),
+            codes::FRAME_SYNC_REQUEST => Ok(Self::SyncRequest(decode_sync_request(body)?)),
+            codes::FRAME_SYNC_RESPONSE => Ok(Self::SyncResponse(decode_sync_response(body)?)),
             codes::FRAME_REDIRECT => Ok(Self::Redirect(decode_summaries(body)?)),
             codes::FRAME_CLOCK => Ok(Self::Clock(strict(body)?)),
             codes::FRAME_CLOCK_REQUEST => {
@@ -235,11 +235,11 @@ impl<'a> Frame<'a> {
             codes::FRAME_VALUES_PUSH => {
                 strict(body).map(|(base, change)| Self::ValuesPush(base, change))
             }
-            codes::FRAME_VALUES_WALK_REQUEST => {
-                Ok(Self::ValuesWalkRequest(decode_walk_request(body)?))
+            codes::FRAME_VALUES_SYNC_REQUEST => {
+                Ok(Self::ValuesSyncRequest(decode_sync_request(body)?))
             }
-            codes::FRAME_VALUES_WALK_RESPONSE => {
-                Ok(Self::ValuesWalkResponse(decode_walk_response(body)?))
+            codes::FRAME_VALUES_SYNC_RESPONSE => {
+                Ok(Self::ValuesSyncResponse(decode_sync_response(body)?))
             }
             _ => Err(FrameError::Unknown),
         }
@@ -270,8 +270,8 @@ impl<'a> Frame<'a> {
             Self::Records(bundles) => framed(codes::FRAME_RECORDS, bundles),
             Self::Announce(summaries) => framed(codes::FRAME_ANNOUNCE, summaries),
             Self::Want(wants) => framed(codes::FRAME_WANT, wants),
-            Self::WalkRequest(request) => framed(codes::FRAME_WALK_REQUEST, request),
-            Self::WalkResponse(response) => framed(codes::FRAME_WALK_RESPONSE, response),
+            Self::SyncRequest(request) => framed(codes::FRAME_SYNC_REQUEST, request),
+            Self::SyncResponse(response) => framed(codes::FRAME_SYNC_RESPONSE, response),
             Self::Redirect(summaries) => framed(codes::FRAME_REDIRECT, summaries),
             Self::Clock(wall) => framed(codes::FRAME_CLOCK, wall),
             Self::ClockRequest => framed(codes::FRAME_CLOCK_REQUEST, &()),
@@ -283,9 +283,9 @@ impl<'a> Frame<'a> {
             Self::ValuesWant(sets) => framed(codes::FRAME_VALUES_WANT, sets),
             Self::Values(change) => framed(codes::FRAME_VALUES, change),
             Self::ValuesPush(base, change) => framed(codes::FRAME_VALUES_PUSH, &(base, change)),
-            Self::ValuesWalkRequest(request) => framed(codes::FRAME_VALUES_WALK_REQUEST, request),
-            Self::ValuesWalkResponse(response) => {
-                framed(codes::FRAME_VALUES_WALK_RESPONSE, response)
+            Self::ValuesSyncRequest(request) => framed(codes::FRAME_VALUES_SYNC_REQUEST, request),
+            Self::ValuesSyncResponse(response) => {
+                framed(codes::FRAME_VALUES_SYNC_RESPONSE, response)
             }
         }
     }
@@ -299,14 +299,14 @@ fn strip_marker(bytes: &[u8], marker: u8) -> (bool, &[u8]) {
     }
 }
 
-fn decode_walk_request(body: &[u8]) -> Result<WalkRequest, FrameError> {
-    let request: WalkRequest = strict(body)?;
+fn decode_sync_request(body: &[u8]) -> Result<SyncRequest, FrameError> {
+    let request: SyncRequest = strict(body)?;
     well_formed(is_distinct(&request.nodes, |(prefix, _)| *prefix))?;
     Ok(request)
 }
 
-fn decode_walk_response(body: &[u8]) -> Result<WalkResponse, FrameError> {
-    let response: WalkResponse = strict(body)?;
+fn decode_sync_response(body: &[u8]) -> Result<SyncResponse, FrameError> {
+    let response: SyncResponse = strict(body)?;
     well_formed(response.is_well_formed() && is_distinct(&response.nodes, |(prefix, _)| *prefix))?;
     Ok(response)
 }
@@ -479,8 +479,8 @@ mod tests {
             Frame::Announce(alloc::vec![summary]),
             Frame::Redirect(alloc::vec![summary]),
             Frame::Want(alloc::vec![Want::unknown_member(id, true)]),
-            Frame::WalkRequest(WalkRequest { nodes: alloc::vec![node] }),
-            Frame::WalkResponse(WalkResponse { nodes: alloc::vec![remote_node.clone()] }),
+            Frame::SyncRequest(SyncRequest { nodes: alloc::vec![node] }),
+            Frame::SyncResponse(SyncResponse { nodes: alloc::vec![remote_node.clone()] }),
             Frame::UpToDate(alloc::vec![id]),
             Frame::Alarm(alloc::vec![id]),
         ];
@@ -496,8 +496,8 @@ mod tests {
             Frame::Redirect(alloc::vec![summary; 2]),
             Frame::Want(alloc::vec![Want::unknown_member(id, true); 2]),
             Frame::Want(alloc::vec![want]),
-            Frame::WalkRequest(WalkRequest { nodes: alloc::vec![node; 2] }),
-            Frame::WalkResponse(WalkResponse { nodes: alloc::vec![remote_node; 2] }),
+            Frame::SyncRequest(SyncRequest { nodes: alloc::vec![node; 2] }),
+            Frame::SyncResponse(SyncResponse { nodes: alloc::vec![remote_node; 2] }),
             Frame::UpToDate(alloc::vec![id; 2]),
         ];
         for frame in invalid {

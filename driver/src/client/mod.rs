@@ -51,7 +51,7 @@ pub use ifrit_node::{
 pub mod identity {
     pub use ifrit_core::{certificate::Grant, crypto::Signature};
     pub use ifrit_node::{
-        Verdict,
+        SignatureStatus,
         pki::{Identity, PlatformToken},
     };
 }
@@ -61,7 +61,7 @@ use self::{
     error::{
         BroadcastError, ClientError, JoinError, MessageError, RequestError, Stopped, StreamError,
     },
-    identity::{Signature, Verdict},
+    identity::{Signature, SignatureStatus},
 };
 use crate::{
     clock::Clock,
@@ -80,7 +80,7 @@ use ifrit_core::{
     Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, crypto::Hash, params::NetworkParams,
     view::View,
 };
-use ifrit_node::{Input, Node, Target, internals::AppSigner};
+use ifrit_node::{Node, NodeInput, Target, internals::AppSigner};
 use std::{
     fmt,
     net::SocketAddr,
@@ -573,8 +573,8 @@ impl Client {
     }
 
     /// Verifies that the application on member `id` signed `bytes`. `id` may be this member's own
-    /// id. If the signer's certificate is unknown, returns [`Verdict::Unknown`] rather than
-    /// [`Verdict::Invalid`].
+    /// id. If the signer's certificate is unknown, returns [`SignatureStatus::Unknown`] rather than
+    /// [`SignatureStatus::Invalid`].
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -583,7 +583,7 @@ impl Client {
         id: MemberId,
         bytes: &[u8],
         signature: &Signature,
-    ) -> Result<Verdict, Stopped> {
+    ) -> Result<SignatureStatus, Stopped> {
         let key = self.query(move |node| node.view().key(&id)).await?;
         Ok(self.shared.member.signer.verify(&id, key, bytes, signature))
     }
@@ -598,7 +598,7 @@ impl Client {
         bytes: &[u8],
         signature: &Signature,
         timeout: Duration,
-    ) -> Result<Verdict, Stopped> {
+    ) -> Result<SignatureStatus, Stopped> {
         let until = self.now().mono + timeout;
         let is_known = move |node: &Node| id == node.view().me() || node.view().key(&id).is_some();
         self.wait(move |now, node| now >= until || is_known(node)).await?;
@@ -672,7 +672,8 @@ impl Client {
     }
 
     async fn command(&self, command: CoreCommand) -> Result<(), ClientError> {
-        self.retry(move |node, now| Ok(node.handle(now, Input::Command(command.clone()))?)).await
+        self.retry(move |node, now| Ok(node.handle(now, NodeInput::Command(command.clone()))?))
+            .await
     }
 
     /// Runs `operation` on the event loop, and repeats it while the node applies back-pressure.

@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, Tags};
 use ifrit_core::Command as CoreCommand;
-use ifrit_node::{Input, Node};
+use ifrit_node::{Node, NodeInput};
 use std::net::SocketAddr;
 
 impl Client {
@@ -72,7 +72,7 @@ impl Client {
             change(&mut tags);
 
             let command = CoreCommand::SetTags(tags.encode()?);
-            Ok(node.handle(now, Input::Command(command))?)
+            Ok(node.handle(now, NodeInput::Command(command))?)
         })
         .await
     }
@@ -96,7 +96,7 @@ impl Client {
 
         let command = CoreCommand::SetAddrs(self.with_port(addrs));
         self.retry(move |node, now| {
-            node.handle(now, Input::Command(command.clone()))?;
+            node.handle(now, NodeInput::Command(command.clone()))?;
             address.set_automatic(is_automatic);
             address.clear_host();
             Ok(())

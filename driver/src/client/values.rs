@@ -5,7 +5,7 @@ use crate::driver::inbox::Call;
 use bytes::Bytes;
 use futures_util::{future::poll_fn, stream::Stream};
 use ifrit_core::{Command, MemberId, SetValue, view::State};
-use ifrit_node::{Event, Input, Node};
+use ifrit_node::{Event, Node, NodeInput};
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt,
@@ -178,7 +178,7 @@ impl Values<'_> {
         change(&mut update);
 
         let publish = move |node: &mut Node, now| {
-            node.handle(now, Input::Command(Command::SetValues(update.0.clone())))?;
+            node.handle(now, NodeInput::Command(Command::SetValues(update.0.clone())))?;
             Ok(Scheduled { delay: node.view().values_delay() })
         };
         self.0.retry(publish).await

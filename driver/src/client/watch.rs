@@ -226,7 +226,9 @@ impl Watch {
             (None, false) => return,
             (Some(known), true) if known == member => return,
             (None, true) => Change::Added(member.clone()),
-            (Some(known), true) if known.run != member.run => Change::Restarted(member.clone()),
+            (Some(known), true) if known.generation != member.generation => {
+                Change::Restarted(member.clone())
+            }
             (Some(_), true) => Change::Updated(member.clone()),
             (Some(_), false) => Change::Removed(member.clone()),
         };

@@ -409,7 +409,7 @@ mod tests {
         for sequence in 0..capacity + 3 {
             publisher.publish(&Broadcast::Message {
                 author,
-                run: 1,
+                generation: 1,
                 sequence,
                 timestamp: Wall(0),
                 topic: Topic::default(),
@@ -432,7 +432,7 @@ mod tests {
     fn message(author: u8, topic: &str, len: usize) -> Broadcast {
         Broadcast::Message {
             author: MemberId([author; 32]),
-            run: 1,
+            generation: 1,
             sequence: 0,
             timestamp: Wall(0),
             topic: Topic::new(topic).expect("topic is valid"),

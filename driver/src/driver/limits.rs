@@ -49,7 +49,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let ifrit_node::Limits { response_bytes, history, broadcast_bytes, .. } =
+        let ifrit_node::NodeLimits { response_bytes, history, broadcast_bytes, .. } =
             Default::default();
         Self {
             response_bytes,
@@ -66,8 +66,8 @@ impl Default for Limits {
 
 impl Limits {
     /// Returns the limits that the node enforces.
-    pub(crate) fn of_node(&self) -> ifrit_node::Limits {
-        let mut node = ifrit_node::Limits::default();
+    pub(crate) fn of_node(&self) -> ifrit_node::NodeLimits {
+        let mut node = ifrit_node::NodeLimits::default();
         // Each outgoing call belongs to a caller that is waiting for it, and ends when that caller is dropped.
         node.outgoing_bytes = usize::MAX;
         node.response_bytes = self.response_bytes;

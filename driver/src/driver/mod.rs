@@ -13,7 +13,6 @@
 //! implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done
 //! immediately, queued subject to a named limit, or dropped.
 
-mod datagrams;
 pub(crate) mod events;
 mod handler;
 pub(crate) mod inbox;
@@ -21,6 +20,7 @@ mod lendable;
 pub(crate) mod limits;
 mod log;
 mod overflow;
+mod packets;
 mod pause;
 mod persister;
 pub(crate) mod registry;
@@ -41,7 +41,7 @@ mod waits;
 mod workers;
 
 pub use self::{
-    datagrams::{Datagrams, ReadBuffer},
+    packets::{PacketBatch, ReadBuffer},
     runtime::{Isolation, Runtime, Socket, Task},
     trace::is_unrelated_file,
     udp::Udp,
@@ -79,8 +79,8 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
-    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Input, Node, NodeEvent, Notice, Output,
-    Problem, ProblemKind, RequestError, StreamError, Topic, Unfinished,
+    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Node, NodeEvent, NodeInput, NodeOutput,
+    Notice, Problem, ProblemKind, RequestError, StreamError, Topic, Unfinished,
 };
 use std::{
     pin::Pin,
@@ -91,12 +91,12 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes
+/// Maximum number of packets read per turn. With 64 signature checks of 40 µs each, a turn takes
 /// about 3 ms.
-const DATAGRAMS_PER_TURN: usize = 64;
-/// Number of datagrams or node outputs handled between clock reads. Handling this many takes a
+const PACKETS_PER_TURN: usize = 64;
+/// Number of packets or node outputs handled between clock reads. Handling this many takes a
 /// fraction of a millisecond.
-const DATAGRAMS_PER_CLOCK: usize = 8;
+const PACKETS_PER_CLOCK: usize = 8;
 /// Maximum number of client calls handled per turn.
 const CALLS_PER_TURN: usize = 32;
 /// Maximum number of task results and stream operations handled per turn. The limit is needed
@@ -346,7 +346,7 @@ impl<R: Runtime> Driver<R> {
     /// Processes input, up to a budget per source. Returns the updated time.
     fn handle_input(&mut self, mut now: Now, reason: WakeReason) -> Now {
         if let Some(delay) = self.run_queue.as_mut().and_then(|queue| queue.poll(now.mono)) {
-            self.feed(now, Input::RunQueueDelay(delay));
+            self.feed(now, NodeInput::RunQueueDelay(delay));
         }
 
         self.on_wake(now, reason);
@@ -407,7 +407,7 @@ impl<R: Runtime> Driver<R> {
         !matches!(self.phase, Phase::Aborted(_))
     }
 
-    /// Returns `true` if the node runs, and exchanges datagrams.
+    /// Returns `true` if the node runs, and exchanges packets.
     fn is_online(&self) -> bool {
         !matches!(self.phase, Phase::Unannounced | Phase::Aborted(_))
     }
@@ -421,25 +421,25 @@ impl<R: Runtime> Driver<R> {
 
     fn wake(&mut self, now: Now) {
         if self.node_deadline().is_some_and(|deadline| deadline <= now.mono) {
-            self.feed(now, Input::Wake);
+            self.feed(now, NodeInput::Wake);
         }
     }
 
-    /// Passes received datagrams to the node. Returns the updated time.
+    /// Passes received packets to the node. Returns the updated time.
     fn receive(&mut self, mut now: Now) -> Now {
         // The budget grows with the slowdown. A slow member would otherwise spend its turns on
         // retransmissions whose acknowledgements are waiting in its socket (R25).
-        let budget = DATAGRAMS_PER_TURN * self.node.view().params().slowdown as usize;
+        let budget = PACKETS_PER_TURN * self.node.view().params().slowdown as usize;
 
         for count in 1..=budget {
             let Some((from, local, bytes)) = self.udp.receive() else { break };
-            if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
+            if count.is_multiple_of(PACKETS_PER_CLOCK) {
                 now = self.clock.now();
             }
 
-            let input = Input::Datagram { from, local, ecn: None, bytes };
+            let input = NodeInput::Packet { from, local, ecn: None, bytes };
             if let Err(refused) = self.node.handle(now, input) {
-                tracing::debug!(%from, %refused, "node rejected a datagram");
+                tracing::debug!(%from, %refused, "node rejected a packet");
             }
         }
         now
@@ -482,15 +482,15 @@ impl<R: Runtime> Driver<R> {
 
         let network = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
-            if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
+            if count.is_multiple_of(PACKETS_PER_CLOCK) {
                 now = self.now();
             }
 
             match self.node.poll(now) {
-                Output::Datagram { to, bytes, .. } if network.is_probe(bytes) => {
+                NodeOutput::Packet { to, bytes, .. } if network.is_probe(bytes) => {
                     self.udp.send_probe(to, bytes, now.mono);
                 }
-                Output::Datagram { to, local, segment, bytes, reply: Some(reply), .. } => {
+                NodeOutput::Packet { to, local, segment, bytes, reply: Some(reply), .. } => {
                     let path = Path { to, local };
                     if network.is_packet(bytes) {
                         self.udp.send_answer(path, bytes, reply, now.mono);
@@ -498,20 +498,20 @@ impl<R: Runtime> Driver<R> {
                         self.udp.send_quic_reply(path, bytes, segment, reply, now.mono);
                     }
                 }
-                Output::Datagram { to, local, segment, bytes, .. } => {
+                NodeOutput::Packet { to, local, segment, bytes, .. } => {
                     self.udp.send_on_link(Path { to, local }, bytes, segment, now.mono);
                 }
-                Output::Resolve { seed, name } => {
+                NodeOutput::Resolve { seed, name } => {
                     self.lookups.resolve(&self.tasks, seed, name.to_owned())
                 }
-                Output::Ca(request) => self.call_ca(request),
-                Output::Persist { seq, what: data } => {
+                NodeOutput::Ca(request) => self.call_ca(request),
+                NodeOutput::Persist { seq, what: data } => {
                     if let Some(seq) = self.persister.save(&self.tasks, seq, data) {
-                        self.feed(now, Input::Persisted { seq });
+                        self.feed(now, NodeInput::Persisted { seq });
                     }
                 }
-                Output::Notify(event) => self.on_event(now, event),
-                Output::Wait { until, .. } => {
+                NodeOutput::Notify(event) => self.on_event(now, event),
+                NodeOutput::Wait { until, .. } => {
                     self.node_state = NodeState::Waiting(until);
                     self.log.flush(now.mono);
                     return now;
@@ -638,7 +638,7 @@ impl<R: Runtime> Driver<R> {
         match result {
             TaskResult::Saved(saved) => {
                 for seq in self.persister.on_saved(&self.tasks, now.mono, saved) {
-                    self.feed(now, Input::Persisted { seq });
+                    self.feed(now, NodeInput::Persisted { seq });
                 }
 
                 match self.persister.failure() {
@@ -652,11 +652,11 @@ impl<R: Runtime> Driver<R> {
                 // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
                 // each IPv6 address and wait for it to time out.
                 addrs.retain(|addr| self.udp.can_reach(addr));
-                self.feed(now, Input::Resolved { seed, addrs });
+                self.feed(now, NodeInput::Resolved { seed, addrs });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
             TaskResult::StreamHandled(id) => self.mux.handler_returned(now, &mut self.node, id),
-            TaskResult::CaResponded(response) => self.feed(now, Input::Ca(response)),
+            TaskResult::CaResponded(response) => self.feed(now, NodeInput::Ca(response)),
             TaskResult::Responded { id, response } => {
                 self.handlers.on_finished(&self.tasks, id);
                 if let Some(response) = response {
@@ -761,7 +761,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Feeds the node an input that is not subject to back-pressure.
-    fn feed(&mut self, now: Now, input: Input<'_>) {
+    fn feed(&mut self, now: Now, input: NodeInput<'_>) {
         if let Err(refused) = self.node.handle(now, input) {
             tracing::debug!(%refused, "node rejected an input");
         }
@@ -819,7 +819,8 @@ impl<R: Runtime> Driver<R> {
         let mut is_over = now.mono >= limit;
         if !is_announced && !is_over {
             // After back-pressure, the next turn tries again. A revoked member has nothing to announce.
-            is_over = self.node.handle(now, Input::Command(Command::Drain)) == Err(Refused::Left);
+            is_over =
+                self.node.handle(now, NodeInput::Command(Command::Drain)) == Err(Refused::Left);
             self.node_state = NodeState::Busy;
         }
         if is_over {
@@ -875,13 +876,14 @@ impl<R: Runtime> Driver<R> {
         if mode == ShutdownMode::Stop {
             self.close(now);
         } else {
-            let result = self.node.handle(now, Input::Command(Command::Leave));
+            let result = self.node.handle(now, NodeInput::Command(Command::Leave));
             self.node_state = NodeState::Busy;
             if result == Err(Refused::Backpressure) {
                 // The next turn takes the node's output, and then tries again.
                 return;
             }
-            self.phase = Phase::Leaving(now.mono + self.node.view().params().delta + LEAVE_MARGIN);
+            self.phase =
+                Phase::Leaving(now.mono + self.node.view().params().gossip_time + LEAVE_MARGIN);
         }
 
         if !unfinished.is_empty() {

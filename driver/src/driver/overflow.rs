@@ -2,7 +2,7 @@
 //! [`socket`](super::socket)).
 
 use super::{
-    datagrams::{Datagrams, ReadBuffer},
+    packets::{PacketBatch, ReadBuffer},
     udp::Udp,
 };
 use ifrit_core::Mono;
@@ -35,16 +35,16 @@ impl Overflow {
         Self { sockets: VecDeque::new(), sockets_max }
     }
 
-    /// Sends a datagram from the newest socket, or from a new one on `ip` if that is full.
+    /// Sends a packet from the newest socket, or from a new one on `ip` if that is full.
     pub(super) fn send(
         &mut self,
-        datagram: &Datagrams<'_>,
+        packet: &PacketBatch<'_>,
         ip: IpAddr,
         now: Mono,
     ) -> io::Result<()> {
         if let Some(OverflowSocket { socket, udp, last_used }) = self.sockets.back_mut() {
             *last_used = now;
-            match udp.send(&*socket, datagram) {
+            match udp.send(&*socket, packet) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 result => return result,
             }
@@ -55,7 +55,7 @@ impl Overflow {
         }
 
         let (socket, mut udp) = Udp::bind(SocketAddr::new(ip, 0))?;
-        let result = udp.send(&socket, datagram);
+        let result = udp.send(&socket, packet);
         self.sockets.push_back(OverflowSocket { socket, udp, last_used: now });
         result
     }

@@ -56,7 +56,7 @@ pub(crate) async fn when<T>(enabled: bool, future: impl Future<Output = T>) -> T
     if enabled { future.await } else { pending().await }
 }
 
-/// Awaits `future`, yielding to the runtime at least once so that a flood of datagrams cannot
+/// Awaits `future`, yielding to the runtime at least once so that a flood of packets cannot
 /// starve other tasks. Most runtimes run the most recently woken task next; `always_yield` lets the
 /// other ready tasks run first.
 pub(crate) async fn cooperative<T>(future: impl Future<Output = T>, always_yield: bool) -> T {

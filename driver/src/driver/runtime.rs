@@ -1,6 +1,6 @@
 //! Abstractions over the async runtime used by the event loop.
 
-use super::datagrams::{Datagrams, ReadBuffer};
+use super::packets::{PacketBatch, ReadBuffer};
 use crate::{
     clock,
     host::{self, Host},
@@ -131,15 +131,15 @@ pub trait Socket: Send + Sync + 'static {
     /// Waits until [`Socket::try_send`] may succeed.
     fn writable(&self) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Reads as many pending datagrams as fit in the buffer. `WouldBlock` means that the socket is
-    /// drained, even if some datagrams were read; wait with [`Socket::readable`] before retrying.
+    /// Reads as many pending packets as fit in the buffer. `WouldBlock` means that the socket is
+    /// drained, even if some packets were read; wait with [`Socket::readable`] before retrying.
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()>;
 
-    /// Sends either all of the datagrams or none. After `WouldBlock`, wait with
+    /// Sends either all of the packets or none. After `WouldBlock`, wait with
     /// [`Socket::writable`] before retrying.
-    fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()>;
+    fn try_send(&mut self, packets: &PacketBatch<'_>) -> io::Result<()>;
 
-    /// Returns the maximum number of datagrams that [`Socket::try_send`] accepts per call.
+    /// Returns the maximum number of packets that [`Socket::try_send`] accepts per call.
     fn batch_max(&self) -> usize;
 
     /// Returns `true` if the OS's send buffer is at least half full (see

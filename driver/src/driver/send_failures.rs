@@ -1,20 +1,20 @@
 //! Distinguishes a fault of the host from the send errors that occur in normal operation.
 //!
-//! Some errors are routine: MTU discovery sends datagrams that are too large, and a peer may
+//! Some errors are routine: MTU discovery sends packets that are too large, and a peer may
 //! advertise an address in a family that has no route. Two patterns are not:
 //!
-//! - A datagram is too large although QUIC cannot do with less.
-//! - Every datagram fails for a while.
+//! - A packet is too large although QUIC cannot do with less.
+//! - Every packet fails for a while.
 
 use ifrit_core::Mono;
 use ifrit_node::Problem;
 use std::{io, net::SocketAddr, time::Duration};
 
-/// The size of datagram that QUIC requires of every path (RFC 9000, section 14).
-const QUIC_DATAGRAM: usize = 1200;
+/// The size of packet that QUIC requires of every path (RFC 9000, section 14).
+const QUIC_PACKET: usize = 1200;
 /// Time without a successful send after which failures are no longer a peer's fault.
 const OUTAGE: Duration = Duration::from_secs(5);
-/// Time without a failure after which the fault ends. Handshakes, the only large datagrams of a
+/// Time without a failure after which the fault ends. Handshakes, the only large packets of a
 /// member without links, can be 15 s apart.
 const QUIET: Duration = Duration::from_secs(20);
 
@@ -31,10 +31,10 @@ impl SendFailures {
         self.failing_since = None;
     }
 
-    /// Handles the failure to send a datagram of `len` bytes on a link.
+    /// Handles the failure to send a packet of `len` bytes on a link.
     pub(super) fn on_error(&mut self, to: SocketAddr, len: usize, error: &io::Error, now: Mono) {
         let is_too_large = error.raw_os_error() == Some(libc::EMSGSIZE);
-        if is_too_large && len > QUIC_DATAGRAM {
+        if is_too_large && len > QUIC_PACKET {
             return;
         }
 
@@ -64,14 +64,14 @@ mod tests {
     }
 
     #[test]
-    fn only_datagrams_that_quic_needs_reveal_a_small_mtu() {
+    fn only_packets_that_quic_needs_reveal_a_small_mtu() {
         let mut failures = SendFailures::default();
         let too_large = io::Error::from_raw_os_error(libc::EMSGSIZE);
 
-        failures.on_error(PEER, QUIC_DATAGRAM + 1, &too_large, at(0));
+        failures.on_error(PEER, QUIC_PACKET + 1, &too_large, at(0));
         assert_eq!(failures.fault(at(0)), None);
 
-        failures.on_error(PEER, QUIC_DATAGRAM, &too_large, at(1));
+        failures.on_error(PEER, QUIC_PACKET, &too_large, at(1));
         failures.on_sent();
         assert!(matches!(
             failures.fault(at(20)),

@@ -1,19 +1,19 @@
 //! A socket wrapper with small send and receive buffers.
 //!
-//! Linux charges a datagram that waits for ARP or neighbour discovery to its socket for three
-//! seconds. A few hundred datagrams to absent hosts on the local subnet thus fill the send buffer,
+//! Linux charges a packet that waits for ARP or neighbour discovery to its socket for three
+//! seconds. A few hundred packets to absent hosts on the local subnet thus fill the send buffer,
 //! and mute the member. Half of the buffer is therefore reserved for links. While the other half is
 //! full:
 //!
-//! | datagram | goes |
+//! | packet | goes |
 //! |---|---|
 //! | a probe, which may be for a dead host | through an overflow socket that awaits the answer |
 //! | a reply to an unauthenticated packet, whose source may be spoofed | within a small budget: one for live members' addresses, one for all others |
 //! | an answer beyond that budget | through an overflow socket of its own. QUIC's replies must come from the member's port, and are dropped |
 
 use super::{
-    datagrams::{Datagrams, ReadBuffer},
     overflow::Overflow,
+    packets::{PacketBatch, ReadBuffer},
     runtime::Socket,
     send_failures::SendFailures,
 };
@@ -28,7 +28,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Maximum number of datagrams queued while the socket is not writable. Further datagrams are
+/// Maximum number of packets queued while the socket is not writable. Further packets are
 /// tail-dropped, as in a router, and QUIC retransmits their contents.
 pub(super) const SEND_QUEUE_MAX: usize = 64;
 
@@ -41,7 +41,7 @@ const ANSWER_SOCKETS_MAX: usize = 1;
 /// that peers can connect to a member that is busy sending. Three seconds' worth is at most 70 kB.
 const REPLIES: RateLimit = RateLimit::per_second(12, 6);
 
-/// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the
+/// The destination and local source address of a packet. If `local` is `None`, the OS chooses the
 /// source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Path {
@@ -62,7 +62,7 @@ pub(crate) struct BufferedSocket<S> {
     /// Whether the last read drained the socket.
     is_drained: bool,
     failures: SendFailures,
-    /// The error of the latest datagram that was dropped, and that datagram's size.
+    /// The error of the latest packet that was dropped, and that packet's size.
     last_error: Option<(io::Error, usize)>,
 }
 
@@ -111,8 +111,8 @@ impl<S: Socket> BufferedSocket<S> {
         &self.socket
     }
 
-    /// Returns the source address, local address and payload of the next datagram, or `None` if
-    /// none is available. Errors other than `WouldBlock` relate to a previously sent datagram
+    /// Returns the source address, local address and payload of the next packet, or `None` if
+    /// none is available. Errors other than `WouldBlock` relate to a previously sent packet
     /// rather than the socket, so reading resumes in the next turn.
     pub(crate) fn receive(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.recv_buffer.is_empty() {
@@ -139,23 +139,23 @@ impl<S: Socket> BufferedSocket<S> {
         self.is_drained = !self.recv_buffer.is_empty() && result.is_err();
     }
 
-    /// Returns `true` if datagrams from the last read are still buffered.
+    /// Returns `true` if packets from the last read are still buffered.
     pub(crate) fn has_more(&self) -> bool {
         !self.recv_buffer.is_empty()
     }
 
-    /// Sends `bytes` as datagrams of `segment` bytes each. Never blocks.
+    /// Sends `bytes` as packets of `segment` bytes each. Never blocks.
     pub(crate) fn send(&mut self, path: Path, bytes: &[u8], segment: Option<usize>) {
         let segment = segment.unwrap_or(bytes.len()).max(1);
         for batch in bytes.chunks(segment.saturating_mul(self.socket.batch_max())) {
-            // A batch must not overtake queued datagrams.
+            // A batch must not overtake queued packets.
             if self.send_queue.is_empty() && self.try_send(path, batch, segment) {
                 continue;
             }
 
             let capacity = SEND_QUEUE_MAX - self.send_queue.len();
-            for datagram in batch.chunks(segment).take(capacity) {
-                self.send_queue.push_back((path, datagram.to_vec()));
+            for packet in batch.chunks(segment).take(capacity) {
+                self.send_queue.push_back((path, packet.to_vec()));
             }
         }
     }
@@ -177,7 +177,7 @@ impl<S: Socket> BufferedSocket<S> {
         }
     }
 
-    /// Returns the event that describes why datagrams cannot be sent, while that is so.
+    /// Returns the event that describes why packets cannot be sent, while that is so.
     pub(crate) fn failure(&mut self, now: Mono) -> Option<&Problem> {
         self.failures.fault(now)
     }
@@ -185,7 +185,8 @@ impl<S: Socket> BufferedSocket<S> {
     /// Sends a probe (R10), leaving half of the socket's send buffer to other traffic.
     pub(crate) fn send_probe(&mut self, to: SocketAddr, bytes: &[u8], now: Mono) {
         if self.socket.is_congested() {
-            let probe = Datagrams { to: self.mapped(to), local: None, bytes, segment: bytes.len() };
+            let probe =
+                PacketBatch { to: self.mapped(to), local: None, bytes, segment: bytes.len() };
             let bound = self.socket.local_addr();
             match bound.and_then(|bound| self.probe_overflow.send(&probe, bound.ip(), now)) {
                 Ok(()) => return,
@@ -204,7 +205,7 @@ impl<S: Socket> BufferedSocket<S> {
         }
 
         let Path { to, local } = path;
-        let answer = Datagrams { to: self.mapped(to), local, bytes, segment: bytes.len() };
+        let answer = PacketBatch { to: self.mapped(to), local, bytes, segment: bytes.len() };
         let bound = self.socket.local_addr();
         let sent = bound.and_then(|bound| self.answer_overflow.send(&answer, bound.ip(), now));
         if let Err(error) = sent {
@@ -222,9 +223,9 @@ impl<S: Socket> BufferedSocket<S> {
         now: Mono,
     ) {
         let segment = segment.unwrap_or(bytes.len()).max(1);
-        for datagram in bytes.chunks(segment) {
+        for packet in bytes.chunks(segment) {
             if self.admits(reply, now) {
-                self.send(path, datagram, None);
+                self.send(path, packet, None);
             }
         }
     }
@@ -239,20 +240,20 @@ impl<S: Socket> BufferedSocket<S> {
         !self.socket.is_congested() || budget.try_take(REPLIES, now)
     }
 
-    /// Sends queued datagrams until the socket would block.
+    /// Sends queued packets until the socket would block.
     pub(crate) fn flush(&mut self, now: Mono) {
         self.probe_overflow.close_idle(now);
         self.answer_overflow.close_idle(now);
 
-        while let Some((path, datagram)) = self.send_queue.pop_front() {
-            if !self.try_send(path, &datagram, datagram.len()) {
-                self.send_queue.push_front((path, datagram));
+        while let Some((path, packet)) = self.send_queue.pop_front() {
+            if !self.try_send(path, &packet, packet.len()) {
+                self.send_queue.push_front((path, packet));
                 return;
             }
         }
     }
 
-    /// Returns `true` if queued datagrams are waiting for [`Socket::writable`].
+    /// Returns `true` if queued packets are waiting for [`Socket::writable`].
     pub(crate) fn is_full(&self) -> bool {
         !self.send_queue.is_empty()
     }
@@ -268,17 +269,17 @@ impl<S: Socket> BufferedSocket<S> {
     }
 
     /// Attempts to send a batch, and returns `false` if the socket would block. On other errors (no
-    /// route, message too long) the datagrams are dropped, which is equivalent to packet loss.
+    /// route, message too long) the packets are dropped, which is equivalent to packet loss.
     fn try_send(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
         let to = self.mapped(to);
-        match self.socket.try_send(&Datagrams { to, local, bytes, segment }) {
+        match self.socket.try_send(&PacketBatch { to, local, bytes, segment }) {
             Ok(()) => {
                 self.failures.on_sent();
                 true
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => false,
             Err(error) => {
-                tracing::debug!(%to, ?local, %error, "failed to send datagram");
+                tracing::debug!(%to, ?local, %error, "failed to send packet");
                 self.last_error = Some((error, segment.min(bytes.len())));
                 true
             }

@@ -1,7 +1,7 @@
 //! A test runtime without threads or timers, in which every task completes immediately or never.
 
 use super::{
-    datagrams::{Datagrams, ReadBuffer},
+    packets::{PacketBatch, ReadBuffer},
     runtime::{Runtime, Socket},
 };
 use crate::driver::limits::Limits;
@@ -69,7 +69,7 @@ impl Socket for NoSocket {
         match *self {}
     }
 
-    fn try_send(&mut self, _datagrams: &Datagrams<'_>) -> io::Result<()> {
+    fn try_send(&mut self, _packets: &PacketBatch<'_>) -> io::Result<()> {
         match *self {}
     }
 

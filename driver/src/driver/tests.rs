@@ -81,7 +81,7 @@ impl Socket for FullSocket {
     fn try_receive(&mut self, _into: &mut ReadBuffer) -> io::Result<()> {
         Err(io::ErrorKind::WouldBlock.into())
     }
-    fn try_send(&mut self, _datagrams: &Datagrams<'_>) -> io::Result<()> {
+    fn try_send(&mut self, _packets: &PacketBatch<'_>) -> io::Result<()> {
         Err(io::ErrorKind::WouldBlock.into())
     }
     fn batch_max(&self) -> usize {
@@ -133,7 +133,7 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     let (driver, calls) = driver(FullSocket, Some(Store::open(dir.path()).expect("open store")));
     let runtime = driver.tasks.runtime.clone();
     let start = runtime.now();
-    let delta = driver.node.view().params().delta;
+    let gossip_time = driver.node.view().params().gossip_time;
 
     // Send a request without a timeout. Its handshake gets stuck because the socket is never
     // writable.
@@ -155,7 +155,7 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
     assert!(matches!(ended.try_recv(), Ok(Some(outcome)) if outcome.cut_off.is_empty()));
-    (runtime.now() - start, delta)
+    (runtime.now() - start, gossip_time)
 }
 
 #[test]
@@ -172,14 +172,14 @@ fn abort_waits_only_for_in_flight_save() {
 
 #[test]
 fn leave_times_out_when_note_cannot_be_sent() {
-    let (elapsed, delta) = measure_shutdown(ShutdownMode::Leave);
-    assert!(elapsed <= delta + LEAVE_MARGIN + STOP_TIMEOUT, "{elapsed:?}");
+    let (elapsed, gossip_time) = measure_shutdown(ShutdownMode::Leave);
+    assert!(elapsed <= gossip_time + LEAVE_MARGIN + STOP_TIMEOUT, "{elapsed:?}");
 }
 
 /// A socket that always has another probe to read.
 struct FloodedSocket {
     probe: Vec<u8>,
-    /// The destinations of the datagrams that were sent.
+    /// The destinations of the packets that were sent.
     sent: Arc<Mutex<BTreeSet<SocketAddr>>>,
 }
 
@@ -199,8 +199,8 @@ impl Socket for FloodedSocket {
         while into.push(FLOODER, None, &self.probe) {}
         Ok(())
     }
-    fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
-        self.sent.lock().expect("lock is not poisoned").insert(datagrams.to);
+    fn try_send(&mut self, packets: &PacketBatch<'_>) -> io::Result<()> {
+        self.sent.lock().expect("lock is not poisoned").insert(packets.to);
         Ok(())
     }
     fn batch_max(&self) -> usize {
@@ -219,10 +219,9 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
     probe.resize(203, 0);
     driver.udp.socket.probe = probe;
 
-    // A slow member reads more datagrams in a turn than it handles outputs.
-    while driver.node.view().params().slowdown as usize * DATAGRAMS_PER_TURN <= 2 * OUTPUTS_PER_TURN
-    {
-        driver.feed(driver.now(), Input::RunQueueDelay(Duration::from_secs(1)));
+    // A slow member reads more packets in a turn than it handles outputs.
+    while driver.node.view().params().slowdown as usize * PACKETS_PER_TURN <= 2 * OUTPUTS_PER_TURN {
+        driver.feed(driver.now(), NodeInput::RunQueueDelay(Duration::from_secs(1)));
     }
     for _ in 0..10 {
         driver.turn(WakeReason::Ready);

@@ -1,9 +1,9 @@
 //! Runtime-independent access to OS UDP sockets.
 //!
-//! Where the OS supports GSO and GRO, a single system call sends or receives multiple datagrams for
+//! Where the OS supports GSO and GRO, a single system call sends or receives multiple packets for
 //! one peer. `quinn-udp` detects this support.
 
-use super::datagrams::{Datagrams, ReadBuffer};
+use super::packets::{PacketBatch, ReadBuffer};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
 use std::{
@@ -40,7 +40,7 @@ impl Udp {
         Ok((socket.into(), Self(state)))
     }
 
-    /// Receives a batch of datagrams from the borrowed `socket`.
+    /// Receives a batch of packets from the borrowed `socket`.
     pub fn receive<'s>(
         &self,
         socket: impl Into<UdpSockRef<'s>>,
@@ -49,15 +49,15 @@ impl Udp {
         into.fill(|parts, meta| self.0.recv(socket.into(), parts, meta))
     }
 
-    /// Sends a batch of datagrams on the borrowed `socket`. If batching turns out to be
+    /// Sends a batch of packets on the borrowed `socket`. If batching turns out to be
     /// unsupported, `quinn-udp` detects it during this call.
     pub fn send<'s>(
         &mut self,
         socket: impl Into<UdpSockRef<'s>> + Copy,
-        datagrams: &Datagrams<'_>,
+        packets: &PacketBatch<'_>,
     ) -> io::Result<()> {
-        let Datagrams { to, local, bytes, segment } = *datagrams;
-        // The node receives no ECN information, so outgoing datagrams are not marked.
+        let PacketBatch { to, local, bytes, segment } = *packets;
+        // The node receives no ECN information, so outgoing packets are not marked.
         let transmit = Transmit {
             destination: to,
             ecn: None,
@@ -94,7 +94,7 @@ impl Udp {
         false
     }
 
-    /// Returns the maximum number of datagrams that [`Udp::send`] accepts per call.
+    /// Returns the maximum number of packets that [`Udp::send`] accepts per call.
     pub fn batch_max(&self) -> usize {
         self.0.max_gso_segments()
     }
@@ -131,9 +131,9 @@ mod tests {
         fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()> {
             self.udp.receive(&self.inner, into)
         }
-        fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
+        fn try_send(&mut self, packets: &PacketBatch<'_>) -> io::Result<()> {
             self.capacity = self.capacity.checked_sub(1).ok_or(io::ErrorKind::WouldBlock)?;
-            self.udp.send(&self.inner, datagrams)
+            self.udp.send(&self.inner, packets)
         }
         fn batch_max(&self) -> usize {
             self.udp.batch_max()
@@ -152,13 +152,13 @@ mod tests {
         bind("127.0.0.1:0", capacity)
     }
 
-    /// Receives exactly `count` datagrams from `socket`.
+    /// Receives exactly `count` packets from `socket`.
     fn receive(socket: &mut BufferedSocket<LimitedSocket>, count: usize) -> Vec<Vec<u8>> {
         let mut received = Vec::new();
         while received.len() < count {
             received.extend(socket.receive().map(|(_, _, bytes)| bytes.to_vec()));
         }
-        assert!(!socket.has_more(), "received more datagrams than expected");
+        assert!(!socket.has_more(), "received more packets than expected");
         received
     }
 
@@ -222,7 +222,7 @@ mod tests {
         let mut udp = bind(wildcard, 1_000);
         let port = udp.socket.local_addr().unwrap().port();
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
-        // Sending from an address that is not assigned to this host drops that datagram but has
+        // Sending from an address that is not assigned to this host drops that packet but has
         // no other effect.
         let to = peer.local_addr().unwrap();
         udp.send(Path { to, local: Some([203, 0, 113, 1].into()) }, b"lost", None);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_is_received_as_individual_datagrams() {
+    fn batch_is_received_as_individual_packets() {
         let (mut udp, mut peer) = (bind_loopback(1_000), bind_loopback(0));
         let to = Path { to: peer.socket.local_addr().unwrap(), local: None };
         for (segment, len) in [(1_200, 12_000), (1_200, 11_001), (1_000, 999), (7, 8), (2_000, 1)] {

@@ -97,7 +97,7 @@ pub struct CertificateResponse {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ErrorResponse {
-    pub error: Code,
+    pub error: ErrorCode,
     pub message: String,
     /// Current time according to the CA's clock, if it has a bearing on the error.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -107,7 +107,7 @@ pub struct ErrorResponse {
 /// Machine-readable error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Code {
+pub enum ErrorCode {
     UnknownInvite,
     ExpiredInvite,
     UsedUpInvite,

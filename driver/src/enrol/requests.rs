@@ -4,7 +4,7 @@ use super::{
     error::EnrolError,
     https::{self, Response},
     protocol::{
-        Bytes, CertificateResponse, Code, ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH,
+        Bytes, CertificateResponse, ENROL_PATH, EnrolRequest, ErrorCode, ErrorResponse, RENEW_PATH,
         RenewRequest, TOKEN_PATH,
     },
 };
@@ -201,16 +201,16 @@ fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Durat
     let message = response.message.chars().take(200).filter(|c| !c.is_control()).collect();
 
     match response.error {
-        Code::UnknownInvite => EnrolError::UnknownInvite,
-        Code::ExpiredInvite => EnrolError::ExpiredInvite,
-        Code::UsedUpInvite => EnrolError::ExhaustedInvite,
-        Code::WithdrawnInvite => EnrolError::WithdrawnInvite,
-        Code::TooMany => EnrolError::RateLimited,
-        Code::NotRenewable => EnrolError::NotRenewable,
-        Code::Unavailable => EnrolError::Unavailable,
-        Code::Revoked => EnrolError::Revoked,
-        Code::OtherWorkload => EnrolError::OtherWorkload,
-        Code::NotYet => EnrolError::NotYet(message),
+        ErrorCode::UnknownInvite => EnrolError::UnknownInvite,
+        ErrorCode::ExpiredInvite => EnrolError::ExpiredInvite,
+        ErrorCode::UsedUpInvite => EnrolError::ExhaustedInvite,
+        ErrorCode::WithdrawnInvite => EnrolError::WithdrawnInvite,
+        ErrorCode::TooMany => EnrolError::RateLimited,
+        ErrorCode::NotRenewable => EnrolError::NotRenewable,
+        ErrorCode::Unavailable => EnrolError::Unavailable,
+        ErrorCode::Revoked => EnrolError::Revoked,
+        ErrorCode::OtherWorkload => EnrolError::OtherWorkload,
+        ErrorCode::NotYet => EnrolError::NotYet(message),
         _ => EnrolError::Refused(message),
     }
 }

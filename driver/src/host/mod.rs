@@ -48,7 +48,7 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
     fn connect(&self, addr: &str, timeout: Duration) -> io::Result<Box<dyn Connection>>;
 
     /// Probes members as their peers do (R10). Returns `true` if any answers, and fails if none can be sent to.
-    fn probe(&self, targets: &[Target], network: &NetworkParams) -> io::Result<bool>;
+    fn probe(&self, targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool>;
 
     /// Returns an environment variable.
     fn var(&self, name: &str) -> Option<String>;
@@ -182,7 +182,7 @@ pub enum LockError {
 
 /// One address of a member, for [`Host::probe`].
 #[derive(Clone, Copy, Debug)]
-pub struct Target {
+pub struct ProbeTarget {
     /// The member that should answer.
     pub member: MemberId,
     /// The key with which it signs its answer.

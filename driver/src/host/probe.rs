@@ -4,7 +4,7 @@
 //! problems that the member cannot see itself, such as an address behind a NAT or a firewall.
 #![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 
-use super::Target;
+use super::ProbeTarget;
 use ifrit_core::{internals::ExternalProbe, params::NetworkParams};
 use ifrit_node::pki::random;
 use std::{
@@ -23,7 +23,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// Returns an error if this host cannot send to any of them.
-pub(super) fn probe_any(targets: &[Target], network: &NetworkParams) -> io::Result<bool> {
+pub(super) fn probe_any(targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool> {
     let (ipv4, ipv6): (Vec<_>, Vec<_>) = targets.iter().partition(|target| target.addr.is_ipv4());
 
     let mut result = None;
@@ -37,7 +37,7 @@ pub(super) fn probe_any(targets: &[Target], network: &NetworkParams) -> io::Resu
     result.unwrap_or(Ok(false))
 }
 
-fn probe_family(targets: &[Target], network: &NetworkParams) -> io::Result<bool> {
+fn probe_family(targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool> {
     let mut prober = Prober::bind(targets[0].addr, *network)?;
     if targets.len() > 1 && prober.send(&targets[0]).is_ok() && prober.await_answer()? {
         return Ok(true);
@@ -59,7 +59,7 @@ fn probe_family(targets: &[Target], network: &NetworkParams) -> io::Result<bool>
 struct Prober {
     socket: UdpSocket,
     network: NetworkParams,
-    pending: BTreeMap<[u8; 16], Target>,
+    pending: BTreeMap<[u8; 16], ProbeTarget>,
 }
 
 impl Prober {
@@ -67,7 +67,7 @@ impl Prober {
         Ok(Self { socket: bind_towards(peer)?, network, pending: BTreeMap::new() })
     }
 
-    fn send(&mut self, target: &Target) -> io::Result<()> {
+    fn send(&mut self, target: &ProbeTarget) -> io::Result<()> {
         let probe = ExternalProbe { member: target.member, nonce: random() };
         self.socket.send_to(&probe.encode(&self.network), target.addr)?;
         self.pending.insert(probe.nonce, *target);
@@ -94,7 +94,9 @@ impl Prober {
     /// Spends the nonce first, so that each probe costs at most one signature check.
     fn is_answer(&mut self, bytes: &[u8]) -> bool {
         let Some(nonce) = ExternalProbe::answered_nonce(bytes, &self.network) else { return false };
-        let Some(Target { member, key, .. }) = self.pending.remove(&nonce) else { return false };
+        let Some(ProbeTarget { member, key, .. }) = self.pending.remove(&nonce) else {
+            return false;
+        };
         ExternalProbe { member, nonce }.is_answered_by(bytes, &key, &self.network)
     }
 }
@@ -114,11 +116,11 @@ mod tests {
         MemberId,
         crypto::{P256Signer, Signer},
     };
-    use ifrit_node::{Input, Node, NodeConfig, Output};
+    use ifrit_node::{Node, NodeConfig, NodeInput, NodeOutput};
     use std::thread;
 
     /// Probes a member that sends junk ahead of each answer. `change` edits what the CA expects of it.
-    fn probe_member(change: impl FnOnce(&mut Target)) -> bool {
+    fn probe_member(change: impl FnOnce(&mut ProbeTarget)) -> bool {
         let clock = Clock::system();
         let (_, root) = enrol::create_open_network(&Default::default(), clock.now().wall).unwrap();
         let identity = enrol::join_open_network(root.as_bytes()).unwrap();
@@ -126,7 +128,8 @@ mod tests {
 
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let addr = socket.local_addr().unwrap();
-        let mut target = Target { member: identity.id(), key: identity.certificate.key(), addr };
+        let mut target =
+            ProbeTarget { member: identity.id(), key: identity.certificate.key(), addr };
         change(&mut target);
 
         let mut node = Node::new(NodeConfig::new(identity), clock.origin(), clock.now()).unwrap();
@@ -137,14 +140,15 @@ mod tests {
                     socket.send_to(b"junk", from).unwrap();
                 }
 
-                let input = Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] };
+                let input =
+                    NodeInput::Packet { from, local: None, ecn: None, bytes: &buffer[..len] };
                 node.handle(clock.now(), input).unwrap();
                 loop {
                     match node.poll(clock.now()) {
-                        Output::Datagram { to, bytes, .. } => {
+                        NodeOutput::Packet { to, bytes, .. } => {
                             _ = socket.send_to(bytes, to).unwrap()
                         }
-                        Output::Wait { .. } => break,
+                        NodeOutput::Wait { .. } => break,
                         _ => {}
                     }
                 }
@@ -152,7 +156,7 @@ mod tests {
         });
 
         let is_reached = probe_any(&[target], &network).unwrap();
-        // An empty datagram stops the member.
+        // An empty packet stops the member.
         UdpSocket::bind("127.0.0.1:0").unwrap().send_to(&[], addr).unwrap();
         member.join().unwrap();
         is_reached

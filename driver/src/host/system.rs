@@ -2,7 +2,8 @@
 #![expect(clippy::disallowed_methods, reason = "this is where the operating system is called")]
 
 use super::{
-    Connection, File, FileKind, Host, Lock, LockError, Metadata, Target, Untrusted, access, probe,
+    Connection, File, FileKind, Host, Lock, LockError, Metadata, ProbeTarget, Untrusted, access,
+    probe,
 };
 use ifrit_core::params::NetworkParams;
 use rustls::crypto::CryptoProvider;
@@ -53,7 +54,7 @@ impl Host for System {
         Ok(Box::new(TimedStream::new(socket.into(), remaining())))
     }
 
-    fn probe(&self, targets: &[Target], network: &NetworkParams) -> io::Result<bool> {
+    fn probe(&self, targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool> {
         probe::probe_any(targets, network)
     }
 

@@ -162,7 +162,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "unconfirmed",
         "",
-        "1 if this member joined with too few contacts to be sure that one is correct, 0 otherwise",
+        "1 if this member got its view from so few members that all of them might be Byzantine, 0 otherwise",
         |sample| number(f64::from(sample.unconfirmed)),
     ),
     gauge("members", "state", "Known members by state, including this member", |sample| {
@@ -173,14 +173,14 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "member_down",
         "id,member",
-        "Time for which a member has been down in this member's view, with its name; only the latest 64",
+        "Time for which each member has been down in this member's view. Covers only the 64 members that went down last",
         |sample| sample.down.iter().map(|(member, age)| down(member, *age)).collect(),
     )
     .with_unit("seconds"),
     gauge(
         "problem",
         "kind,member",
-        "1 for each problem that has not ended, with the name of the member that it concerns, if any",
+        "1 for each ongoing problem. If the problem concerns another member, `member` is that member's name",
         |sample| {
             sample
                 .problems
@@ -215,14 +215,14 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "ca_last_contact_timestamp",
         "",
-        "Time of the CA's last response, as Unix time. Absent before the first; up to 90 minutes old in a large cluster",
+        "Unix time of the CA's last response. Absent until the CA has responded. In a large cluster, responses can be 90 minutes apart",
         |sample| sample.ca_heard_s.map(count).unwrap_or_default(),
     )
     .with_unit("seconds"),
     gauge(
         "service_instances",
         "service,health",
-        "Instances in the agent's catalog; `passing` is present for every service",
+        "Service instances known to the agent. Every service has a `passing` series, even if its value is 0",
         |sample| by_two_labels(&sample.services.instances),
     ),
     counter(
@@ -234,14 +234,14 @@ pub const METRICS: &[Metric] = &[
     counter(
         "service_lookups",
         "interface,result",
-        "Lookups over `http` or `dns`: `found`, `empty` if nothing passes, or `unavailable`",
+        "Service lookups over `http` or `dns`. The result is `found`, `empty` (no instance passes) or `unavailable` (the view is incomplete)",
         |sample| by_two_labels(&sample.services.lookups),
     ),
     gauge(
-        "message_delay_bound",
+        "gossip_time",
         "",
-        "Delta, the time within which a message must reach all correct members",
-        |sample| number(sample.delta.as_secs_f64()),
+        "The gossip time: the time allowed for gossip to reach all correct members, including retries",
+        |sample| number(sample.gossip_time.as_secs_f64()),
     )
     .with_unit("seconds"),
     counter(
@@ -250,19 +250,19 @@ pub const METRICS: &[Metric] = &[
         "Log lines lost because the output was blocked or broken",
         |sample| count(sample.dropped_log_lines),
     ),
-    counter("accusations_made", "", "Accusations signed by this member", |sample| {
+    counter("accusations_made", "", "Accusations (claims that a member is unresponsive) signed by this member", |sample| {
         count(sample.core.accusations)
     }),
     counter(
         "accusations_received",
         "outcome",
-        "Accusations received; outcomes other than `accepted` and `of_self` are reasons for rejection",
+        "Accusations received. The outcome is `accepted`, `of_self` (this member is the accused), or the reason for a rejection",
         |sample| labelled(sample.core.accusations_received.each()),
     ),
     counter(
         "rebuttals_made",
         "",
-        "Rebuttals signed by this member in response to accusations",
+        "Rebuttals signed by this member, to refute accusations against it",
         |sample| count(sample.core.rebuttals),
     ),
     counter("rebuttals_seen", "", "Rebuttals seen from other members", |sample| {
@@ -285,13 +285,13 @@ pub const METRICS: &[Metric] = &[
     counter("events", "kind", "Events, as printed by `ifrit monitor`", |sample| {
         labelled(sample.events.iter().map(|(kind, count)| (kind.as_str(), *count)))
     }),
-    counter("links_closed", "reason", "Links closed by this member", |sample| {
+    counter("links_closed", "reason", "Links (authenticated connections to members) closed by this member", |sample| {
         labelled(sample.core.disconnects.each())
     }),
     counter(
         "misbehaviour",
         "peer,kind",
-        "Protocol violations by peer: the 32 worst offenders, and the rest as `other`",
+        "Protocol violations by each of the 32 worst offenders. All remaining peers are counted together as `other`",
         misbehaviour,
     ),
     counter("pings_sent", "", "Pings sent", |sample| count(sample.core.pings)),
@@ -313,7 +313,7 @@ pub const METRICS: &[Metric] = &[
         labelled([("good", sample.core.verified - sample.core.failed), ("bad", sample.core.failed)])
     }),
     counter("signatures_made", "", "Signatures created", |sample| count(sample.core.signed)),
-    counter("records", "outcome", "Certificates, notes and accusations received", |sample| {
+    counter("records", "outcome", "Signed records received: certificates, accusations and notes (members' descriptions of themselves)", |sample| {
         labelled([
             ("new", sample.core.new_records),
             ("duplicate", sample.core.duplicates),
@@ -323,13 +323,13 @@ pub const METRICS: &[Metric] = &[
     counter(
         "sync_rounds",
         "",
-        "Anti-entropy rounds, which compare the full view with a neighbour's",
+        "Syncs (anti-entropy rounds), in which this member reconciles its whole view with a neighbour's view",
         |sample| count(sample.core.syncs),
     ),
     gauge(
         "slowdown",
         "",
-        "Factor by which a shortage of CPU time currently slows down the member's timers, from 1 to 32",
+        "Factor by which this member stretches its timers because it is short of CPU time, from 1 (normal) to 32",
         |sample| count(sample.slowdown.into()),
     ),
     counter("sent", "purpose", "Bytes sent to members, by purpose", |sample| {
@@ -358,13 +358,13 @@ pub const METRICS: &[Metric] = &[
     })
     .with_unit("bytes"),
     counter(
-        "udp_datagrams",
+        "udp_packets",
         "direction",
-        "UDP datagrams; IP and UDP headers add 28 or 48 bytes to each",
+        "UDP packets. The IP and UDP headers add 28 bytes (IPv4) or 48 bytes (IPv6) to each packet's payload",
         |sample| {
             labelled([
-                ("sent", sample.node.transport.datagrams_out),
-                ("received", sample.node.transport.datagrams_in),
+                ("sent", sample.node.transport.packets_out),
+                ("received", sample.node.transport.packets_in),
             ])
         },
     ),
@@ -392,7 +392,7 @@ pub const METRICS: &[Metric] = &[
             ("unknown", sample.core.unknown),
             ("rule_broken", sample.core.misbehaved),
             ("framing_broken", transport.malformed),
-            ("stray_datagram", transport.strays),
+            ("stray_packet", transport.strays),
             ("ping_flood", transport.pings_dropped),
             ("handshake_retry", transport.retries),
             ("handshake_no_room", transport.refusals),

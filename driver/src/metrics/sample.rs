@@ -4,7 +4,7 @@ use ifrit_core::{
     MemberId, Mono,
     view::{Counters as CoreCounters, MemberView, Monitored, Readiness, State, View},
 };
-use ifrit_node::{Counters, Member, Node, Offence, Queue};
+use ifrit_node::{Member, Node, NodeCounters, Offence, Queue};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +37,7 @@ pub struct MetricsSample {
     /// Members monitored with pings.
     pub monitored: Vec<Monitored>,
     /// The network's Δ.
-    pub delta: Duration,
+    pub gossip_time: Duration,
     /// [`Params::slowdown`](ifrit_core::params::Params::slowdown).
     pub slowdown: u32,
     /// Expiry of the member's certificate, in seconds since the Unix epoch.
@@ -47,7 +47,7 @@ pub struct MetricsSample {
     /// Number of events so far, by kind.
     pub events: BTreeMap<String, u64>,
     /// Link and request counters.
-    pub node: Counters,
+    pub node: NodeCounters,
     /// Depth and limit of each queue.
     pub queues: Vec<Queue>,
     /// The worst offenders, each with the kind and number of offences.
@@ -95,7 +95,7 @@ impl MetricsSample {
             neighbours: view.neighbours().count(),
             agreeing: view.neighbours().filter(|id| view.agrees_with(id) == Some(true)).count(),
             monitored: view.monitored().collect(),
-            delta: view.params().delta,
+            gossip_time: view.params().gossip_time,
             slowdown: view.params().slowdown,
             certificate_expiry_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
             core: node.core_counters(),

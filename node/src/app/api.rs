@@ -175,7 +175,7 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member; the request was not sent")]
     UnknownMember,
-    /// The recipient has used up its share of [`Limits::outgoing_bytes`](crate::Limits::outgoing_bytes). Only a
+    /// The recipient has used up its share of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes). Only a
     /// `Node` reports this: the requests of a `Client` wait instead.
     #[error("too many pending requests; the request was not sent")]
     Busy,

@@ -143,7 +143,7 @@ pub enum Broadcast {
         /// The message's author, whose signature has been verified.
         author: MemberId,
         /// The author's run. Later runs have higher numbers.
-        run: u64,
+        generation: u64,
         /// The sequence number within the run and topic, starting at 0.
         sequence: u64,
         /// Time at which it was sent, by the author's clock.
@@ -158,7 +158,7 @@ pub enum Broadcast {
         /// The author of the missed messages.
         author: MemberId,
         /// The author's run.
-        run: u64,
+        generation: u64,
         /// The topic to which they were addressed.
         topic: Topic,
         /// The first missed sequence number.
@@ -172,7 +172,7 @@ pub enum Broadcast {
         /// The equivocating author.
         author: MemberId,
         /// The author's run.
-        run: u64,
+        generation: u64,
         /// The message accepted locally, in signed form (see [`ifrit_core::records`]).
         one: Bytes,
         /// The conflicting message, in signed form.

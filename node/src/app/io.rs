@@ -59,7 +59,7 @@ pub(crate) enum Owner {
     In(RequestToken),
     Messages(StreamId),
     /// Carries broadcasts to or from this neighbour.
-    Relay(MemberId),
+    Broadcast(MemberId),
     /// Carries flow-control grants to or from this peer.
     Credit(MemberId),
 }

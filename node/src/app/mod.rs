@@ -33,13 +33,13 @@ pub use self::{
     },
     event::{Broadcast, NodeEvent, StreamEvent},
     requests::{Requests, Target},
-    sign::{AppSigner, Verdict},
+    sign::{AppSigner, SignatureStatus},
     streams::{Received, Sent, Stream},
 };
 pub(crate) use self::{broadcast::Quorum, directory::Directory};
 
 use self::{
-    broadcast::Relay,
+    broadcast::Disseminator,
     dials::{Dials, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
     requests::{Gossip, IncomingRequests, LocalRequests, OutgoingRequests},
@@ -80,7 +80,7 @@ struct Parts {
     gossip: Gossip,
     messages: Messages,
     framing: Framing,
-    relay: Relay,
+    disseminator: Disseminator,
     /// Whether the node has stopped, in which case new operations fail.
     is_closed: bool,
     /// Whether the node is about to stop, in which case it refuses new work from peers.
@@ -97,7 +97,7 @@ impl Parts {
         io: &mut Io<'_>,
     ) -> Result<Owner, Reset> {
         let owner = match header.flow.stream_type {
-            stream_type::RELAY => self.relay.accept(key, from, io),
+            stream_type::BROADCAST => self.disseminator.accept(key, from, io),
             stream_type::CREDIT => self.messages.credit.accept(key, from),
             stream_type::ECHO => return self.incoming.accept(key, from, header, io),
             // The remaining types bring new work for the application.
@@ -126,7 +126,7 @@ impl Parts {
 impl App {
     pub(crate) fn new(
         signer: AppSigner,
-        limits: &Limits,
+        limits: &NodeLimits,
         gossip_interval: Option<Duration>,
     ) -> Self {
         let parts = Parts {
@@ -137,7 +137,7 @@ impl App {
             gossip: Gossip::new(signer.network(), gossip_interval),
             messages: Messages::new(limits.outgoing_bytes),
             framing: Framing::default(),
-            relay: Relay::new(signer.clone(), limits.broadcast_bytes),
+            disseminator: Disseminator::new(signer.clone(), limits.broadcast_bytes),
             is_closed: false,
             is_draining: false,
         };
@@ -182,12 +182,12 @@ impl App {
 
     /// Returns the time at which [`Session::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let Parts { outgoing, local_requests, messages, relay, gossip, .. } = &self.parts;
+        let Parts { outgoing, local_requests, messages, disseminator, gossip, .. } = &self.parts;
         [
             outgoing.deadline(),
             local_requests.deadline(),
             messages.deadline(),
-            relay.deadline(),
+            disseminator.deadline(),
             gossip.deadline(),
         ]
         .into_iter()
@@ -221,12 +221,12 @@ impl App {
 
     /// Handles a view change, which may affect the ring neighbours.
     pub(crate) fn on_members_changed(&mut self) {
-        self.parts.relay.on_members_changed();
+        self.parts.disseminator.on_members_changed();
     }
 
     /// Records that the network has no other member.
     pub(crate) fn on_alone(&mut self, now: Mono) {
-        self.parts.relay.broadcasts.on_alone(now);
+        self.parts.disseminator.broadcasts.on_alone(now);
     }
 
     /// Sets the gossip content; `None` stops gossiping. Returns `false` if the content is too
@@ -237,9 +237,9 @@ impl App {
 
     /// Returns the accepted work that is not complete yet. Takes O(streams) time.
     pub(crate) fn unfinished(&self, quorum: &Quorum) -> Unfinished {
-        let Parts { incoming, local_requests, messages, relay, .. } = &self.parts;
+        let Parts { incoming, local_requests, messages, disseminator, .. } = &self.parts;
         Unfinished {
-            broadcasts: relay.broadcasts.unconfirmed(quorum),
+            broadcasts: disseminator.broadcasts.unconfirmed(quorum),
             requests: incoming.unfinished() + local_requests.len(),
             streams: messages.unfinished(),
             ..Unfinished::default()
@@ -248,12 +248,12 @@ impl App {
 
     /// Resumes broadcast delivery from the positions that an earlier run has saved.
     pub(crate) fn restore_broadcasts(&mut self, now: Now, saved: &[u8], wants_history: bool) {
-        self.parts.relay.broadcasts.restore(now, saved, wants_history);
+        self.parts.disseminator.broadcasts.restore(now, saved, wants_history);
     }
 
     /// Returns the position up to which each author's broadcasts have been delivered.
     pub(crate) fn delivered_broadcasts(&self) -> Vec<u8> {
-        self.parts.relay.delivered()
+        self.parts.disseminator.delivered()
     }
 
     pub(crate) fn counters(&self) -> AppCounters {
@@ -261,14 +261,14 @@ impl App {
     }
 
     pub(crate) fn queues(&self) -> [Queue; 3] {
-        let Parts { outgoing, incoming, relay, .. } = &self.parts;
+        let Parts { outgoing, incoming, disseminator, .. } = &self.parts;
         [
             outgoing.queue(),
             incoming.queue(),
             Queue {
                 name: "stored broadcast bytes",
-                depth: relay.stored_bytes(),
-                limit: relay.capacity(),
+                depth: disseminator.stored_bytes(),
+                limit: disseminator.capacity(),
             },
         ]
     }
@@ -327,7 +327,7 @@ impl<'a> Session<'a> {
         if self.parts.is_closed {
             return Err(BroadcastError::Stopped);
         }
-        self.parts.relay.publish(&mut self.io, topic, body)
+        self.parts.disseminator.publish(&mut self.io, topic, body)
     }
 
     /// Starts a turn: handles expired timers and resumes the streams deferred when the previous
@@ -338,7 +338,7 @@ impl<'a> Session<'a> {
         self.open_ready();
 
         self.parts.messages.wake(&mut self.io);
-        self.parts.relay.wake(&mut self.io);
+        self.parts.disseminator.wake(&mut self.io);
         self.parts.gossip.wake(&mut self.parts.outgoing, &mut self.io);
         self.open_ready();
 
@@ -348,14 +348,14 @@ impl<'a> Session<'a> {
     /// Writes pending relay data, so that it shares a packet with the ping that is about to be
     /// sent.
     pub(crate) fn on_ping(&mut self, to: MemberId) {
-        self.parts.relay.on_ping(to, &mut self.io);
+        self.parts.disseminator.on_ping(to, &mut self.io);
     }
 
     /// Refuses new work from peers, and asks neighbours to confirm the local member's broadcasts.
     pub(crate) fn drain(&mut self) {
         self.parts.is_draining = true;
         self.parts.gossip.set(None);
-        self.parts.relay.drain(&mut self.io);
+        self.parts.disseminator.drain(&mut self.io);
     }
 
     /// Opens or fails the requests and streams that were waiting for a working link.
@@ -386,14 +386,14 @@ impl<'a> Session<'a> {
         let waiters = io.dials.take_waiters(&member);
         parts.fail_waiters(waiters, LinkError::NotLive, io);
         if io.view.is_revoked(&member) {
-            parts.relay.remove_neighbour(member, io);
+            parts.disseminator.remove_neighbour(member, io);
         }
 
         let links: Vec<_> = io.transport.links_to(&member).collect();
         let streams: Vec<_> = links.iter().flat_map(|link| io.streams.of_link(*link)).collect();
         for (key, owner) in streams {
             match owner {
-                Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Unidentified(_) | Owner::Broadcast(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
                 Owner::In(token) => {
                     io.transport.stream(key).abandon(Reset::Dropped);
@@ -456,8 +456,8 @@ impl<'a> Session<'a> {
                 io.dials.set_ready(member);
                 self.open_ready();
 
-                self.parts.relay.refresh_neighbours(&self.io);
-                self.parts.relay.flush_to(member, &mut self.io);
+                self.parts.disseminator.refresh_neighbours(&self.io);
+                self.parts.disseminator.flush_to(member, &mut self.io);
             }
             // A single packet can trigger hundreds of these events, so only service the peer that
             // sent it.
@@ -467,11 +467,11 @@ impl<'a> Session<'a> {
                 }
                 io.dials.set_ready(member);
                 self.open_ready();
-                self.parts.relay.flush_to(member, &mut self.io);
+                self.parts.disseminator.flush_to(member, &mut self.io);
             }
             LinkEvent::Down { member } => io.dials.set_ready(member),
             LinkEvent::Retired { member, link } => {
-                parts.relay.on_link_lost(link, io);
+                parts.disseminator.on_link_lost(link, io);
                 io.dials.set_ready(member);
             }
             LinkEvent::AddrUp { token, member } => {
@@ -525,7 +525,7 @@ impl<'a> Session<'a> {
                 parts.messages.on_readable(id, key, io);
                 0
             }
-            Some(Owner::Relay(from)) => parts.relay.read(from, key, budget, io),
+            Some(Owner::Broadcast(from)) => parts.disseminator.read(from, key, budget, io),
             Some(Owner::Credit(_)) => parts.messages.read_grants(key, budget, io),
         };
 
@@ -581,7 +581,7 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         match io.streams.owner(key) {
             Some(Owner::In(token)) => parts.incoming.on_writable(token, io),
-            Some(Owner::Relay(to)) => parts.relay.flush_to(to, io),
+            Some(Owner::Broadcast(to)) => parts.disseminator.flush_to(to, io),
             Some(Owner::Out(id)) => parts.outgoing.on_writable(id, io),
             Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
             Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
@@ -597,7 +597,7 @@ impl<'a> Session<'a> {
         for (key, owner) in io.streams.of_link(link) {
             io.streams.remove(key);
             match owner {
-                Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Unidentified(_) | Owner::Broadcast(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
                 Owner::In(token) => parts.incoming.release(token, io),
                 Owner::Messages(id) if parts.messages.keep_if_finished(id, io) => {}
@@ -612,6 +612,6 @@ impl<'a> Session<'a> {
         io.uses.remove(link);
         parts.incoming.on_link_lost(link);
         parts.messages.credit.remove_link(link);
-        parts.relay.on_link_lost(link, io);
+        parts.disseminator.on_link_lost(link, io);
     }
 }

@@ -10,7 +10,7 @@ use ifrit_core::{
 
 /// The result of verifying a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Verdict {
+pub enum SignatureStatus {
     /// The member's application signed exactly these bytes in this network. The member may have
     /// left since.
     Valid,
@@ -68,13 +68,17 @@ impl AppSigner {
         key: Option<PublicKey>,
         bytes: &[u8],
         signature: &Signature,
-    ) -> Verdict {
+    ) -> SignatureStatus {
         let Some(key) = key.or_else(|| (*id == self.me).then(|| self.key.public_key())) else {
-            return Verdict::Unknown;
+            return SignatureStatus::Unknown;
         };
 
         let body = records::application_body(&self.network, id, bytes);
-        if RingVerifier.verify(&key, &body, signature) { Verdict::Valid } else { Verdict::Invalid }
+        if RingVerifier.verify(&key, &body, signature) {
+            SignatureStatus::Valid
+        } else {
+            SignatureStatus::Invalid
+        }
     }
 }
 
@@ -94,21 +98,21 @@ mod tests {
         let (one, two) = (signer(1), signer(2));
         let signature = one.sign(b"text");
         let key = Some(one.key.public_key());
-        assert_eq!(two.verify(&one.me, key, b"text", &signature), Verdict::Valid);
-        assert_eq!(two.verify(&one.me, key, b"texts", &signature), Verdict::Invalid);
+        assert_eq!(two.verify(&one.me, key, b"text", &signature), SignatureStatus::Valid);
+        assert_eq!(two.verify(&one.me, key, b"texts", &signature), SignatureStatus::Invalid);
         assert_eq!(
             two.verify(&two.me, key, b"text", &signature),
-            Verdict::Invalid,
+            SignatureStatus::Invalid,
             "signature should cover the id"
         );
-        assert_eq!(two.verify(&one.me, None, b"text", &signature), Verdict::Unknown);
+        assert_eq!(two.verify(&one.me, None, b"text", &signature), SignatureStatus::Unknown);
         assert_eq!(
             one.verify(&one.me, None, b"text", &signature),
-            Verdict::Valid,
+            SignatureStatus::Valid,
             "local key should be known"
         );
         let foreign = AppSigner::new(&identity(&authority(9), 2));
-        assert_eq!(foreign.verify(&one.me, key, b"text", &signature), Verdict::Invalid);
+        assert_eq!(foreign.verify(&one.me, key, b"text", &signature), SignatureStatus::Invalid);
     }
 
     proptest! {

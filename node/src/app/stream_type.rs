@@ -10,7 +10,7 @@ pub(super) const MESSAGES: u8 = 2;
 /// Application gossip and its response.
 pub(super) const GOSSIP: u8 = 3;
 /// Broadcasts between ring neighbours.
-pub(super) const RELAY: u8 = 4;
+pub(super) const BROADCAST: u8 = 4;
 /// A ping, which the peer's node echoes back.
 pub(super) const ECHO: u8 = 5;
 /// Flow control grants for message streams.

@@ -2,7 +2,7 @@
 
 use super::{
     Failure, Io, Parts, Session,
-    broadcast::RelayFrame,
+    broadcast::BroadcastFrame,
     requests::encode_response,
     stream_type::{self, Header},
     streams::encode_grant,
@@ -11,7 +11,7 @@ use crate::{
     Topic, limits::REQUEST_MAX, transport::tests::wire::assert_wire_vector, types::flow::Flow,
 };
 use bytes::Bytes;
-use ifrit_core::{MemberId, records::RunId};
+use ifrit_core::{MemberId, records::SeriesId};
 
 impl Session<'_> {
     /// Gives a test direct access to the session's components.
@@ -22,7 +22,7 @@ impl Session<'_> {
 
 #[test]
 fn stream_encodings_match_wire_md() {
-    let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015, topic: [0; 8] };
+    let of = SeriesId { author: MemberId([1; 32]), generation: 1_767_225_600_015, topic: [0; 8] };
     let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
     let header = |stream_type, topic, waits| {
         let flow = Flow { stream_type, topic: Topic::new(topic).expect("topic is valid") };
@@ -36,8 +36,8 @@ fn stream_encodings_match_wire_md() {
     assert_wire_vector("stream waiting-request", &header(stream_type::REQUEST, "", true));
     assert_wire_vector("stream messages", &tagged(stream_type::MESSAGES, b"hello"));
     assert_wire_vector(
-        "stream relay",
-        &tagged(stream_type::RELAY, &RelayFrame::Tips(vec![[9; 8]]).encode()),
+        "stream broadcast",
+        &tagged(stream_type::BROADCAST, &BroadcastFrame::Tips(vec![[9; 8]]).encode()),
     );
     assert_wire_vector("stream credit", &tagged(stream_type::CREDIT, &encode_grant(4, 65_536)));
 
@@ -51,16 +51,26 @@ fn stream_encodings_match_wire_md() {
     assert_wire_vector("answer too-large", &response(Ok(vec![0; REQUEST_MAX + 1].into())));
 
     assert_wire_vector(
-        "relay range",
-        &RelayFrame::Range { run_id: of, first: 3, next: 5, tip: [9; 8], is_start: true }.encode(),
+        "broadcast range",
+        &BroadcastFrame::Range { series_id: of, first: 3, next: 5, tip: [9; 8], is_start: true }
+            .encode(),
     );
-    assert_wire_vector("relay body", &RelayFrame::Body(7, b"a broadcast".to_vec()).encode());
-    assert_wire_vector("relay pull", &RelayFrame::Pull { run_id: of, first: 3, next: 5 }.encode());
-    assert_wire_vector("relay confirm", &RelayFrame::Confirm { run_id: of }.encode());
-    assert_wire_vector("relay delivered", &RelayFrame::Delivered { run_id: of, next: 5 }.encode());
-    assert_wire_vector("relay ask-age", &RelayFrame::AskAge.encode());
-    assert_wire_vector("relay age", &RelayFrame::Age(7).encode());
-    assert_wire_vector("relay again", &RelayFrame::Again.encode());
-    assert_wire_vector("relay tips", &RelayFrame::Tips(vec![[9; 8]]).encode());
-    assert_wire_vector("relay unknown", &RelayFrame::Unknown(vec![[9; 8]]).encode());
+    assert_wire_vector(
+        "broadcast body",
+        &BroadcastFrame::Body(7, b"a broadcast".to_vec()).encode(),
+    );
+    assert_wire_vector(
+        "broadcast pull",
+        &BroadcastFrame::Pull { series_id: of, first: 3, next: 5 }.encode(),
+    );
+    assert_wire_vector("broadcast confirm", &BroadcastFrame::Confirm { series_id: of }.encode());
+    assert_wire_vector(
+        "broadcast delivered",
+        &BroadcastFrame::Delivered { series_id: of, next: 5 }.encode(),
+    );
+    assert_wire_vector("broadcast ask-age", &BroadcastFrame::AskAge.encode());
+    assert_wire_vector("broadcast age", &BroadcastFrame::Age(7).encode());
+    assert_wire_vector("broadcast again", &BroadcastFrame::Again.encode());
+    assert_wire_vector("broadcast tips", &BroadcastFrame::Tips(vec![[9; 8]]).encode());
+    assert_wire_vector("broadcast unknown", &BroadcastFrame::Unknown(vec![[9; 8]]).encode());
 }

@@ -20,7 +20,7 @@ pub struct Transition {
     pub epoch: Option<u64>,
 }
 
-/// The last 4096 transitions, or as many as [`Limits`](crate::limits::Limits) allows.
+/// The last 4096 transitions, or as many as [`NodeLimits`](crate::limits::NodeLimits) allows.
 /// When the history is full, the oldest entry of the member with the most entries is evicted. A
 /// member that flaps or equivocates therefore displaces only its own entries.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 /// Counters of a [`Node`](crate::Node) since it started. Serialised as a single flat object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Counters {
-    /// Datagrams, links, frames and pings.
+pub struct NodeCounters {
+    /// PacketBatch, links, frames and pings.
     #[serde(flatten)]
     pub transport: TransportCounters,
     /// Requests, streams and broadcasts.
@@ -18,15 +18,15 @@ pub struct Counters {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TransportCounters {
-    /// UDP datagrams received.
-    pub datagrams_in: u64,
+    /// UDP packets received.
+    pub packets_in: u64,
     /// UDP payload bytes received.
     pub bytes_in: u64,
-    /// UDP datagrams sent.
-    pub datagrams_out: u64,
-    /// UDP payload bytes sent. The IPv4 and UDP headers add 28 bytes per datagram.
+    /// UDP packets sent.
+    pub packets_out: u64,
+    /// UDP payload bytes sent. The IPv4 and UDP headers add 28 bytes per packet.
     pub bytes_out: u64,
-    /// UDP datagrams that neither belong to a link nor initiate one.
+    /// UDP packets that neither belong to a link nor initiate one.
     pub strays: u64,
     /// Dials started.
     pub dials: u64,

@@ -15,7 +15,7 @@ pub const SMALL_MAX: usize = 8 * 1024;
 /// Bytes added to the size of each request, and charged for each stream, in budgets of bytes. They stand for the
 /// state at both ends and for a handler's task.
 pub(crate) const CALL_OVERHEAD: usize = 1024;
-/// Default of [`Limits::outgoing_bytes`]: enough for 20,000 small requests to one peer.
+/// Default of [`NodeLimits::outgoing_bytes`]: enough for 20,000 small requests to one peer.
 const OUTGOING_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum number of requests in flight to one peer, of which one topic gets half. Further requests are queued.
 pub const REQUESTS_PER_PEER: usize = 2048;
@@ -55,7 +55,7 @@ pub(crate) const RECEIVING_LARGE_PER_PEER: usize = 4 * REQUEST_MAX;
 pub(crate) const RECEIVING_SMALL_PER_PEER: usize = 2 * SEND_WINDOW as usize;
 /// Maximum bytes of large responses being sent to one peer. Further ones are queued, and topics take turns.
 pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
-/// Default of [`Limits::response_bytes`]: a burst of 320 responses of the maximum size.
+/// Default of [`NodeLimits::response_bytes`]: a burst of 320 responses of the maximum size.
 pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
 /// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and as much again for small
 /// responses and for those that have lost a packet.
@@ -96,7 +96,7 @@ pub(crate) const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
 pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of runs tracked per author, in case an author restarts before all members have
 /// caught up.
-pub(crate) const BROADCAST_RUNS_MAX: usize = 4;
+pub(crate) const BROADCAST_SERIES_MAX: usize = 4;
 /// Maximum number of topics to which a member broadcasts in one run. Every receiver keeps a position
 /// for each.
 pub(crate) const BROADCAST_TOPICS_MAX: usize = 64;
@@ -212,7 +212,7 @@ pub(crate) const DIALS_WAITING_MAX: usize = 1024;
 pub(crate) const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum time for which a retired link stays open, in multiples of Δ, so that streams that the
 /// peer opened before it retired the link can arrive.
-pub(crate) const RETIRED_LINK_DELTAS: u32 = 4;
+pub(crate) const RETIRED_LINK_GOSSIP_TIMES: u32 = 4;
 /// Time after which an idle link is closed. It spans at least three ping intervals.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keep-alive interval of retired links, which the core no longer checks: a third of [`IDLE_TIMEOUT`].
@@ -340,7 +340,7 @@ pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 /// Limits that each member can configure independently, because no other member relies on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Limits {
+pub struct NodeLimits {
     /// Maximum bytes of outgoing calls that the node holds. Defaults to 64 MiB.
     ///
     /// Small requests, large requests and streams each have a budget of this size, and each call counts 1 KiB
@@ -358,7 +358,7 @@ pub struct Limits {
     pub broadcast_bytes: usize,
 }
 
-impl Default for Limits {
+impl Default for NodeLimits {
     fn default() -> Self {
         Self {
             outgoing_bytes: OUTGOING_BYTES,

@@ -10,12 +10,12 @@ use std::net::{IpAddr, SocketAddr};
 
 /// An input to a node.
 #[derive(Clone, Debug)]
-pub enum Input<'a> {
-    /// A single UDP datagram. If the OS delivers several coalesced datagrams, split them first.
-    Datagram {
+pub enum NodeInput<'a> {
+    /// A single UDP packet. If the OS delivers several coalesced packets, split them first.
+    Packet {
         /// Source address.
         from: SocketAddr,
-        /// Local address on which the datagram was received, if known. A socket that is bound to all interfaces
+        /// Local address on which the packet was received, if known. A socket that is bound to all interfaces
         /// should report it: replies must leave from that address, and broadcasts must not be relayed.
         local: Option<IpAddr>,
         /// The two ECN bits of the IP header, if known.
@@ -23,21 +23,21 @@ pub enum Input<'a> {
         /// The payload.
         bytes: &'a [u8],
     },
-    /// The result of an [`Output::Resolve`].
+    /// The result of an [`NodeOutput::Resolve`].
     Resolved {
         /// Index of the seed.
         seed: u16,
         /// Resolved addresses, in the order in which to try them. Empty if the lookup failed.
         addrs: Vec<SocketAddr>,
     },
-    /// Confirms that the write requested by an [`Output::Persist`] is durable.
+    /// Confirms that the write requested by an [`NodeOutput::Persist`] is durable.
     Persisted {
         /// Sequence number of that output.
         seq: u64,
     },
-    /// The result of an [`Output::Ca`].
+    /// The result of an [`NodeOutput::Ca`].
     Ca(CaResponse),
-    /// The deadline from [`Output::Wait`] has been reached. Waking a node early has no effect.
+    /// The deadline from [`NodeOutput::Wait`] has been reached. Waking a node early has no effect.
     Wake,
     /// Optional: see [`ifrit_core::Input::RunQueueDelay`].
     RunQueueDelay(std::time::Duration),
@@ -68,9 +68,9 @@ pub enum Save {
 /// An action that the caller must perform on behalf of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Output<'a> {
-    /// Send UDP datagrams.
-    Datagram {
+pub enum NodeOutput<'a> {
+    /// Send UDP packets.
+    Packet {
         /// Destination address.
         to: SocketAddr,
         /// Local address to send from. For a response, this is the address on which the request
@@ -78,7 +78,7 @@ pub enum Output<'a> {
         local: Option<IpAddr>,
         /// The two ECN bits for the IP header.
         ecn: Option<u8>,
-        /// Segment size. If set, `bytes` holds several datagrams of this length, of which the last
+        /// Segment size. If set, `bytes` holds several packets of this length, of which the last
         /// may be shorter. Use GSO, or send them individually.
         segment: Option<usize>,
         /// The payload.
@@ -86,7 +86,7 @@ pub enum Output<'a> {
         /// Set if this replies to an unauthenticated packet, whose source address may be spoofed.
         reply: Option<Reply>,
     },
-    /// Resolve a seed's name and report the result with [`Input::Resolved`].
+    /// Resolve a seed's name and report the result with [`NodeInput::Resolved`].
     Resolve {
         /// Index of the seed.
         seed: u16,
@@ -94,12 +94,12 @@ pub enum Output<'a> {
         name: &'a str,
     },
     /// Contact the CA with `ifrit_driver::enrol::perform`, on another thread, and report the result with
-    /// [`Input::Ca`]. This renews the certificate, fetches revocations, and keeps the member listed
+    /// [`NodeInput::Ca`]. This renews the certificate, fetches revocations, and keeps the member listed
     /// as a contact for newcomers.
     Ca(CaRequest),
     /// Write state to disk.
     Persist {
-        /// Sequence number to confirm with [`Input::Persisted`] once the write is durable, or
+        /// Sequence number to confirm with [`NodeInput::Persisted`] once the write is durable, or
         /// `None` if the node does not wait for this write.
         seq: Option<u64>,
         /// The state to save.
@@ -109,7 +109,7 @@ pub enum Output<'a> {
     Notify(NodeEvent),
     /// Wait until `until` or the next input, whichever comes first.
     Wait {
-        /// Time at which to send [`Input::Wake`], or `None` if only an input can create more work.
+        /// Time at which to send [`NodeInput::Wake`], or `None` if only an input can create more work.
         until: Option<Mono>,
         /// Reason for waiting.
         why: WaitFor,
@@ -121,7 +121,7 @@ pub enum Output<'a> {
 #[non_exhaustive]
 pub enum WaitFor {
     /// No timer is pending, so only an input can create more work.
-    Input,
+    NodeInput,
     /// Work is left for the next turn, because this turn's budget is exhausted or the core refused
     /// an input.
     Backlog,
@@ -137,7 +137,7 @@ pub enum WaitFor {
 
 /// The destination of a reply to an unauthenticated packet.
 ///
-/// Linux holds a datagram to an absent host on the local subnet for three seconds. Once half of the socket's
+/// Linux holds a packet to an absent host on the local subnet for three seconds. Once half of the socket's
 /// send buffer is in use, give each kind of reply only a small budget, as the drivers do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {

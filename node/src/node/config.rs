@@ -1,7 +1,7 @@
 //! Node configuration.
 
 use crate::{
-    limits::Limits,
+    limits::NodeLimits,
     pki::{
         identity::{Identity, random},
         invite::Admission,
@@ -30,7 +30,7 @@ pub struct NodeConfig {
     /// to query, in which case a member without seeds is the first in its network.
     pub contacts: Option<Contacts>,
     /// Address of the CA (`host:port`). With `None`, the node never emits
-    /// [`Output::Ca`](crate::Output::Ca), so its certificate eventually expires.
+    /// [`NodeOutput::Ca`](crate::NodeOutput::Ca), so its certificate eventually expires.
     pub ca: Option<String>,
     /// The invite or token with which the member enrolled.
     pub admission: Option<Admission>,
@@ -47,7 +47,7 @@ pub struct NodeConfig {
     /// so hide a crash from it.
     pub seed: RngSeed,
     /// Resource limits, which each member chooses independently.
-    pub limits: Limits,
+    pub limits: NodeLimits,
 }
 
 impl NodeConfig {
@@ -67,7 +67,7 @@ impl NodeConfig {
             broadcast_history: false,
             gossip_interval: None,
             seed: RngSeed(random()),
-            limits: Limits::default(),
+            limits: NodeLimits::default(),
         }
     }
 }

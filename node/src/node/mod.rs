@@ -14,7 +14,7 @@ mod turn;
 mod wills;
 
 pub use self::{
-    api::{Input, Output, Reply, Save, WaitFor},
+    api::{NodeInput, NodeOutput, Reply, Save, WaitFor},
     config::{NodeConfig, NodeError},
     wills::Wills,
 };
@@ -22,13 +22,13 @@ pub use self::{
 use self::{awaited::Awaited, seeds::Seeds};
 use crate::{
     app::{
-        App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, Stream, StreamId,
-        Unfinished, Verdict,
+        App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, SignatureStatus,
+        Stream, StreamId, Unfinished,
     },
     diagnostics::{
         history::History,
         offenders::Offenders,
-        stats::{Counters, Queue},
+        stats::{NodeCounters, Queue},
     },
     limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
     pki::verifier::RingVerifier,
@@ -54,7 +54,7 @@ use std::{
 /// audits a member about every 10 s (R15).
 const REACHED_RETENTION: Duration = Duration::from_secs(60);
 
-/// An owned [`Output`], queued for the next [`Node::poll`].
+/// An owned [`NodeOutput`], queued for the next [`Node::poll`].
 #[derive(Debug)]
 enum PendingOutput {
     Resolve(u16),
@@ -69,7 +69,7 @@ type CoreParts = (Protocol, Option<Box<Recorder>>);
 /// A network member, implemented as a state machine that performs no I/O.
 ///
 /// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns
-/// [`Output::Wait`], and wake the node at the returned deadline. Every call takes the current time
+/// [`NodeOutput::Wait`], and wake the node at the returned deadline. Every call takes the current time
 /// on both clocks. If the monotonic clock goes backwards, it is treated as not having advanced.
 #[derive(Debug)]
 pub struct Node {
@@ -308,30 +308,32 @@ impl Node {
     ///
     /// # Errors
     /// Only commands can be rejected, and a rejected command has no effect. After
-    /// [`Refused::Backpressure`], retry the command once the node has returned [`Output::Wait`].
-    pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+    /// [`Refused::Backpressure`], retry the command once the node has returned [`NodeOutput::Wait`].
+    pub fn handle(&mut self, now: Now, input: NodeInput<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
 
         match input {
-            Input::Ca(response) => self.on_ca_response(now, response),
-            Input::Datagram { from, local, bytes, .. }
+            NodeInput::Ca(response) => self.on_ca_response(now, response),
+            NodeInput::Packet { from, local, bytes, .. }
                 if self.app.signer().network().is_packet(bytes) =>
             {
-                self.transport.counters_mut().datagrams_in += 1;
+                self.transport.counters_mut().packets_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 if !self.is_misdirected(local, bytes) {
                     // Datagrams are unreliable anyway, so a rejected one can be dropped.
                     _ = self.core(now, CoreInput::Packet { from, local, bytes });
                 }
             }
-            Input::Datagram { from, local, ecn, bytes } => {
-                self.transport.handle_datagram(now, from, local, ecn, bytes)
+            NodeInput::Packet { from, local, ecn, bytes } => {
+                self.transport.handle_packet(now, from, local, ecn, bytes)
             }
-            Input::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
-            Input::Persisted { seq } => return self.core(now, CoreInput::Persisted { seq }),
-            Input::Command(command) => return self.command(now, command),
-            Input::RunQueueDelay(delay) => return self.core(now, CoreInput::RunQueueDelay(delay)),
-            Input::Wake => {}
+            NodeInput::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
+            NodeInput::Persisted { seq } => return self.core(now, CoreInput::Persisted { seq }),
+            NodeInput::Command(command) => return self.command(now, command),
+            NodeInput::RunQueueDelay(delay) => {
+                return self.core(now, CoreInput::RunQueueDelay(delay));
+            }
+            NodeInput::Wake => {}
         }
         Ok(())
     }
@@ -358,19 +360,19 @@ impl Node {
         }
     }
 
-    /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next
+    /// Returns the next output. Call this until it returns [`NodeOutput::Wait`], which carries the next
     /// deadline.
     ///
     /// Several inputs may precede that, but do not read more before it. Timers fire only after the
     /// other outputs, so a flood could otherwise keep the member from detecting crashes.
-    pub fn poll(&mut self, now: Now) -> Output<'_> {
+    pub fn poll(&mut self, now: Now) -> NodeOutput<'_> {
         let now = self.advance(now);
         loop {
             if let Some(pending) = self.pending.pop_front() {
                 return self.to_output(pending);
             }
             if let Some(event) = self.app.next_event() {
-                return Output::Notify(event);
+                return NodeOutput::Notify(event);
             }
             if let Some(packet) = self.transport.next_packet() {
                 return self.output_packet(now, packet);
@@ -388,16 +390,16 @@ impl Node {
 
             // Wills come last, so that signing them never delays a rebuttal.
             if let Some(wills) = self.next_wills() {
-                return Output::Persist { seq: None, what: Save::Wills(wills) };
+                return NodeOutput::Persist { seq: None, what: Save::Wills(wills) };
             }
 
             let (until, why) = self.next_wakeup(now);
-            return Output::Wait { until, why };
+            return NodeOutput::Wait { until, why };
         }
     }
 
     /// Stores `packet`, and returns the output that borrows it.
-    fn output_packet(&mut self, now: Now, packet: Packet) -> Output<'_> {
+    fn output_packet(&mut self, now: Now, packet: Packet) -> NodeOutput<'_> {
         let reply = if !packet.is_reply {
             None
         } else if self.transport.acceptor().has_live_member_at(packet.to) {
@@ -409,7 +411,7 @@ impl Node {
         };
 
         let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
-        Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes, reply }
+        NodeOutput::Packet { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes, reply }
     }
 
     /// Returns a read-only view of the core's state.
@@ -424,8 +426,8 @@ impl Node {
     }
 
     /// Returns the counters of the transport and of application traffic.
-    pub fn counters(&self) -> Counters {
-        Counters { transport: self.transport.counters(), app: self.app.counters() }
+    pub fn counters(&self) -> NodeCounters {
+        NodeCounters { transport: self.transport.counters(), app: self.app.counters() }
     }
 
     /// Returns the counters of the membership protocol.
@@ -540,7 +542,7 @@ impl Node {
 
     /// Verifies that the application of member `id` signed `bytes`. Costs one signature check and
     /// no network traffic.
-    pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> Verdict {
+    pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> SignatureStatus {
         self.app.signer().verify(id, self.view().key(id), bytes, signature)
     }
 
@@ -705,7 +707,7 @@ impl Node {
     }
 
     /// Closes all links and cancels all requests. The view is saved, so that the next run can find
-    /// other members without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then
+    /// other members without seeds. Call [`Node::poll`] until it returns [`NodeOutput::Wait`], then
     /// drop the node.
     pub fn stop(&mut self, now: Now) {
         let now = self.advance(now);
@@ -731,12 +733,14 @@ impl Node {
         self.pending.push_back(PendingOutput::Persist(None, delivered));
     }
 
-    fn to_output(&self, pending: PendingOutput) -> Output<'_> {
+    fn to_output(&self, pending: PendingOutput) -> NodeOutput<'_> {
         match pending {
-            PendingOutput::Resolve(seed) => Output::Resolve { seed, name: self.seeds.name(seed) },
-            PendingOutput::Ca(request) => Output::Ca(request),
-            PendingOutput::Persist(seq, what) => Output::Persist { seq, what },
-            PendingOutput::Notify(event) => Output::Notify(event),
+            PendingOutput::Resolve(seed) => {
+                NodeOutput::Resolve { seed, name: self.seeds.name(seed) }
+            }
+            PendingOutput::Ca(request) => NodeOutput::Ca(request),
+            PendingOutput::Persist(seq, what) => NodeOutput::Persist { seq, what },
+            PendingOutput::Notify(event) => NodeOutput::Notify(event),
         }
     }
 }

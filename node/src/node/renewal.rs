@@ -37,7 +37,7 @@ impl Node {
             has_joined: view.joined(),
             is_settled: view.is_ready() && !view.unconfirmed(),
             role_change: self.last_role_change(),
-            joins_within: is_joining.then(|| view.params().delta * 4),
+            joins_within: is_joining.then(|| view.params().gossip_time * 4),
         };
 
         let request = self.ca.poll(now, status);

@@ -5,7 +5,9 @@ use crate::{
     Event, ProblemKind,
     app::NodeEvent,
     diagnostics::offenders::Offence,
-    limits::{CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS},
+    limits::{
+        CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_GOSSIP_TIMES, TURN_WORK, WILL_CONTACTS,
+    },
     renewal::CaResponse,
     transport::{DialToken, Frame, LinkEvent},
     types::addr::own_addrs,
@@ -189,7 +191,7 @@ impl Node {
     /// Returns the next wake-up time and the reason for it.
     pub(super) fn next_wakeup(&self, now: Now) -> (Option<Mono>, WaitFor) {
         if self.stopped {
-            return (None, WaitFor::Input);
+            return (None, WaitFor::NodeInput);
         }
 
         let has_backlog = self.transport.lanes().has_readable() || self.app.has_backlog();
@@ -213,7 +215,7 @@ impl Node {
 
         let earliest =
             deadlines.into_iter().filter(|(at, _)| at.is_some()).min_by_key(|(at, _)| *at);
-        earliest.unwrap_or((None, WaitFor::Input))
+        earliest.unwrap_or((None, WaitFor::NodeInput))
     }
 
     /// Dispatches one transport event. Returns `false` if there is none or dispatch is blocked.
@@ -265,7 +267,7 @@ impl Node {
                 CoreInput::Written { member: *member, lane: *lane, bytes: *bytes }
             }
             LinkEvent::Retired { member, .. } => {
-                let grace = self.view().params().delta * RETIRED_LINK_DELTAS;
+                let grace = self.view().params().gossip_time * RETIRED_LINK_GOSSIP_TIMES;
                 self.retired.insert(*member, now.mono + grace);
                 return Ok(());
             }
@@ -679,7 +681,7 @@ impl Node {
         if now.mono < self.review_at {
             return false;
         }
-        self.review_at = now.mono + self.view().params().delta;
+        self.review_at = now.mono + self.view().params().gossip_time;
 
         self.review_problems(now);
         self.close_retired_links(now);

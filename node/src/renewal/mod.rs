@@ -13,8 +13,8 @@ use ifrit_core::{Wall, records::Revocations};
 use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, time::Duration};
 
-/// A renewal or check-in that a node needs, from [`Output::Ca`](crate::Output::Ca). Call
-/// `ifrit_driver::enrol::perform`, and pass the result to [`Input::Ca`](crate::Input::Ca).
+/// A renewal or check-in that a node needs, from [`NodeOutput::Ca`](crate::NodeOutput::Ca). Call
+/// `ifrit_driver::enrol::perform`, and pass the result to [`NodeInput::Ca`](crate::NodeInput::Ca).
 #[derive(Clone, Debug)]
 pub struct CaRequest {
     /// The CA's address, as `host:port`.

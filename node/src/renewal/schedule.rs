@@ -106,7 +106,7 @@ struct RoleChange {
 
 /// The result of the CA's probe of the advertised addresses.
 #[derive(Debug)]
-struct Probe {
+struct Reachability {
     contact: Contact,
     is_reachable: bool,
 }
@@ -142,7 +142,7 @@ pub(crate) struct CaSchedule {
     /// The last advertised address at which the CA has reached this member.
     reached: Option<Contact>,
     /// The CA's last probe.
-    probed: Option<Probe>,
+    probed: Option<Reachability>,
     /// Whether the last check-in got no response.
     has_failed: bool,
     /// The last failed renewal, until it is reported.
@@ -484,7 +484,7 @@ impl CaSchedule {
 
     /// Returns the result of the CA's last probe, if that went only to `ip`.
     pub(crate) fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
-        let Probe { contact, is_reachable } = self.probed.as_ref()?;
+        let Reachability { contact, is_reachable } = self.probed.as_ref()?;
         contact.addrs().iter().all(|addr| addr.ip() == ip).then_some(*is_reachable)
     }
 
@@ -492,7 +492,7 @@ impl CaSchedule {
     pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Problem> {
         let addr = self.addr.as_ref()?;
         let is_reachable = outcome.is_reachable?;
-        self.probed = Some(Probe { contact: addr.clone(), is_reachable });
+        self.probed = Some(Reachability { contact: addr.clone(), is_reachable });
 
         if is_reachable {
             self.reached = Some(addr.clone());
@@ -508,7 +508,7 @@ impl CaSchedule {
     /// Returns the event to report if the CA knows of other members, but has returned no contacts.
     /// There is none if the CA cannot reach this member, which is reported already.
     pub(crate) fn isolation(&self) -> Option<Problem> {
-        if matches!(self.probed, Some(Probe { is_reachable: false, .. })) {
+        if matches!(self.probed, Some(Reachability { is_reachable: false, .. })) {
             return None;
         }
 

@@ -86,14 +86,14 @@ impl Transport {
         packet: ProbePacket,
     ) {
         match packet {
-            ProbePacket::Probe(response) if !self.packets.is_full() => {
+            ProbePacket::SeedProbe(response) if !self.packets.is_full() => {
                 self.packets.push_answer(from, local, response)
             }
             ProbePacket::Response(token, addr) => {
                 self.dialer.push_probed(token, addr);
                 self.start_dials(at);
             }
-            ProbePacket::Probe(_) | ProbePacket::Ignored => {}
+            ProbePacket::SeedProbe(_) | ProbePacket::Ignored => {}
         }
     }
 

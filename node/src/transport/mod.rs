@@ -173,7 +173,7 @@ impl Transport {
     }
 
     /// Handles a UDP datagram from an untrusted source.
-    pub(crate) fn handle_datagram(
+    pub(crate) fn handle_packet(
         &mut self,
         now: Now,
         from: SocketAddr,
@@ -183,7 +183,7 @@ impl Transport {
     ) {
         let at = self.endpoint.tick(now);
         tracing::trace!(%from, len = bytes.len(), "received datagram");
-        self.counters.datagrams_in += 1;
+        self.counters.packets_in += 1;
         self.counters.bytes_in += bytes.len() as u64;
 
         if let Some(probe) = self.dialer.probes().parse(bytes) {
@@ -444,9 +444,9 @@ impl Transport {
     }
 
     pub(crate) fn counters(&self) -> TransportCounters {
-        let (datagrams_out, bytes_out) = self.packets.totals();
+        let (packets_out, bytes_out) = self.packets.totals();
         TransportCounters {
-            datagrams_out,
+            packets_out,
             bytes_out,
             panics: self.counters.panics + self.connections.panics(),
             ..self.counters

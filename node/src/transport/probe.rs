@@ -29,7 +29,7 @@ pub(super) fn word(network: &NetworkId, number: u8) -> Word {
 
 /// A dial awaiting a response to its probes.
 #[derive(Debug)]
-struct Probe {
+struct SeedProbe {
     token: DialToken,
     addr: SocketAddr,
     cookie: Word,
@@ -42,7 +42,7 @@ struct Probe {
 /// A received probe or response.
 pub(super) enum ProbePacket {
     /// A probe, with the response to send.
-    Probe(Vec<u8>),
+    SeedProbe(Vec<u8>),
     /// A response to the probe of a pending dial.
     Response(DialToken, SocketAddr),
     /// An unsolicited response.
@@ -54,7 +54,7 @@ pub(super) struct Probes {
     probe_word: Word,
     response_word: Word,
     rng: Rng,
-    pending: Vec<Probe>,
+    pending: Vec<SeedProbe>,
     /// Addresses to which dials are likely to fail.
     unreachable: BTreeSet<SocketAddr>,
 }
@@ -92,7 +92,7 @@ impl Probes {
 
     pub(super) fn start(&mut self, at: Instant, token: DialToken, addr: SocketAddr) {
         let cookie = self.rng.next_u64().to_be_bytes();
-        self.pending.push(Probe { token, addr, cookie, due: at, sent: 0 });
+        self.pending.push(SeedProbe { token, addr, cookie, due: at, sent: 0 });
     }
 
     /// Passes the probes that are due to `send`. Returns the dials that have timed out.
@@ -122,7 +122,7 @@ impl Probes {
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Option<ProbePacket> {
         match bytes.as_chunks::<8>() {
             ([word, cookie], []) if *word == self.probe_word => {
-                Some(ProbePacket::Probe([self.response_word, *cookie].concat()))
+                Some(ProbePacket::SeedProbe([self.response_word, *cookie].concat()))
             }
             ([word, cookie], []) if *word == self.response_word => {
                 let index = self.pending.iter().position(|probe| probe.cookie == *cookie);

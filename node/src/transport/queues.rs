@@ -13,7 +13,7 @@ use std::{
 #[derive(Default)]
 pub(super) struct PacketQueue {
     packets: VecDeque<Packet>,
-    datagrams: u64,
+    count: u64,
     bytes: u64,
 }
 
@@ -47,7 +47,7 @@ impl PacketQueue {
         }
     }
 
-    /// Queues an unsolicited datagram that belongs to no connection.
+    /// Queues an unsolicited packet that belongs to no connection.
     pub(super) fn push_probe(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.enqueue(Packet { to, local: None, ecn: None, segment: None, bytes, is_reply: false });
     }
@@ -59,9 +59,9 @@ impl PacketQueue {
 
     fn enqueue(&mut self, packet: Packet) {
         let len = packet.bytes.len();
-        tracing::trace!(to = %packet.to, len, "sending datagram");
+        tracing::trace!(to = %packet.to, len, "sending packet");
 
-        self.datagrams += packet.segment.map_or(1, |segment| len.div_ceil(segment)) as u64;
+        self.count += packet.segment.map_or(1, |segment| len.div_ceil(segment)) as u64;
         self.bytes += len as u64;
         self.packets.push_back(packet);
     }
@@ -78,9 +78,9 @@ impl PacketQueue {
         self.packets.len() >= PACKETS_WAITING_MAX
     }
 
-    /// Returns the number of datagrams and of payload bytes queued so far.
+    /// Returns the number of packets and of payload bytes queued so far.
     pub(super) fn totals(&self) -> (u64, u64) {
-        (self.datagrams, self.bytes)
+        (self.count, self.bytes)
     }
 }
 

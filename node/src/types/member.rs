@@ -47,7 +47,7 @@ pub struct Member {
     pub epoch: u64,
     /// Identifies the run of the member's process, and increases when the member restarts. Equal to
     /// the epoch of that run's first note.
-    pub run: u64,
+    pub generation: u64,
 }
 
 impl Member {
@@ -81,13 +81,14 @@ impl Member {
             addrs: Vec::new(),
             tags: BTreeMap::new(),
             epoch: 0,
-            run: 0,
+            generation: 0,
         }
     }
 
     /// Decodes a member of a view.
     pub fn new(member: MemberView) -> Self {
-        let MemberView { id, state, is_draining, addrs, epoch, run, grant, tags, .. } = member;
+        let MemberView { id, state, is_draining, addrs, epoch, generation, grant, tags, .. } =
+            member;
         let Tags { declared_name, tags } = Tags::decode(&tags).unwrap_or_default();
         Self {
             id,
@@ -99,7 +100,7 @@ impl Member {
             addrs,
             tags,
             epoch,
-            run,
+            generation,
         }
     }
 

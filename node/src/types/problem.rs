@@ -45,15 +45,15 @@ pub enum Problem {
         /// Number of peers that make the claim.
         peers: u32,
     },
-    /// The operating system refuses to send this member's datagrams.
+    /// The operating system refuses to send this member's packets.
     ///
     /// Ends 20 s after the last failure.
     SendFailed {
-        /// The destination of one such datagram.
+        /// The destination of one such packet.
         to: SocketAddr,
         /// The error.
         reason: String,
-        /// Whether the datagram was too large for the route, although QUIC needs its size.
+        /// Whether the packet was too large for the route, although QUIC needs its size.
         is_too_large: bool,
     },
     /// The local member's event loop has been late, or short of CPU time, for five seconds. Repeated
@@ -308,11 +308,11 @@ impl fmt::Display for Problem {
                 write!(f, "failed to save state, retrying while the member keeps running: {reason}")
             }
             Self::SendFailed { to, is_too_large: true, .. } => {
-                write!(f, "datagrams to {to} are too large for this host's route: {MTU_ADVICE}")
+                write!(f, "packets to {to} are too large for this host's route: {MTU_ADVICE}")
             }
             Self::SendFailed { to, reason, is_too_large: false } => write!(
                 f,
-                "this host cannot send any datagram, for example to {to} ({reason}): check its \
+                "this host cannot send any packet, for example to {to} ({reason}): check its \
                  interfaces, routes and firewall"
             ),
         }
@@ -334,7 +334,7 @@ impl ProblemKind {
             Self::ClockWrong => "the peers no longer report this machine's clock as wrong",
             Self::DuplicateIdentity => "peers no longer refuse this member as a duplicate",
             Self::CaClockWrong => "the CA's clock is no longer suspected",
-            Self::SendFailed => "datagrams no longer fail to be sent",
+            Self::SendFailed => "packets no longer fail to be sent",
             Self::Overloaded => "this member runs at full speed again",
             Self::SaveFailed => "state saved after earlier failures",
             Self::Lossy => "is no longer seen to lose pings",

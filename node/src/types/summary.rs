@@ -372,7 +372,7 @@ impl Writer<'_> {
         }
 
         // The detection bound is far longer, and would connect unrelated failures.
-        let window = self.view.params().test_duration() * 2;
+        let window = self.view.params().check_duration() * 2;
         let is_near = |other: &MemberView| {
             other.since.since(member.since).max(member.since.since(other.since)) <= window
         };

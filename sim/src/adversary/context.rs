@@ -26,7 +26,7 @@ pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
         mask: own.mask,
         addrs: own.addrs,
         tags: own.tags,
-        run: Some(own.run),
+        generation: Some(own.generation),
         values: None,
     }
 }

@@ -5,9 +5,9 @@
 //! and the number of attackers are no excuse.
 
 use super::{Findings, Invariant, overdue::Overdue};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use core::time::Duration;
-use ifrit_core::{Notification, Wall, internals::YOUNG_RUN};
+use ifrit_core::{Notification, Wall, internals::JUST_STARTED};
 
 #[derive(Debug, Default)]
 pub(super) struct AuditBound {
@@ -15,12 +15,12 @@ pub(super) struct AuditBound {
 }
 
 impl Invariant for AuditBound {
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         let mut crashes = snapshot.truth.facts.iter().filter_map(|fact| fact.crashed);
         snapshot.world.has_audits() && crashes.any(|at| snapshot.now().since(at) > bound(snapshot))
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         if !snapshot.world.has_audits() {
             return;
         }
@@ -43,7 +43,7 @@ impl Invariant for AuditBound {
 
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {
@@ -58,11 +58,11 @@ impl Invariant for AuditBound {
         let can_learn_from =
             crashed.max(observer.paused_until).max(observer.joined.unwrap_or(observation.at));
         let is_answered = observation.at.since(can_learn_from)
-            <= snapshot.params.test_duration() * snapshot.truth.slowdown;
+            <= snapshot.params.check_duration() * snapshot.truth.slowdown;
 
-        let run = Wall(view.member(member).map_or(0, |member| member.run));
-        let age = snapshot.world.clocks(observation.observer).wall.since(run);
-        if !is_answered && age > YOUNG_RUN * snapshot.truth.slowdown {
+        let generation = Wall(view.member(member).map_or(0, |member| member.generation));
+        let age = snapshot.world.clocks(observation.observer).wall.since(generation);
+        if !is_answered && age > JUST_STARTED * snapshot.truth.slowdown {
             let detail = format!(
                 "member {} lists member {subject} {:.1?} after it crashed",
                 observation.observer,
@@ -73,7 +73,7 @@ impl Invariant for AuditBound {
     }
 }
 
-fn bound(snapshot: &Snapshot<'_>) -> Duration {
+fn bound(snapshot: &WorldSnapshot<'_>) -> Duration {
     let members = snapshot.world.len() as u32;
     snapshot.params.audit_bound(members, snapshot.world.has_packets()) * snapshot.truth.slowdown
 }

@@ -5,7 +5,7 @@
 //! certificates under that root are foreign.
 
 use super::{Findings, Invariant};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use ifrit_core::Notification;
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(super) struct Blame;
 impl Invariant for Blame {
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {

@@ -2,7 +2,7 @@
 //! Checks 64 members per second, round-robin.
 
 use super::{Findings, Invariant};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 
 const MEMBERS_PER_SECOND: usize = 64;
 
@@ -10,7 +10,7 @@ const MEMBERS_PER_SECOND: usize = 64;
 pub(super) struct Bounds;
 
 impl Invariant for Bounds {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for member in snapshot.round_robin(MEMBERS_PER_SECOND) {
             let Some(view) = snapshot.correct_view(member) else { continue };
             for (name, count, max) in view.load().each() {

@@ -4,12 +4,12 @@ use super::{
     Finding,
     notes::{NoteRule, StoredRecords},
 };
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::certificate::Certificate;
 
 pub(super) const CERTIFIED: NoteRule = NoteRule { check };
 
-fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
+fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let StoredRecords { observer, view, member, .. } = stored;
     let der = view.certificate(member)?;
     let Some(subject) = snapshot.world.find(member) else {

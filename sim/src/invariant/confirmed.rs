@@ -2,7 +2,7 @@
 //! Byzantine contact could advertise only its colluders.
 
 use super::{Findings, Invariant};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use ifrit_core::Notification;
 
 #[derive(Debug, Default)]
@@ -11,7 +11,7 @@ pub(super) struct Confirmed;
 impl Invariant for Confirmed {
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {

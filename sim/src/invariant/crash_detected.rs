@@ -9,7 +9,7 @@
 //! applies on the sides that have the revocation list (R18).
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
-use crate::world::snapshot::{MemberFacts, Snapshot};
+use crate::world::snapshot::{MemberFacts, WorldSnapshot};
 use ifrit_core::Mono;
 
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct CrashDetected {
 }
 
 impl Invariant for CrashDetected {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let truth = snapshot.truth;
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();
         // A member that leaves unheard is detected like a crash, once its process has exited.
@@ -67,12 +67,12 @@ fn is_member(fact: &MemberFacts) -> bool {
 /// Returns `true` if `subject` has had a monitor that could inform `observer` ever since `since`.
 fn is_monitored(
     order: &RingOrder,
-    snapshot: &Snapshot<'_>,
+    snapshot: &WorldSnapshot<'_>,
     observer: usize,
     subject: usize,
     since: Mono,
 ) -> bool {
-    let Snapshot { world, truth, .. } = *snapshot;
+    let WorldSnapshot { world, truth, .. } = *snapshot;
     let Some(entry) = world.sees(observer, subject) else { return true };
 
     // A predecessor that is gone delays the next one until its own departure has been detected.

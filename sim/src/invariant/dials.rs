@@ -2,7 +2,7 @@
 //! note cannot direct a flood of packets at one member. Checked every ten seconds.
 
 use super::{Findings, Invariant};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::{ADDRS_MAX, Mono, internals::DIAL_BACKOFF_MIN};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) struct Dials {
 }
 
 impl Invariant for Dials {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let span = snapshot.now().since(self.checked_at);
         if span.as_secs() < INTERVAL_SECS {
             return;

@@ -10,7 +10,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, state},
 };
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use core::time::Duration;
 use ifrit_core::{
     Mono, Notification,
@@ -47,7 +47,12 @@ pub(super) struct DisabledRings {
 }
 
 impl Invariant for DisabledRings {
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        observation: &Observation,
+        _: &mut Findings,
+    ) {
         match &observation.notice {
             Notification::AccusedMyself { accusation }
                 if snapshot.truth.facts[observation.observer].correct =>
@@ -72,7 +77,7 @@ impl Invariant for DisabledRings {
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.record_silent_changes(snapshot);
         for member in 0..snapshot.world.len() {
             self.check_mask(snapshot, member, findings);
@@ -82,7 +87,7 @@ impl Invariant for DisabledRings {
 
 impl DisabledRings {
     /// Records the members whose state may have changed without a notification.
-    fn record_silent_changes(&mut self, snapshot: &Snapshot<'_>) {
+    fn record_silent_changes(&mut self, snapshot: &WorldSnapshot<'_>) {
         let now = snapshot.now();
 
         // A paused member learns later than its peers that an accusation is no longer valid.
@@ -105,7 +110,7 @@ impl DisabledRings {
     }
 
     /// Reports each ring that `member` has disabled without cause since the last check.
-    fn check_mask(&mut self, snapshot: &Snapshot<'_>, member: usize, findings: &mut Findings) {
+    fn check_mask(&mut self, snapshot: &WorldSnapshot<'_>, member: usize, findings: &mut Findings) {
         let Some(mask) = snapshot.world.own_mask(member) else { return };
         let previous = self.masks.insert(member, mask);
         if previous.is_none() && self.has_unreported_accusations(snapshot, member) {
@@ -147,7 +152,7 @@ impl DisabledRings {
     }
 
     /// Returns `true` if `member` has received more accusations against itself than are tracked.
-    fn has_unreported_accusations(&self, snapshot: &Snapshot<'_>, member: usize) -> bool {
+    fn has_unreported_accusations(&self, snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
         let received = snapshot
             .world
             .running_member(member)
@@ -158,7 +163,7 @@ impl DisabledRings {
     /// Returns `true` unless the accusation skips a member that is steadily live for the accused.
     fn may_disable_ring(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         accused: usize,
         accusation: &Accusation,
     ) -> bool {
@@ -173,7 +178,12 @@ impl DisabledRings {
     }
 
     /// Returns `true` if `member` is accused in `view`, or has recently started or changed state.
-    fn may_have_changed(&self, snapshot: &Snapshot<'_>, view: &View<'_>, member: usize) -> bool {
+    fn may_have_changed(
+        &self,
+        snapshot: &WorldSnapshot<'_>,
+        view: &View<'_>,
+        member: usize,
+    ) -> bool {
         let now = snapshot.now();
         let started = snapshot.truth.facts[member].started;
         let is_new = started.is_some_and(|started| now.since(started) < snapshot.bound());
@@ -193,6 +203,6 @@ impl DisabledRings {
 }
 
 /// Returns the epoch of the latest note of `member`, or 0 if it is not running.
-fn own_epoch(snapshot: &Snapshot<'_>, member: usize) -> u64 {
+fn own_epoch(snapshot: &WorldSnapshot<'_>, member: usize) -> u64 {
     snapshot.view(member).map_or(0, |view| view.epoch())
 }

@@ -11,7 +11,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, is_monitor},
 };
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::{
     Mono,
     internals::SUPPORTS,
@@ -26,12 +26,12 @@ pub(super) struct Duty {
 }
 
 impl Invariant for Duty {
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.now() >= snapshot.truth.last_disturbance + snapshot.bound() * 2
             && snapshot.world.net.conditions.loss_ppm == 0
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.ready.resize(snapshot.world.len(), None);
         for (member, since) in self.ready.iter_mut().enumerate() {
             let joined = snapshot.view(member).is_some_and(|view| view.joined());
@@ -59,14 +59,14 @@ impl Invariant for Duty {
 }
 
 impl Duty {
-    fn is_ready(&self, member: usize, snapshot: &Snapshot<'_>) -> bool {
+    fn is_ready(&self, member: usize, snapshot: &WorldSnapshot<'_>) -> bool {
         self.ready[member].is_some_and(|since| since + snapshot.bound() < snapshot.now())
     }
 
     /// Reports the ready monitors that should have accused a long-crashed member, but have not.
     fn check(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observer: usize,
         view: &View<'_>,
         suspicion: &Suspicion,

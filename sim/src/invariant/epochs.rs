@@ -2,7 +2,7 @@
 //! R19), unless its disk was erased. Checks the views of at most 64 observers, round-robin.
 
 use super::{Findings, Invariant};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use ifrit_core::{Mono, Notification};
 use std::collections::BTreeMap;
 
@@ -33,7 +33,12 @@ struct OwnEpoch {
 }
 
 impl Invariant for Epochs {
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        observation: &Observation,
+        _: &mut Findings,
+    ) {
         if let Notification::Expired { member } | Notification::Revoked { member } =
             &observation.notice
             && let Some(stored) = self.stored.get_mut(&observation.observer)
@@ -42,7 +47,7 @@ impl Invariant for Epochs {
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.check_local_epochs(snapshot, findings);
 
         let stride = snapshot.world.len().div_ceil(OBSERVERS);
@@ -53,7 +58,7 @@ impl Invariant for Epochs {
 }
 
 impl Epochs {
-    fn check_local_epochs(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn check_local_epochs(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.own.resize(snapshot.world.len(), OwnEpoch::default());
         for (member, last) in self.own.iter_mut().enumerate() {
             let Some(view) = snapshot.correct_view(member) else { continue };
@@ -75,7 +80,7 @@ impl Epochs {
 
     fn check_stored_epochs(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observer: usize,
         findings: &mut Findings,
     ) {

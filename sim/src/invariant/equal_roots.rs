@@ -2,7 +2,7 @@
 //! members with consecutive indices per second.
 
 use super::{Findings, Invariant};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::{MemberId, crypto::Hash, view::View};
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const PAIRS_PER_SECOND: usize = 2;
 pub(super) struct EqualRoots;
 
 impl Invariant for EqualRoots {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for first in snapshot.round_robin(PAIRS_PER_SECOND) {
             let second = (first + 1) % snapshot.world.len();
             let Some(first_view) = snapshot.correct_view(first) else { continue };

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::world::{
     Observation,
-    snapshot::{Excuse, Removal, Snapshot},
+    snapshot::{Excuse, RemovalKind, WorldSnapshot},
 };
 use ifrit_core::Notification;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ pub(super) struct FalseRemoval {
 impl Invariant for FalseRemoval {
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {
@@ -36,9 +36,9 @@ impl Invariant for FalseRemoval {
         let now = snapshot.now();
 
         let is_excused = match snapshot.truth.removal(observer, subject, epoch, now) {
-            Removal::False => false,
-            Removal::Excused(Excuse::SlowNetwork) => true,
-            Removal::Excused(_) | Removal::Legitimate => return,
+            RemovalKind::False => false,
+            RemovalKind::Excused(Excuse::SlowNetwork) => true,
+            RemovalKind::Excused(_) | RemovalKind::Legitimate => return,
         };
         let is_new = self.seen.insert((subject, is_excused));
         if !is_new {
@@ -93,7 +93,8 @@ mod tests {
         truth.history.record(Mono(0), period);
         let accusation = Arc::new(world.accuse(world.along(0, 2, -2), 2, 0));
         let (views, params) = (Views::full(16, world.now()), world.params());
-        let snapshot = Snapshot { world: &world, truth: &truth, views: &views, params: &params };
+        let snapshot =
+            WorldSnapshot { world: &world, truth: &truth, views: &views, params: &params };
         let mut findings = Findings::default();
         let notice = Notification::Down {
             member: accusation.accused,

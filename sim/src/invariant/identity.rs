@@ -5,8 +5,8 @@
 
 use super::{Findings, Invariant};
 use crate::world::{
-    Admission, Observation,
-    snapshot::{Snapshot, ledger::Entry},
+    AdmissionMethod, Observation,
+    snapshot::{WorldSnapshot, ledger::Entry},
 };
 use core::time::Duration;
 use ifrit_core::{
@@ -31,7 +31,7 @@ pub(super) fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
     ]
 }
 
-impl Snapshot<'_> {
+impl WorldSnapshot<'_> {
     /// Returns the members that are owed their place in every view.
     fn owed(&self) -> impl Iterator<Item = (usize, &Entry)> {
         self.truth.ledger.members.iter().enumerate().filter(|(_, entry)| entry.is_owed())
@@ -60,7 +60,7 @@ fn lists(view: &View<'_>, id: &MemberId) -> bool {
 struct NoLockout;
 
 impl Invariant for NoLockout {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let is_calm = snapshot.has_been_calm_for(BOUND);
 
         for (member, _) in snapshot.owed() {
@@ -98,7 +98,7 @@ impl Invariant for NoLockout {
         }
     }
 
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.has_been_calm_for(BOUND)
     }
 }
@@ -111,7 +111,12 @@ struct StaysRevoked {
 }
 
 impl Invariant for StaysRevoked {
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, findings: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        seen: &Observation,
+        findings: &mut Findings,
+    ) {
         let observer = seen.observer;
         let run = snapshot.truth.facts[observer].started;
 
@@ -131,7 +136,7 @@ impl Invariant for StaysRevoked {
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         if !snapshot.has_been_calm_for(BOUND) {
             return;
         }
@@ -149,7 +154,7 @@ impl Invariant for StaysRevoked {
         }
     }
 
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.truth.ledger.members.iter().any(|entry| !entry.revoked.is_empty())
     }
 }
@@ -159,7 +164,7 @@ impl Invariant for StaysRevoked {
 struct Acknowledged;
 
 impl Invariant for Acknowledged {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let Some(ca) = snapshot.world.ca().filter(|_| snapshot.has_been_calm_for(BOUND)) else {
             return;
         };
@@ -197,7 +202,7 @@ impl Invariant for Acknowledged {
         }
     }
 
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.has_been_calm_for(BOUND)
     }
 }
@@ -207,9 +212,11 @@ impl Invariant for Acknowledged {
 struct OneHolder;
 
 impl Invariant for OneHolder {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let is_reusable =
-            snapshot.world.ca().is_some_and(|ca| ca.setup().admission == Admission::Ephemeral);
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
+        let is_reusable = snapshot
+            .world
+            .ca()
+            .is_some_and(|ca| ca.setup().admission == AdmissionMethod::Ephemeral);
         for (member, entry) in snapshot.owed() {
             if entry.ids.len() > 1 && !is_reusable {
                 findings.violation(
@@ -238,7 +245,7 @@ impl Invariant for OneHolder {
 struct ProblemsEnd;
 
 impl Invariant for ProblemsEnd {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         if !snapshot.has_been_calm_for(PROBLEM_BOUND) {
             return;
         }
@@ -253,7 +260,7 @@ impl Invariant for ProblemsEnd {
         }
     }
 
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.has_been_calm_for(PROBLEM_BOUND)
     }
 }
@@ -266,7 +273,7 @@ struct StillOperable {
 }
 
 impl Invariant for StillOperable {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let refusals = &snapshot.truth.ledger.refusals;
         for (calm, error) in refusals[self.judged..].iter().filter(|(calm, _)| *calm >= BOUND) {
             findings.violation(
@@ -289,7 +296,7 @@ impl Invariant for StillOperable {
         }
     }
 
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.has_been_calm_for(BOUND)
     }
 }

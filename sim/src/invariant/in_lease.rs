@@ -5,12 +5,12 @@ use super::{
     Finding,
     notes::{NoteRule, StoredRecords},
 };
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::records::Note;
 
 pub(super) const IN_LEASE: NoteRule = NoteRule { check };
 
-fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
+fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let StoredRecords { observer, member: owner, .. } = *stored;
     // A lease computed while the clock was wrong keeps its original expiry.
     if stored.notified_ago.is_none() && !snapshot.truth.is_healthy(observer, snapshot.now()) {

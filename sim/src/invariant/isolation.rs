@@ -15,7 +15,7 @@ use crate::{
     world::{
         client::TICK,
         loads::{Call, CallError, CallKind, Departure, Flow, Workload},
-        snapshot::Snapshot,
+        snapshot::WorldSnapshot,
     },
 };
 use core::time::Duration;
@@ -52,11 +52,11 @@ pub(super) struct Isolation {
 }
 
 impl Invariant for Isolation {
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         self.has_judged || snapshot.world.loads.flows.is_empty()
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let loads = &snapshot.world.loads;
         if !snapshot.truth.is_healthy {
             return;
@@ -74,7 +74,7 @@ impl Invariant for Isolation {
 }
 
 impl Isolation {
-    fn check_call(&mut self, snapshot: &Snapshot<'_>, call: &Call, findings: &mut Findings) {
+    fn check_call(&mut self, snapshot: &WorldSnapshot<'_>, call: &Call, findings: &mut Findings) {
         let flow = &snapshot.world.loads.flows[call.flow];
         let to = call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id));
         if !is_covered(snapshot, flow, call) {
@@ -112,7 +112,13 @@ impl Isolation {
     }
 
     /// Returns the time within which a call must complete, if there is one.
-    fn bound(&self, snapshot: &Snapshot<'_>, flow: &Flow, to: usize, at: Mono) -> Option<Duration> {
+    fn bound(
+        &self,
+        snapshot: &WorldSnapshot<'_>,
+        flow: &Flow,
+        to: usize,
+        at: Mono,
+    ) -> Option<Duration> {
         let in_use = self.in_use.get(&(flow.from, to));
         let is_linked = in_use.is_some_and(|&(since, until)| since <= at && at <= until + DIAL / 2);
 
@@ -122,7 +128,7 @@ impl Isolation {
 }
 
 /// Returns `true` if the sender was running, and the recipient was listed and did not crash.
-fn is_covered(snapshot: &Snapshot<'_>, flow: &Flow, call: &Call) -> bool {
+fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
     let facts = &snapshot.truth.facts;
     let is_present = |member: usize| {
         let fact = &facts[member];
@@ -133,20 +139,20 @@ fn is_covered(snapshot: &Snapshot<'_>, flow: &Flow, call: &Call) -> bool {
         return false;
     }
 
-    let Some((id, run)) = call.to else { return flow.to.is_none() };
+    let Some((id, generation)) = call.to else { return flow.to.is_none() };
     let to = snapshot.world.index(&id);
     match flow.to {
-        Some(_) => is_present(to) && run >= facts[to].first_epoch,
+        Some(_) => is_present(to) && generation >= facts[to].first_epoch,
         None => !has_crashed(snapshot, to, call.began),
     }
 }
 
 /// Returns `true` if `member` has crashed since `at`, or so shortly before that it may still be listed.
-fn has_crashed(snapshot: &Snapshot<'_>, member: usize, at: Mono) -> bool {
+fn has_crashed(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
     snapshot.truth.facts[member].last_crash.is_some_and(|crash| at <= crash + snapshot.bound())
 }
 
-fn check_departure(snapshot: &Snapshot<'_>, departure: &Departure, findings: &mut Findings) {
+fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings: &mut Findings) {
     let Departure { member, began, took, ref result } = *departure;
     let world = snapshot.world;
     if (0..world.len()).any(|member| has_crashed(snapshot, member, began)) {
@@ -154,7 +160,8 @@ fn check_departure(snapshot: &Snapshot<'_>, departure: &Departure, findings: &mu
     }
 
     // The departure waits for the slowest call of which the member is an end.
-    let mut bound = round_trip(snapshot).map(|rtt| snapshot.params.delta + LEAVE_MARGIN + rtt * 2);
+    let mut bound =
+        round_trip(snapshot).map(|rtt| snapshot.params.gossip_time + LEAVE_MARGIN + rtt * 2);
     let mut slowest = Duration::ZERO;
     for flow in &world.loads.flows {
         let is_over = flow.began + flow.load.span + flow.load.timeout < began;
@@ -185,7 +192,7 @@ fn idle_time(load: &Workload) -> Duration {
 }
 
 /// Returns the time between a client's call and its result without any load, if it is constant.
-fn round_trip(snapshot: &Snapshot<'_>) -> Option<Duration> {
+fn round_trip(snapshot: &WorldSnapshot<'_>) -> Option<Duration> {
     let conditions = &snapshot.world.net.conditions;
     let latency = conditions.latency.maximum();
     let is_ideal = conditions.latency.minimum() == latency
@@ -195,7 +202,7 @@ fn round_trip(snapshot: &Snapshot<'_>) -> Option<Duration> {
 }
 
 /// Returns the longest time that a call of `flow` needs on an existing link, if there is a bound.
-fn call_time(snapshot: &Snapshot<'_>, flow: &Flow, to: usize) -> Option<Duration> {
+fn call_time(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize) -> Option<Duration> {
     let load = &*flow.load;
     let round_trip = round_trip(snapshot).filter(|_| load.call != CallKind::Broadcast)?;
 

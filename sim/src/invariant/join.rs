@@ -13,7 +13,7 @@
 //! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
 
 use super::{Findings, Invariant, lost::findable_contacts};
-use crate::{numbers, world::snapshot::Snapshot};
+use crate::{numbers, world::snapshot::WorldSnapshot};
 use core::time::Duration;
 use ifrit_core::{Mono, internals::DEMAND_DIAL_INTERVAL, view::State};
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ struct Synced {
 }
 
 impl Invariant for Join {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.update_newcomers(snapshot);
 
         let now = snapshot.now();
@@ -88,7 +88,7 @@ impl Invariant for Join {
 
 impl Join {
     /// Follows the members that have just started, and forgets those that are no longer present.
-    fn update_newcomers(&mut self, snapshot: &Snapshot<'_>) {
+    fn update_newcomers(&mut self, snapshot: &WorldSnapshot<'_>) {
         for (member, fact) in snapshot.truth.facts.iter().enumerate() {
             let Some(started) = fact.started.filter(|_| fact.is_present()) else {
                 self.newcomers.remove(&member);
@@ -109,7 +109,11 @@ impl Join {
 }
 
 /// Returns the correct contacts that have been available to `newcomer` since `since`.
-fn contacts(snapshot: &Snapshot<'_>, newcomer: usize, since: Mono) -> impl Iterator<Item = usize> {
+fn contacts(
+    snapshot: &WorldSnapshot<'_>,
+    newcomer: usize,
+    since: Mono,
+) -> impl Iterator<Item = usize> {
     let truth = snapshot.truth;
     let is_available = move |contact: &usize| {
         truth.is_steady(*contact, since) && truth.history.could_talk(newcomer, *contact, since)
@@ -119,7 +123,7 @@ fn contacts(snapshot: &Snapshot<'_>, newcomer: usize, since: Mono) -> impl Itera
 
 impl Synced {
     /// Returns the view of the first contact with which `newcomer` has synced, if any.
-    fn find(snapshot: &Snapshot<'_>, newcomer: usize) -> Option<Self> {
+    fn find(snapshot: &WorldSnapshot<'_>, newcomer: usize) -> Option<Self> {
         let world = snapshot.world;
         let facts = &snapshot.truth.facts;
         let at = snapshot.now();
@@ -154,7 +158,7 @@ impl Synced {
     }
 
     /// Describes what is wrong with the view of `newcomer`, and returns a member that it has wrong.
-    fn fault(&self, snapshot: &Snapshot<'_>, newcomer: usize) -> Option<(usize, String)> {
+    fn fault(&self, snapshot: &WorldSnapshot<'_>, newcomer: usize) -> Option<(usize, String)> {
         let Self { at, contact, .. } = self;
         let truth = snapshot.truth;
 

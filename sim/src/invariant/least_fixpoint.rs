@@ -5,7 +5,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, is_clear},
 };
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::view::{MemberView, State, StoredAccusation, Suspicion, View};
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(super) struct LeastFixpoint {
 }
 
 impl Invariant for LeastFixpoint {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.ring_order.fill(snapshot);
         for observer in snapshot.round_robin(MEMBERS_PER_SECOND) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
@@ -47,7 +47,7 @@ impl Invariant for LeastFixpoint {
 }
 
 /// Returns the members that are skippable in `view` because of an accusation.
-fn down(snapshot: &Snapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
+fn down(snapshot: &WorldSnapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
     let down = view.members().filter(|member| is_timed_out(view, member));
     down.map(|member| snapshot.world.index(&member.id)).collect()
 }
@@ -61,7 +61,7 @@ impl LeastFixpoint {
     /// Returns the members that an accusation skips.
     fn between(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         stored: &StoredAccusation,
     ) -> impl Iterator<Item = usize> {
         let accusation = &stored.accusation;
@@ -73,7 +73,7 @@ impl LeastFixpoint {
     /// Describes the first part of `suspicion` that does not follow from the records, if any.
     fn find_inconsistency(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         view: &View<'_>,
         suspicion: &Suspicion,
     ) -> Option<String> {
@@ -110,7 +110,7 @@ impl LeastFixpoint {
     /// (R3).
     fn least_fixpoint(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         view: &View<'_>,
         suspicions: &[Suspicion],
     ) -> BTreeSet<usize> {

@@ -4,11 +4,11 @@ use super::{
     Finding,
     notes::{NoteRule, StoredRecords},
 };
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 
 pub(super) const LEGAL_MASKS: NoteRule = NoteRule { check };
 
-fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
+fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let note = stored.view.member(&stored.member)?;
     let k = snapshot.params.rings;
     let t = snapshot.params.tolerance;

@@ -47,7 +47,7 @@ mod values_equal;
 
 use crate::world::{
     Observation,
-    snapshot::{MemberFacts, Snapshot},
+    snapshot::{MemberFacts, WorldSnapshot},
 };
 use core::time::Duration;
 use ifrit_core::{Mono, view::View};
@@ -61,7 +61,7 @@ pub trait Invariant: std::fmt::Debug {
     /// shortly afterwards.
     fn on_notice(
         &mut self,
-        _snapshot: &Snapshot<'_>,
+        _snapshot: &WorldSnapshot<'_>,
         _observation: &Observation,
         _findings: &mut Findings,
     ) {
@@ -69,14 +69,14 @@ pub trait Invariant: std::fmt::Debug {
 
     /// Called once per virtual second and once more at the end. Check incrementally where possible,
     /// because runs have up to 10⁴ members.
-    fn on_second(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
+    fn on_second(&mut self, _snapshot: &WorldSnapshot<'_>, _findings: &mut Findings) {}
 
     /// Called when the run ends.
-    fn on_end(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
+    fn on_end(&mut self, _snapshot: &WorldSnapshot<'_>, _findings: &mut Findings) {}
 
     /// Returns `false` if the run has ended without meeting the conditions of this invariant, or of
     /// its final check.
-    fn was_exercised(&self, _snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, _snapshot: &WorldSnapshot<'_>) -> bool {
         true
     }
 }
@@ -172,7 +172,7 @@ impl Finding {
     }
 }
 
-impl Snapshot<'_> {
+impl WorldSnapshot<'_> {
     /// Describes how the records of two members with different digests differ.
     pub(crate) fn difference(&self, first: usize, second: usize) -> Finding {
         let records = |observer, member| {
@@ -206,7 +206,7 @@ impl Snapshot<'_> {
     /// packet loss exceeds 5 %, plus a margin for the final messages.
     fn bound(&self) -> Duration {
         let lossy = u32::from(self.world.net.conditions.loss_ppm > 50_000);
-        self.params.detection * (1 + lossy) + self.params.delta * 4
+        self.params.detection * (1 + lossy) + self.params.gossip_time * 4
     }
 
     /// Returns `true` if all disturbances ended more than twice the detection bound ago and no
@@ -264,7 +264,7 @@ mod tests {
             let truth = GroundTruth::new(3, 3, Mono(0), &world.params(), Mono(0));
             let (views, params) = (Views::full(3, world.now()), world.params());
             let snapshot =
-                Snapshot { world: &world, truth: &truth, views: &views, params: &params };
+                WorldSnapshot { world: &world, truth: &truth, views: &views, params: &params };
             assert!((0..3).all(|member| snapshot.correct_view(member).is_some()));
             assert!((0..3).all(|member| world.own_mask(member).is_some()));
             let certificates: usize = (0..3).map(|member| world.certificate(member).len()).sum();

@@ -7,7 +7,7 @@
 //! skipped, because such a member may have to rebut indefinitely (R36).
 
 use super::{Findings, Invariant, ring_order::RingOrder};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::{
     Mono,
     internals::{NOTE_BUCKET, RING_DISABLE_MIN},
@@ -16,25 +16,25 @@ use ifrit_core::{
 #[derive(Debug, Default)]
 pub(super) struct NoteRate {
     /// Each member's latest run.
-    current: Vec<Run>,
+    current: Vec<Generation>,
     /// Total number of rebuttals issued before the members' latest restarts.
     past: u64,
 }
 
 /// The start time of a member's run, and the number of rebuttals since then.
 #[derive(Clone, Copy, Debug, Default)]
-struct Run {
+struct Generation {
     started: Option<Mono>,
     rebuttals: u64,
 }
 
 impl Invariant for NoteRate {
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.is_fault_free() && can_disable_byzantine_rings(snapshot)
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        self.current.resize(snapshot.world.len(), Run::default());
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
+        self.current.resize(snapshot.world.len(), Generation::default());
         for member in 0..snapshot.world.len() {
             if snapshot.correct_view(member).is_none() {
                 continue;
@@ -46,10 +46,10 @@ impl Invariant for NoteRate {
             if run.started != started {
                 self.past += run.rebuttals;
             }
-            *run = Run { started, rebuttals: counters.rebuttals };
+            *run = Generation { started, rebuttals: counters.rebuttals };
 
             let uptime = snapshot.now().since(started.unwrap_or(Mono(0)));
-            let allowed = uptime.as_nanos() / (snapshot.params.delta / 2).as_nanos()
+            let allowed = uptime.as_nanos() / (snapshot.params.gossip_time / 2).as_nanos()
                 + u128::from(NOTE_BUCKET)
                 + 1;
             let notes = counters.signed - counters.accusations - counters.answer_batches;
@@ -62,7 +62,7 @@ impl Invariant for NoteRate {
         }
     }
 
-    fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         if !self.was_exercised(snapshot) {
             return;
         }
@@ -84,7 +84,7 @@ impl Invariant for NoteRate {
 
 /// Returns `true` if every correct member may disable all rings on which its direct predecessor is
 /// Byzantine.
-pub(super) fn can_disable_byzantine_rings(snapshot: &Snapshot<'_>) -> bool {
+pub(super) fn can_disable_byzantine_rings(snapshot: &WorldSnapshot<'_>) -> bool {
     let mut ring_order = RingOrder::default();
     ring_order.fill(snapshot);
 

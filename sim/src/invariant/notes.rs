@@ -3,7 +3,7 @@
 //! 100 notes of one observer are also checked per second, round-robin.
 
 use super::{Finding, Findings, Invariant};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use core::time::Duration;
 use ifrit_core::{MemberId, Notification, view::View};
 
@@ -24,11 +24,16 @@ pub(super) struct StoredRecords<'a> {
 #[derive(Debug)]
 pub(super) struct NoteRule {
     /// Returns the violation, if any.
-    pub(super) check: fn(&Snapshot<'_>, &StoredRecords<'_>) -> Option<Finding>,
+    pub(super) check: fn(&WorldSnapshot<'_>, &StoredRecords<'_>) -> Option<Finding>,
 }
 
 impl NoteRule {
-    fn apply(&self, snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>, findings: &mut Findings) {
+    fn apply(
+        &self,
+        snapshot: &WorldSnapshot<'_>,
+        stored: &StoredRecords<'_>,
+        findings: &mut Findings,
+    ) {
         findings.violations.extend((self.check)(snapshot, stored));
     }
 }
@@ -36,7 +41,7 @@ impl NoteRule {
 impl Invariant for NoteRule {
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {
@@ -56,7 +61,7 @@ impl Invariant for NoteRule {
         self.apply(snapshot, &stored, findings);
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             for subject in snapshot.round_robin(NOTES_PER_SECOND) {

@@ -2,14 +2,14 @@
 //! on this. Checks one observer per second, round-robin.
 
 use super::{Findings, Invariant};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::view::State;
 
 #[derive(Debug, Default)]
 pub(super) struct Notifications;
 
 impl Invariant for Notifications {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             if snapshot.world.has_pending_step(observer) {

@@ -1,6 +1,6 @@
 //! Tracks how long each observer has had a wrong view of a subject.
 
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use core::time::Duration;
 use ifrit_core::Mono;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ impl Overdue {
     /// has been wrong.
     pub(super) fn update(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         wrong: impl Fn(usize, u64) -> u64,
         counts: impl Fn(usize, usize) -> bool,
         mut is_overdue: impl FnMut(usize, usize, Duration) -> bool,

@@ -8,7 +8,7 @@
 use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
 use crate::{
     wire::PROBE_LEN,
-    world::{Observation, snapshot::Snapshot},
+    world::{Observation, snapshot::WorldSnapshot},
 };
 use ifrit_core::{
     Mono, Notification,
@@ -41,24 +41,24 @@ struct Totals {
 }
 
 impl Invariant for Provoked {
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.is_fault_free()
             && snapshot.truth.facts.iter().any(|fact| !fact.correct)
             && self.start.is_some()
             && can_disable_byzantine_rings(snapshot)
     }
 
-    fn on_notice(&mut self, _: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
+    fn on_notice(&mut self, _: &WorldSnapshot<'_>, observation: &Observation, _: &mut Findings) {
         self.has_newcomers |= matches!(observation.notice, Notification::Joined { .. });
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
         if self.start.is_none() {
             self.start = Some((snapshot.now(), totals(snapshot)));
         }
     }
 
-    fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let Some((start, before)) = self.start else { return };
         if !self.was_exercised(snapshot) {
             return;
@@ -93,7 +93,7 @@ impl Invariant for Provoked {
             .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
         // Each member named in an alarm costs a probe and an answer, at most once per rest (R16).
-        let rests = 1.0 + span / params.alarm_rest(members as usize, true).as_secs_f64();
+        let rests = 1.0 + span / params.alarm_cooldown(members as usize, true).as_secs_f64();
         let checks = per_member(named_in_alarms(snapshot)).min(members * rests);
         let alarms = checks * 2.0 * PROBE_LEN as f64;
 
@@ -110,7 +110,7 @@ impl Invariant for Provoked {
 }
 
 /// Returns the total bytes sent and records accepted by all correct members.
-fn totals(snapshot: &Snapshot<'_>) -> Totals {
+fn totals(snapshot: &WorldSnapshot<'_>) -> Totals {
     let members =
         (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
 
@@ -125,7 +125,7 @@ fn totals(snapshot: &Snapshot<'_>) -> Totals {
 }
 
 /// Returns the number of short ids in the alarms that all correct members have received.
-fn named_in_alarms(snapshot: &Snapshot<'_>) -> u64 {
+fn named_in_alarms(snapshot: &WorldSnapshot<'_>) -> u64 {
     let members =
         (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
     members.map(|member| snapshot.world.member(member).counters().received.alarms / 8).sum()

@@ -12,7 +12,7 @@ use super::{
     Findings, Invariant,
     lost::{Components, is_lost},
 };
-use crate::world::{Publication, greetings::Greeting, snapshot::Snapshot};
+use crate::world::{Publication, greetings::Greeting, snapshot::WorldSnapshot};
 use core::time::Duration;
 use ifrit_core::{Mono, params::Preset};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,11 +41,11 @@ pub(super) struct Recovery {
 }
 
 impl Invariant for Recovery {
-    fn was_exercised(&self, _: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, _: &WorldSnapshot<'_>) -> bool {
         self.checked.is_some()
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for owner in (0..snapshot.world.len())
             .filter(|owner| snapshot.truth.facts[*owner].published.is_some())
         {
@@ -68,7 +68,7 @@ impl Invariant for Recovery {
 impl Recovery {
     fn check_greetings(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         calm: Option<Mono>,
         failed: &[(Greeting, String)],
         findings: &mut Findings,
@@ -108,7 +108,7 @@ impl Recovery {
         }
     }
 
-    fn check_views(&mut self, snapshot: &Snapshot<'_>, calm: Mono, findings: &mut Findings) {
+    fn check_views(&mut self, snapshot: &WorldSnapshot<'_>, calm: Mono, findings: &mut Findings) {
         let is_first = self.checked.replace(calm) != Some(calm);
         let readers = if is_first { snapshot.world.len() } else { READERS_PER_SECOND };
         let readers: BTreeSet<_> = snapshot.round_robin(readers).collect();
@@ -140,7 +140,7 @@ impl Recovery {
     /// Describes what `observer` has wrong about a running member, if anything.
     fn fault(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observer: usize,
         member: usize,
         checks_values: bool,
@@ -163,7 +163,7 @@ impl Recovery {
 }
 
 /// Returns `true` if the guarantee has a bound for this network.
-fn has_bound(snapshot: &Snapshot<'_>) -> bool {
+fn has_bound(snapshot: &WorldSnapshot<'_>) -> bool {
     snapshot.world.spec().preset == Preset::Lan
         && snapshot.params.patience <= PATIENCE_MAX
         && snapshot.world.len() <= MEMBERS_MAX
@@ -171,7 +171,7 @@ fn has_bound(snapshot: &Snapshot<'_>) -> bool {
 }
 
 /// Returns the time at which the last fault ended, unless one is in progress or about to begin.
-fn calm_since(snapshot: &Snapshot<'_>) -> Option<Mono> {
+fn calm_since(snapshot: &WorldSnapshot<'_>) -> Option<Mono> {
     let truth = snapshot.truth;
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew;
     let is_expiring = truth.facts.iter().any(|fact| fact.expires.is_some_and(|at| at <= soon));
@@ -181,7 +181,7 @@ fn calm_since(snapshot: &Snapshot<'_>) -> Option<Mono> {
 }
 
 /// Returns `true` if `member` has a way to `other`, or to all running members.
-fn is_connected(snapshot: &Snapshot<'_>, member: usize, other: Option<usize>) -> bool {
+fn is_connected(snapshot: &WorldSnapshot<'_>, member: usize, other: Option<usize>) -> bool {
     let components = Components::of(snapshot);
     let has_way =
         |other: usize| !components.are_disconnected(member, other) && !is_lost(snapshot, other);

@@ -1,6 +1,6 @@
 //! Order of all members on each ring, computed independently of the core's tables.
 
-use crate::world::{World, snapshot::Snapshot};
+use crate::world::{World, snapshot::WorldSnapshot};
 use ifrit_core::view::{State, View};
 
 /// Per-ring mappings from position to member and from member to position.
@@ -12,7 +12,7 @@ pub(super) struct RingOrder {
 
 impl RingOrder {
     /// Computes the order unless it is already cached.
-    pub(super) fn fill(&mut self, snapshot: &Snapshot<'_>) -> &Self {
+    pub(super) fn fill(&mut self, snapshot: &WorldSnapshot<'_>) -> &Self {
         if self.order.is_empty() {
             self.order = (0..snapshot.params.rings).map(|ring| snapshot.world.ring(ring)).collect();
             self.position = self.order.iter().map(|order| invert(order)).collect();
@@ -45,7 +45,11 @@ pub(super) type Row = (u8, Vec<usize>);
 impl RingOrder {
     /// Returns the rings on which Byzantine members directly precede `of`. As in R2, members that
     /// may legitimately be down are skipped.
-    pub(super) fn byzantine_predecessors(&self, snapshot: &Snapshot<'_>, of: usize) -> Vec<Row> {
+    pub(super) fn byzantine_predecessors(
+        &self,
+        snapshot: &WorldSnapshot<'_>,
+        of: usize,
+    ) -> Vec<Row> {
         let facts = &snapshot.truth.facts;
         let is_byzantine = |member: &usize| !facts[*member].correct;
         let is_eligible = |member: &usize| {

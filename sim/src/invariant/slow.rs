@@ -2,7 +2,7 @@
 //! would be no indication of why members go down.
 
 use super::{Findings, Invariant};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use ifrit_core::{Mono, Notification};
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ pub(super) struct Slow {
 }
 
 impl Invariant for Slow {
-    fn on_notice(&mut self, _: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
+    fn on_notice(&mut self, _: &WorldSnapshot<'_>, observation: &Observation, _: &mut Findings) {
         if let Notification::Slow { .. } = observation.notice {
             self.reported.insert(observation.observer, observation.at);
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         if snapshot.world.net.conditions.latency.minimum() * 2 <= snapshot.params.slow_rtt() {
             self.since = None;
             return;

@@ -2,7 +2,7 @@
 //! CPU core.
 
 use super::{Findings, Invariant};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use std::collections::BTreeSet;
 
 /// Number of consecutive idle wakeups that indicates a busy loop. Two can occur legitimately if two
@@ -16,7 +16,7 @@ pub(super) struct Spin {
 }
 
 impl Invariant for Spin {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for member in 0..snapshot.world.len() {
             let wakeups = snapshot.world.idle_wakeups(member);
             let is_spinning = wakeups >= SPIN_THRESHOLD && snapshot.truth.facts[member].correct;

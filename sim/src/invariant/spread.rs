@@ -10,7 +10,7 @@
 //! views.
 
 use super::{Findings, Invariant, lost::are_strangers};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use core::{cmp::Reverse, time::Duration};
 use ifrit_core::{
     MemberId, Mono, Wall,
@@ -39,7 +39,7 @@ struct Sample {
 }
 
 impl Invariant for Spread {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.check_due_samples(snapshot, findings);
         for source in snapshot.round_robin(1) {
             self.take_samples(snapshot, source);
@@ -49,7 +49,7 @@ impl Invariant for Spread {
 
 impl Spread {
     /// Reports the records that have not spread within their limit.
-    fn check_due_samples(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn check_due_samples(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let now = snapshot.now();
         let is_due = |sample: &mut Sample| now.since(sample.taken) >= sample.limit(snapshot);
         for sample in self.pending.extract_if(.., is_due) {
@@ -73,7 +73,7 @@ impl Spread {
     }
 
     /// Samples the notes that `source` stores, and separately those of accused, crashed members.
-    fn take_samples(&mut self, snapshot: &Snapshot<'_>, source: usize) {
+    fn take_samples(&mut self, snapshot: &WorldSnapshot<'_>, source: usize) {
         let world = snapshot.world;
         let facts = &snapshot.truth.facts;
         let now = snapshot.now();
@@ -96,12 +96,12 @@ impl Spread {
 }
 
 impl Sample {
-    fn limit(&self, snapshot: &Snapshot<'_>) -> Duration {
-        snapshot.params.note_spread + snapshot.params.delta * u32::from(self.are_accused)
+    fn limit(&self, snapshot: &WorldSnapshot<'_>) -> Duration {
+        snapshot.params.note_spread + snapshot.params.gossip_time * u32::from(self.are_accused)
     }
 
     /// Returns the observers that are missing a record, each with the record's subject.
-    fn missing(&self, snapshot: &Snapshot<'_>) -> Vec<(usize, MemberId)> {
+    fn missing(&self, snapshot: &WorldSnapshot<'_>) -> Vec<(usize, MemberId)> {
         let Some(source) = steady_view(snapshot, self.source, self.taken) else {
             return Vec::new();
         };
@@ -139,7 +139,7 @@ impl Sample {
 
 /// Returns `true` if a partition cuts every path of ring neighbours between two members on one side. Their
 /// rings close only once the other side is skippable (R36, condition 2).
-fn is_path_partitioned(snapshot: &Snapshot<'_>, from: usize, to: usize) -> bool {
+fn is_path_partitioned(snapshot: &WorldSnapshot<'_>, from: usize, to: usize) -> bool {
     let mut edges = Vec::new();
     for member in (0..snapshot.world.len()).filter(|member| snapshot.truth.connected(from, *member))
     {
@@ -162,7 +162,11 @@ fn is_path_partitioned(snapshot: &Snapshot<'_>, from: usize, to: usize) -> bool 
 
 /// Returns the view of `member` if it has not paused since `since`, and had by then had a detection
 /// bound to establish its links (R8, R9).
-fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Option<View<'a>> {
+fn steady_view<'a>(
+    snapshot: &'a WorldSnapshot<'_>,
+    member: usize,
+    since: Mono,
+) -> Option<View<'a>> {
     let truth = snapshot.truth;
     let is_steady = truth.is_awake(member, since) && truth.is_steady(member, since - truth.grace);
     snapshot.view(member).filter(|_| is_steady && !truth.is_slow(since))
@@ -170,7 +174,7 @@ fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Op
 
 /// Returns `true` if `id` is no longer a member in `view`, or its certificate or lease is about to
 /// expire. Each member then removes it according to its own clock (R20).
-fn is_ending(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
+fn is_ending(snapshot: &WorldSnapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
     let lease_end = view.member(id).map(|member| Wall(member.epoch) + snapshot.params.lease);
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew * 2;
     [lease_end, view.certificate_expiry(id)].iter().any(|end| end.is_none_or(|end| end <= soon))
@@ -197,7 +201,7 @@ fn is_accused(view: &View<'_>, id: &MemberId, since: Mono) -> bool {
 
 /// Returns `true` if `view` has `note` or a note that supersedes it: one with a higher epoch, or
 /// the same epoch and a lower hash (R24).
-fn has_note(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId, note: &[u8]) -> bool {
+fn has_note(snapshot: &WorldSnapshot<'_>, view: &View<'_>, id: &MemberId, note: &[u8]) -> bool {
     let precedence = |bytes| {
         let note = Note::parse(bytes, snapshot.world.pki().params())
             .expect("stored notes are well-formed");

@@ -2,7 +2,7 @@
 //! has not started would otherwise pass for crashed in all other checks.
 
 use super::{Findings, Invariant};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::Mono;
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(super) struct Starts {
 }
 
 impl Invariant for Starts {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for (member, fact) in snapshot.truth.facts.iter().enumerate() {
             let Some(refusal) = fact.refused else { continue };
             if !fact.correct || !self.judged.insert((member, refusal.at)) {

@@ -2,7 +2,7 @@
 //! (R6, R9). This also applies to observers that start later.
 
 use super::{Findings, Invariant};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use ifrit_core::{Mono, Notification, view::State};
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct StaysDead {
 impl Invariant for StaysDead {
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {
@@ -40,7 +40,7 @@ impl Invariant for StaysDead {
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
         let facts = &snapshot.truth.facts;
         for (subject, fact) in facts.iter().enumerate().filter(|(_, fact)| fact.correct) {
             let Some(crashed) = fact.crashed.filter(|at| self.dead.get(&subject) != Some(at))

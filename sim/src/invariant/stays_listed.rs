@@ -11,7 +11,7 @@ use super::{
     lost::{are_strangers, is_lost},
     overdue::Overdue,
 };
-use crate::world::snapshot::{MemberFacts, Snapshot};
+use crate::world::snapshot::{MemberFacts, WorldSnapshot};
 
 #[derive(Debug, Default)]
 pub(super) struct StaysListed {
@@ -19,8 +19,8 @@ pub(super) struct StaysListed {
 }
 
 impl Invariant for StaysListed {
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let Snapshot { world, truth, .. } = *snapshot;
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
+        let WorldSnapshot { world, truth, .. } = *snapshot;
         let bound = snapshot.bound() * truth.slowdown;
 
         let present = snapshot.bits(MemberFacts::is_present);

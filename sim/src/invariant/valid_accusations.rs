@@ -6,7 +6,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, is_clear},
 };
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::world::{Observation, snapshot::WorldSnapshot};
 use ifrit_core::{Notification, view::StoredAccusation};
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(super) struct ValidAccusations {
 impl Invariant for ValidAccusations {
     fn on_notice(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observation: &Observation,
         findings: &mut Findings,
     ) {

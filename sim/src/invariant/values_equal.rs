@@ -13,7 +13,7 @@ use super::{
     Findings, Invariant,
     lost::{Components, is_lost},
 };
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono, view::View};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -32,7 +32,7 @@ pub(super) struct ValuesEqual {
 
 impl ValuesEqual {
     /// Returns `true` if the faults are over, and the last change has had time to spread.
-    fn has_settled(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn has_settled(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         let is_spread = |owner: usize| {
             let Some(own) = snapshot.correct_view(owner) else { return true };
             let latest = own.values_number(&snapshot.world.id(owner));
@@ -47,7 +47,7 @@ impl ValuesEqual {
     }
 
     /// Records the latest set of `owner`, and checks that its sets reach every reader in time.
-    fn check_delay(&mut self, snapshot: &Snapshot<'_>, owner: usize, findings: &mut Findings) {
+    fn check_delay(&mut self, snapshot: &WorldSnapshot<'_>, owner: usize, findings: &mut Findings) {
         let now = snapshot.now();
         let id = snapshot.world.id(owner);
         let Some(own) = snapshot.correct_view(owner) else { return };
@@ -61,7 +61,7 @@ impl ValuesEqual {
             signed.push((latest, now));
         }
 
-        let per_hop = snapshot.params.ping_interval() + snapshot.params.delta * 4;
+        let per_hop = snapshot.params.ping_interval() + snapshot.params.gossip_time * 4;
         let is_steady = |reader, since: Mono| {
             snapshot.truth.is_steady(owner, since)
                 && snapshot.truth.is_steady(reader, since)
@@ -95,7 +95,7 @@ impl ValuesEqual {
     }
 
     /// Checks that steady members have all values one detection bound after they have joined.
-    fn check_completeness(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn check_completeness(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         // The extra second covers the timer's own delay.
         let bound = snapshot.params.detection + Duration::from_secs(1);
         for member in 0..snapshot.world.len() {
@@ -114,8 +114,8 @@ impl ValuesEqual {
 
 /// Returns, per member, the length of its shortest path to `owner` along correct monitors that have
 /// been steady since `since`.
-fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32>> {
-    let Snapshot { world, truth, .. } = *snapshot;
+fn hops_to(snapshot: &WorldSnapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32>> {
+    let WorldSnapshot { world, truth, .. } = *snapshot;
 
     let mut monitors = vec![Vec::new(); world.len()];
     let is_relay =
@@ -138,11 +138,11 @@ fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32
 }
 
 impl Invariant for ValuesEqual {
-    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         !self.signed.is_empty() && self.has_settled(snapshot)
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for owner in snapshot.round_robin(OWNERS) {
             self.check_delay(snapshot, owner, findings);
         }
@@ -154,7 +154,7 @@ impl Invariant for ValuesEqual {
         }
     }
 
-    fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+    fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         if !self.has_settled(snapshot) {
             return;
         }
@@ -200,7 +200,7 @@ impl Invariant for ValuesEqual {
 }
 
 /// Checks that two members have the same values wherever they store the same version of a set.
-fn check_pair(snapshot: &Snapshot<'_>, first: usize, second: usize, findings: &mut Findings) {
+fn check_pair(snapshot: &WorldSnapshot<'_>, first: usize, second: usize, findings: &mut Findings) {
     let Some(first_view) = snapshot.correct_view(first) else { return };
     let Some(second_view) = snapshot.correct_view(second) else { return };
 
@@ -223,7 +223,7 @@ fn check_pair(snapshot: &Snapshot<'_>, first: usize, second: usize, findings: &m
 /// an outdated set, but keeps its number (R33).
 fn version(view: &View<'_>, owner: &MemberId) -> (u64, bool) {
     let number = view.values_number(owner);
-    let is_stale = view.member(owner).is_some_and(|member| number < member.run);
+    let is_stale = view.member(owner).is_some_and(|member| number < member.generation);
     (number, is_stale || view.carried_over_values(owner).is_some())
 }
 

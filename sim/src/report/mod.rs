@@ -21,7 +21,7 @@ pub use words::run_command;
 
 use crate::{
     numbers,
-    trace::{Explanation, Trace},
+    trace::{ExplainedFailure, Trace},
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -85,7 +85,7 @@ fn document(title: &str, body: &Markup) -> String {
     page.into_string()
 }
 
-fn explanation(trace: &Trace, explanation: &Explanation) -> Markup {
+fn explanation(trace: &Trace, explanation: &ExplainedFailure) -> Markup {
     html! {
         p { strong { (words::violation(&explanation.witness)) } }
         @for (heading, items) in words::explanation(trace, explanation) {

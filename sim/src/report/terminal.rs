@@ -8,7 +8,7 @@ use super::{
 use crate::{
     numbers,
     run::{Expectation, Violation},
-    trace::{Explanation, MemberSummary, Sample, SubjectState, Trace},
+    trace::{ExplainedFailure, MemberSummary, Sample, SubjectState, Trace},
     world::snapshot::Excuse,
 };
 use anstyle::{AnsiColor, Style};
@@ -237,12 +237,12 @@ fn event(trace: &Trace, row: &Row<'_>) -> String {
 
 /// Explains each failed check that has a witness. Checks with the same witness share a paragraph.
 fn explanations(trace: &Trace) -> Vec<Vec<String>> {
-    let event = |it: &Explanation| (it.witness.at_s, it.witness.observer, it.witness.member);
+    let event = |it: &ExplainedFailure| (it.witness.at_s, it.witness.observer, it.witness.member);
     let mut paragraphs = Vec::new();
 
     for group in trace.explanations.chunk_by(|a, b| event(a) == event(b)) {
         let mut lines = Vec::new();
-        for Explanation { witness, .. } in group {
+        for ExplainedFailure { witness, .. } in group {
             let all =
                 trace.outcome.violations.iter().filter(|it| it.invariant == witness.invariant);
             let text = words::violation(witness) + &others(all.count());

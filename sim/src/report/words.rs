@@ -4,7 +4,7 @@ use super::rows::rows;
 use crate::{
     numbers,
     run::{CrashDetection, Violation},
-    trace::{Band, Explanation, SubjectState, Trace},
+    trace::{Band, ExplainedFailure, SubjectState, Trace},
 };
 use std::collections::BTreeSet;
 
@@ -113,8 +113,11 @@ pub(super) fn violation(violation: &Violation) -> String {
 }
 
 /// Returns the parts of an explanation that have any content: each a heading and its items.
-pub(super) fn explanation(trace: &Trace, explanation: &Explanation) -> Vec<(String, Vec<String>)> {
-    let Explanation { witness, knowledge, excuses, faults, other_faults } = explanation;
+pub(super) fn explanation(
+    trace: &Trace,
+    explanation: &ExplainedFailure,
+) -> Vec<(String, Vec<String>)> {
+    let ExplainedFailure { witness, knowledge, excuses, faults, other_faults } = explanation;
     let members =
         Vec::from_iter(BTreeSet::from_iter(witness.observer.into_iter().chain(witness.member)));
     let list = |bands: &[Band]| {
@@ -186,7 +189,7 @@ fn setting(trace: &Trace) -> String {
         header.rings,
         numbers::plural(header.tolerance.into(), "Byzantine member"),
         header.rings,
-        numbers::seconds(header.delta_s),
+        numbers::seconds(header.gossip_time_s),
         numbers::seconds(header.detection_s),
     )
 }

@@ -48,7 +48,7 @@ pub(super) struct Disturbances {
     loss: f64,
     /// Maximum clock skew in milliseconds.
     max_clock_skew: u64,
-    delta: Duration,
+    gossip_time: Duration,
     round_trip_max: Duration,
     active: BTreeMap<u64, Disturbance>,
     /// Number of disturbances begun so far, which is also the id of the latest.
@@ -79,7 +79,7 @@ impl Disturbances {
             latency,
             loss,
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
-            delta: params.delta,
+            gossip_time: params.gossip_time,
             round_trip_max: params.ping_timeout,
             active: BTreeMap::new(),
             begun: 0,
@@ -151,8 +151,8 @@ impl Disturbances {
 
         // With longer round trips, Δ may be too short for a probe and its response.
         let latency = world.net.conditions.latency;
-        let is_long = latency.mean() * 2 > self.delta / 2;
-        if is_long || !latency.delivers_within(self.delta, network.loss) {
+        let is_long = latency.mean() * 2 > self.gossip_time / 2;
+        if is_long || !latency.delivers_within(self.gossip_time, network.loss) {
             truth.slow_until = Mono::NEVER;
         } else if truth.slow_until == Mono::NEVER {
             truth.slow_until = world.now();

@@ -3,7 +3,7 @@
 use super::{
     Outcome, Verdict, Violation, messages::MessageTotals, outcome::round, witness::Witnesses,
 };
-use crate::{invariant::Finding, numbers::plural, scenario::Expect, world::Snapshot};
+use crate::{invariant::Finding, numbers::plural, scenario::Expect, world::WorldSnapshot};
 use core::{fmt::Display, time::Duration};
 use ifrit_core::{
     internals::DIAL_TIMEOUT,
@@ -64,7 +64,7 @@ pub(super) fn evaluate(
     expect: &Expect,
     mut outcome: Outcome,
     extra: Extra,
-    snapshot: &Snapshot<'_>,
+    snapshot: &WorldSnapshot<'_>,
     witnesses: &mut Witnesses<'_>,
 ) -> (Outcome, Vec<Expectation>) {
     let expectations = compare(expect, &outcome, extra, snapshot, witnesses);
@@ -91,7 +91,7 @@ fn compare(
     expect: &Expect,
     outcome: &Outcome,
     extra: Extra,
-    snapshot: &Snapshot<'_>,
+    snapshot: &WorldSnapshot<'_>,
     witnesses: &mut Witnesses<'_>,
 ) -> Vec<Expectation> {
     let mut checks = Checks::default();
@@ -185,7 +185,12 @@ impl Checks {
         }
     }
 
-    fn pairs(&mut self, expect: &Expect, snapshot: &Snapshot<'_>, witnesses: &mut Witnesses<'_>) {
+    fn pairs(
+        &mut self,
+        expect: &Expect,
+        snapshot: &WorldSnapshot<'_>,
+        witnesses: &mut Witnesses<'_>,
+    ) {
         let view = |member: usize| {
             let is_member = member < snapshot.world.len();
             Some(is_member.then(|| snapshot.world.running_member(member))??.view())
@@ -276,7 +281,7 @@ impl Checks {
 
 /// Describes what a view has wrong about `member`, whose own view exists if it is running.
 fn ignorance(
-    snapshot: &Snapshot<'_>,
+    snapshot: &WorldSnapshot<'_>,
     view: View<'_>,
     member: usize,
     its_own: Option<View<'_>>,

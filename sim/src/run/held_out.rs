@@ -2,7 +2,7 @@
 //! spent partitioned.
 
 use super::outcome::{HeldOut, round};
-use crate::world::snapshot::Snapshot;
+use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::Mono;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl HeldOutCounter {
     /// Records that `observer` declared `subject` down based on a note with the given epoch.
     pub(super) fn down(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observer: usize,
         subject: usize,
         epoch: u64,
@@ -45,7 +45,7 @@ impl HeldOutCounter {
     }
 
     /// Samples all views. Called once per virtual second.
-    pub(super) fn sample(&mut self, snapshot: &Snapshot<'_>) {
+    pub(super) fn sample(&mut self, snapshot: &WorldSnapshot<'_>) {
         // The runner samples again when the run ends, which may be at the same instant.
         if self.last_sampled == snapshot.now() {
             return;
@@ -100,6 +100,6 @@ impl HeldOutCounter {
 }
 
 /// Returns `true` if the member is correct and running, whether or not it is disturbed.
-fn is_present(snapshot: &Snapshot<'_>, member: usize) -> bool {
+fn is_present(snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
     snapshot.truth.facts[member].is_present()
 }

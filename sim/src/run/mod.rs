@@ -31,12 +31,12 @@ pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
     CrashDetection, Detection, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
-    RecordCounts, Traffic, Transitions, Verdict, ViewSizes, Violation,
+    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
 };
 
 use crate::{
-    scenario::{Action, Adversary, Error, Scenario},
-    world::{CoreStep, Observation, snapshot::Snapshot},
+    scenario::{Adversary, Error, Scenario, ScenarioAction},
+    world::{CoreStep, Observation, snapshot::WorldSnapshot},
 };
 use core::{ops::RangeInclusive, time::Duration};
 
@@ -46,21 +46,27 @@ pub trait Listener {
     fn on_adversary(&mut self, _adversary: &Adversary, _liars: &[usize]) {}
 
     /// Called when the run starts.
-    fn on_start(&mut self, _snapshot: &Snapshot<'_>) {}
+    fn on_start(&mut self, _snapshot: &WorldSnapshot<'_>) {}
 
     /// Called after a timeline entry is applied, with the affected members of each of its selectors.
     /// There are no groups if the entry affects the whole network.
-    fn on_action(&mut self, _snapshot: &Snapshot<'_>, _action: &Action, _groups: &[Vec<usize>]) {}
+    fn on_action(
+        &mut self,
+        _snapshot: &WorldSnapshot<'_>,
+        _action: &ScenarioAction,
+        _groups: &[Vec<usize>],
+    ) {
+    }
 
     /// Called when an application receives a notification. The views already reflect it.
-    fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _observation: &Observation) {}
+    fn on_notice(&mut self, _snapshot: &WorldSnapshot<'_>, _observation: &Observation) {}
 
     /// Called every virtual second and at the end of the run, with the expected views.
-    fn on_second(&mut self, _snapshot: &Snapshot<'_>, _expected: &Expected) {}
+    fn on_second(&mut self, _snapshot: &WorldSnapshot<'_>, _expected: &Expected) {}
 
     /// Called with an event that shows why a check may fail. It replaces any earlier witness of that
     /// check. An expectation may still be met in the end.
-    fn on_witness(&mut self, _snapshot: &Snapshot<'_>, _witness: &Violation) {}
+    fn on_witness(&mut self, _snapshot: &WorldSnapshot<'_>, _witness: &Violation) {}
 
     /// Returns the part of the run in which [`on_step`](Self::on_step) should be called, if any.
     /// Decoding steps makes a run several times slower.
@@ -69,10 +75,10 @@ pub trait Listener {
     }
 
     /// Called with each step of a member's core, before the notifications that it has caused.
-    fn on_step(&mut self, _snapshot: &Snapshot<'_>, _step: &CoreStep) {}
+    fn on_step(&mut self, _snapshot: &WorldSnapshot<'_>, _step: &CoreStep) {}
 
     /// Called when the run ends, with the scenario's expectations and the observed values.
-    fn on_end(&mut self, _snapshot: &Snapshot<'_>, _expectations: &[Expectation]) {}
+    fn on_end(&mut self, _snapshot: &WorldSnapshot<'_>, _expectations: &[Expectation]) {}
 }
 
 /// Options for a run.

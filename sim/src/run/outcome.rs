@@ -62,7 +62,7 @@ pub struct Outcome {
     /// The records that correct members signed or had to answer.
     pub records: RecordCounts,
     /// Traffic sent by correct members.
-    pub traffic: Traffic,
+    pub traffic: TrafficStats,
     /// CPU time per member per virtual second.
     pub cpu_us_per_member_per_s: Option<f64>,
     /// Number of events handled by members.
@@ -222,17 +222,17 @@ pub struct RecordCounts {
 
 /// Traffic sent by correct members during the run, including headers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Traffic {
+pub struct TrafficStats {
     /// Send rates, each averaged over the member's uptime.
     pub bytes_per_member_per_s: Rates,
-    /// The mean rate, split into the kinds of [`ifrit_core::view::Traffic`] and `transport`, which is
+    /// The mean rate, split into the kinds of [`ifrit_core::view::TrafficStats`] and `transport`, which is
     /// the rest: headers, handshakes, acknowledgements and retransmissions. Kinds without traffic are
     /// omitted. They include what a closed link or a saturated uplink has discarded, so their sum may be
     /// higher than the rate.
     pub by_kind: BTreeMap<String, f64>,
 }
 
-impl Traffic {
+impl TrafficStats {
     /// Names the largest kinds with their shares, as in `52 % transport, 31 % records`.
     pub(crate) fn shares(&self) -> String {
         let total: f64 = self.by_kind.values().sum();

@@ -3,7 +3,7 @@
 use super::outcome::{CrashDetection, Detection, FalseRemovals, Transitions, round};
 use crate::world::{
     World,
-    snapshot::{Excuse, GroundTruth, Removal, Views},
+    snapshot::{Excuse, GroundTruth, RemovalKind, Views},
 };
 use core::time::Duration;
 use ifrit_core::Mono;
@@ -176,9 +176,9 @@ impl Stats {
         now: Mono,
     ) {
         match truth.removal(observer, subject, epoch, now) {
-            Removal::Legitimate => {}
-            Removal::Excused(excuse) => *self.excused.entry(excuse).or_default() += 1,
-            Removal::False => {
+            RemovalKind::Legitimate => {}
+            RemovalKind::Excused(excuse) => *self.excused.entry(excuse).or_default() += 1,
+            RemovalKind::False => {
                 let is_new_pair = self.removed.set(observer, subject, true, now);
                 self.removals.pairs += u64::from(is_new_pair);
             }

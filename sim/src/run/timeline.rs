@@ -2,7 +2,7 @@
 
 use crate::{
     rng::{CounterRng, Decision, exponential_duration},
-    scenario::{Action, At, Scenario},
+    scenario::{At, Scenario, ScenarioAction},
 };
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -67,10 +67,10 @@ impl<'a> Timeline<'a> {
             Some(match &at.action {
                 // Certificate expiry is a separate disturbance that the runner schedules. It lasts
                 // until peers may drop the member.
-                Action::Certificate { .. } => last.t,
-                Action::Churn { span: None, .. } => scenario.until,
-                Action::Cut { span: Some(span), .. }
-                | Action::Partition { span: Some(span), .. } => {
+                ScenarioAction::Certificate { .. } => last.t,
+                ScenarioAction::Churn { span: None, .. } => scenario.until,
+                ScenarioAction::Cut { span: Some(span), .. }
+                | ScenarioAction::Partition { span: Some(span), .. } => {
                     self.heal_after(last).unwrap_or(Duration::MAX).min(last.t + *span)
                 }
                 action => last.t + action.span().unwrap_or_default(),
@@ -83,8 +83,12 @@ impl<'a> Timeline<'a> {
 
     /// Returns the time of the first `heal` after an occurrence.
     fn heal_after(&self, fault: Occurrence) -> Option<Duration> {
-        let heals =
-            self.scenario.at.iter().enumerate().filter(|(_, at)| at.action == Action::Heal {});
+        let heals = self
+            .scenario
+            .at
+            .iter()
+            .enumerate()
+            .filter(|(_, at)| at.action == ScenarioAction::Heal {});
         let next =
             heals.filter_map(|(entry, _)| self.occurrences(entry).find(|heal| *heal > fault));
         next.map(|heal| heal.t).min()
@@ -131,7 +135,7 @@ mod tests {
     #[test]
     fn repeating_entry_matches_rate_and_time_window() {
         let s = Duration::from_secs;
-        let once = At::once(s(10), Action::Heal {});
+        let once = At::once(s(10), ScenarioAction::Heal {});
         assert_eq!(times(&once)[0], [10.0]);
 
         let [first, second] = times(&At { every: Some(s(2)), until: Some(s(2010)), ..once });
@@ -143,7 +147,8 @@ mod tests {
     #[test]
     fn periodic_entry_starts_at_its_time_and_excludes_its_end() {
         let s = Duration::from_secs;
-        let at = At { period: Some(s(2)), until: Some(s(7)), ..At::once(s(1), Action::Heal {}) };
+        let at =
+            At { period: Some(s(2)), until: Some(s(7)), ..At::once(s(1), ScenarioAction::Heal {}) };
         assert_eq!(times(&at)[0], [1.0, 3.0, 5.0]);
     }
 }

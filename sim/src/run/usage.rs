@@ -1,10 +1,10 @@
 //! Measures what the correct members have sent and signed during a run.
 
 use super::{
-    outcome::{Rates, RecordCounts, Traffic, round},
+    outcome::{Rates, RecordCounts, TrafficStats, round},
     stats::quantile,
 };
-use crate::world::{Activity, Snapshot, World};
+use crate::world::{Activity, World, WorldSnapshot};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl Usage {
     }
 
     /// Returns the usage of the correct members that have run since `before` was the total.
-    pub(super) fn since(before: &Self, snapshot: &Snapshot<'_>) -> Self {
+    pub(super) fn since(before: &Self, snapshot: &WorldSnapshot<'_>) -> Self {
         let difference = |(now, before): (MemberUsage, &MemberUsage)| MemberUsage {
             member: now.member,
             bytes: now.bytes - before.bytes,
@@ -56,12 +56,12 @@ impl Usage {
     }
 
     /// Returns the member with the highest send rate, and its traffic.
-    pub(super) fn busiest(&self) -> Option<(usize, Traffic)> {
+    pub(super) fn busiest(&self) -> Option<(usize, TrafficStats)> {
         let busiest = self.0.iter().max_by(|a, b| a.rate(a.bytes).total_cmp(&b.rate(b.bytes)))?;
         Some((busiest.member, traffic(core::slice::from_ref(busiest))))
     }
 
-    pub(super) fn traffic(&self) -> Traffic {
+    pub(super) fn traffic(&self) -> TrafficStats {
         traffic(&self.0)
     }
 
@@ -82,7 +82,7 @@ impl Usage {
     }
 }
 
-fn traffic(members: &[MemberUsage]) -> Traffic {
+fn traffic(members: &[MemberUsage]) -> TrafficStats {
     let mean = |sum: f64| round(sum / members.len().max(1) as f64);
 
     let mut rates: Vec<_> = members.iter().map(|usage| usage.rate(usage.bytes)).collect();
@@ -105,5 +105,5 @@ fn traffic(members: &[MemberUsage]) -> Traffic {
     }
 
     let by_kind = sums.into_iter().map(|(kind, sum)| (kind.to_owned(), mean(sum))).collect();
-    Traffic { bytes_per_member_per_s: rates, by_kind }
+    TrafficStats { bytes_per_member_per_s: rates, by_kind }
 }

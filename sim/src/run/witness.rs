@@ -19,7 +19,7 @@ use crate::{
     invariant::Finding,
     numbers,
     scenario::Expect,
-    world::{MemberFacts, Snapshot},
+    world::{MemberFacts, WorldSnapshot},
 };
 use core::time::Duration;
 use ifrit_core::Mono;
@@ -100,7 +100,7 @@ impl<'a> Witnesses<'a> {
     /// Records that `observer` has changed the state of `member`, which has led to `counts`.
     pub(super) fn on_transition(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         (observer, member): (usize, usize),
         counts: Counts,
     ) {
@@ -133,7 +133,7 @@ impl<'a> Witnesses<'a> {
     /// Records that a crash has been detected, or that the wait for that has ended.
     pub(super) fn on_delay(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         Delay { waited, observer, member }: Delay,
     ) {
         let Some(limit) = self.expect.detected_by_all else { return };
@@ -184,8 +184,13 @@ impl<'a> Witnesses<'a> {
     }
 
     /// Adds the witnesses of the expectations about the final state.
-    pub(super) fn on_end(&mut self, snapshot: &Snapshot<'_>, expected: &Expected, usage: &Usage) {
-        let Snapshot { truth, views, .. } = snapshot;
+    pub(super) fn on_end(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        expected: &Expected,
+        usage: &Usage,
+    ) {
+        let WorldSnapshot { truth, views, .. } = snapshot;
         let expect = self.expect;
 
         let wrong_view = || {
@@ -238,7 +243,7 @@ fn is_member(fact: &MemberFacts) -> bool {
 }
 
 /// Describes a view that is too large or too small, with one member that makes it so.
-fn extreme_view(snapshot: &Snapshot<'_>, observer: usize, is_large: bool) -> Finding {
+fn extreme_view(snapshot: &WorldSnapshot<'_>, observer: usize, is_large: bool) -> Finding {
     let facts = &snapshot.truth.facts;
     let is_wrong = |member: &usize| {
         snapshot.views.live(observer, *member) == is_large && is_member(&facts[*member]) != is_large
@@ -262,7 +267,7 @@ fn extreme_view(snapshot: &Snapshot<'_>, observer: usize, is_large: bool) -> Fin
 }
 
 /// Says how `observer` is wrong about `member`.
-fn describe(snapshot: &Snapshot<'_>, observer: usize, member: usize) -> String {
+fn describe(snapshot: &WorldSnapshot<'_>, observer: usize, member: usize) -> String {
     let fact = &snapshot.truth.facts[member];
     let listing =
         if snapshot.views.live(observer, member) { "still lists" } else { "does not list" };

@@ -26,7 +26,7 @@ pub struct At {
     pub optional: bool,
     /// The action to perform.
     #[serde(rename = "do")]
-    pub action: Action,
+    pub action: ScenarioAction,
     /// Line number in the scenario file.
     #[serde(skip)]
     pub line: Line,
@@ -34,7 +34,7 @@ pub struct At {
 
 impl At {
     /// Creates an entry that occurs once.
-    pub fn once(t: Duration, action: Action) -> Self {
+    pub fn once(t: Duration, action: ScenarioAction) -> Self {
         Self { t, every: None, period: None, until: None, optional: false, action, line: Line(0) }
     }
 
@@ -52,7 +52,7 @@ impl At {
 /// The action performed by a timeline entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
-pub enum Action {
+pub enum ScenarioAction {
     /// Crashes processes.
     Crash(Selector),
     /// Crashes processes, after which their hosts send their wills (R21).
@@ -73,7 +73,7 @@ pub enum Action {
         count: usize,
         /// The pool from which their contacts are chosen.
         #[serde(default, skip_serializing_if = "is_default")]
-        contacts: Contacts,
+        contacts: ContactPool,
         /// Their contacts, instead of a choice from a pool.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         through: Vec<usize>,
@@ -261,7 +261,7 @@ fn is_default_count(count: &u32) -> bool {
     *count == default_message_count()
 }
 
-impl Action {
+impl ScenarioAction {
     /// Returns the action's key in scenario files.
     pub fn name(&self) -> &'static str {
         match self {
@@ -444,7 +444,7 @@ impl<'a> PathKeys<'a> {
 /// The pool from which a joining member's contacts are chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Contacts {
+pub enum ContactPool {
     /// Correct members.
     #[default]
     Correct,

@@ -35,7 +35,7 @@ pub enum Act {
     /// which all members started.
     Replay(usize),
     /// Withholds traffic from the recipients, and no longer from anybody else.
-    Withhold(Traffic),
+    Withhold(TrafficKind),
     /// Sends a forged frame.
     Frame {
         /// The type of the frame.
@@ -100,7 +100,7 @@ pub struct Accused {
 /// Traffic that a scripted attacker can withhold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Traffic {
+pub enum TrafficKind {
     /// Frames, pings and pongs.
     Messages,
     /// Frames.

@@ -1,6 +1,6 @@
 //! Crashes and repairs from a CSV file, such as the record of a real cluster's failures.
 
-use super::{Action, At, Error, Selector};
+use super::{At, Error, ScenarioAction, Selector};
 use crate::duration::parse_duration;
 use core::time::Duration;
 use serde::Deserialize;
@@ -153,9 +153,9 @@ fn entries(rows: Vec<Row>, members: usize) -> Result<Vec<At>, Fault> {
 
         let selector = Selector::Ids(vec![number]);
         let action = match is_crash {
-            true if down.insert(number) => Action::Crash(selector),
+            true if down.insert(number) => ScenarioAction::Crash(selector),
             true => return Err((line, format!("`{member}` crashes, but is already down"))),
-            false if down.remove(&number) => Action::Restart(selector),
+            false if down.remove(&number) => ScenarioAction::Restart(selector),
             false => return Err((line, format!("`{member}` restarts, but is not down"))),
         };
         // The scenario's own entries may have got there first.

@@ -1,7 +1,7 @@
 //! The keys and actions of scenarios that run the real CA.
 
 use super::{Selector, is_default, value};
-use crate::world::{Admission, CaSetup};
+use crate::world::{AdmissionMethod, CaSetup};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct CaTable {
     /// How members obtain their certificates.
-    pub admission: Admission,
+    pub admission: AdmissionMethod,
     /// The lifetime of certificates, or `None` for the CA's default.
     #[serde(with = "value::duration")]
     pub lifetime: Option<Duration>,

@@ -21,7 +21,7 @@ mod write;
 
 pub use crate::world::loads::{CallKind, Route};
 pub(crate) use action::PathKeys;
-pub use action::{Action, At, Contacts};
+pub use action::{At, ContactPool, ScenarioAction};
 pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
@@ -93,7 +93,7 @@ pub struct Scenario {
     pub greet_on_up: bool,
     /// Network parameters set by the CA.
     #[serde(default)]
-    pub network_params: NetworkParams,
+    pub network_params: ParamsTable,
     /// The real CA with which members enrol, or `None` if they are handed their certificates.
     pub ca: Option<CaTable>,
     /// Link characteristics.
@@ -151,7 +151,7 @@ pub enum Start {
 /// Overrides for the network parameters set by the CA.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct NetworkParams {
+pub struct ParamsTable {
     /// Fraction of members that may be Byzantine.
     #[serde(deserialize_with = "value::fraction")]
     pub p_byz: Option<f64>,
@@ -288,7 +288,7 @@ impl Scenario {
             cpu: None,
             contacts: Vec::new(),
             greet_on_up: false,
-            network_params: NetworkParams::default(),
+            network_params: ParamsTable::default(),
             ca: None,
             links: LinkConditions::default(),
             adversary: Vec::new(),

@@ -1,6 +1,6 @@
 //! Shrinks a failing scenario by removing everything that is not needed to reproduce the failure.
 
-use super::{Action, At, LinkConditions, NetworkParams, Scenario, Selector, ppm};
+use super::{At, LinkConditions, ParamsTable, Scenario, ScenarioAction, Selector, ppm};
 use crate::duration::format_duration;
 use core::time::Duration;
 use ifrit_core::params::NetworkSpec;
@@ -74,7 +74,7 @@ pub fn shrink(
 }
 
 /// Drops the parameters that only repeat the CA's defaults.
-fn drop_defaults(params: &mut NetworkParams) {
+fn drop_defaults(params: &mut ParamsTable) {
     let default = NetworkSpec::default();
     params.members.take_if(|members| *members == default.members);
     params.p_byz.take_if(|share| ppm(*share) == default.byzantine_ppm);
@@ -251,52 +251,52 @@ fn halve(span: Option<&mut Duration>) {
     }
 }
 
-fn selector(action: &mut Action) -> Option<&mut Selector> {
+fn selector(action: &mut ScenarioAction) -> Option<&mut Selector> {
     match action {
-        Action::Crash(members)
-        | Action::Kill(members)
-        | Action::Stop(members)
-        | Action::Move(members)
-        | Action::Erase(members)
-        | Action::Sever(members)
-        | Action::Greet(members)
-        | Action::Twin(members)
-        | Action::Tamper(members)
-        | Action::Rotate(members)
-        | Action::Restart(members)
-        | Action::Leave(members) => Some(members),
-        Action::Pause { members, .. }
-        | Action::Skew { members, .. }
-        | Action::Certificate { members, .. }
-        | Action::Revoke { members, .. }
-        | Action::Send { members, .. }
-        | Action::Publish { members, .. } => Some(members),
-        Action::Latency { members, from, to, between, .. }
-        | Action::Loss { members, from, to, between, .. }
-        | Action::Cut { members, from, to, between, .. } => {
+        ScenarioAction::Crash(members)
+        | ScenarioAction::Kill(members)
+        | ScenarioAction::Stop(members)
+        | ScenarioAction::Move(members)
+        | ScenarioAction::Erase(members)
+        | ScenarioAction::Sever(members)
+        | ScenarioAction::Greet(members)
+        | ScenarioAction::Twin(members)
+        | ScenarioAction::Tamper(members)
+        | ScenarioAction::Rotate(members)
+        | ScenarioAction::Restart(members)
+        | ScenarioAction::Leave(members) => Some(members),
+        ScenarioAction::Pause { members, .. }
+        | ScenarioAction::Skew { members, .. }
+        | ScenarioAction::Certificate { members, .. }
+        | ScenarioAction::Revoke { members, .. }
+        | ScenarioAction::Send { members, .. }
+        | ScenarioAction::Publish { members, .. } => Some(members),
+        ScenarioAction::Latency { members, from, to, between, .. }
+        | ScenarioAction::Loss { members, from, to, between, .. }
+        | ScenarioAction::Cut { members, from, to, between, .. } => {
             let first_group = between.as_mut().map(|[first, _]| first);
             [members.as_mut(), from.as_mut(), to.as_mut(), first_group].into_iter().flatten().next()
         }
-        Action::Load(load) => Some(&mut load.members),
-        Action::Churn { members, .. } => members.as_mut(),
-        Action::Partition { groups, .. } => groups.first_mut(),
-        Action::Join { .. }
-        | Action::Attack { .. }
-        | Action::Heal {}
-        | Action::Ca(_)
-        | Action::Disk(_)
-        | Action::Sleep(_) => None,
+        ScenarioAction::Load(load) => Some(&mut load.members),
+        ScenarioAction::Churn { members, .. } => members.as_mut(),
+        ScenarioAction::Partition { groups, .. } => groups.first_mut(),
+        ScenarioAction::Join { .. }
+        | ScenarioAction::Attack { .. }
+        | ScenarioAction::Heal {}
+        | ScenarioAction::Ca(_)
+        | ScenarioAction::Disk(_)
+        | ScenarioAction::Sleep(_) => None,
     }
 }
 
-fn span(action: &mut Action) -> Option<&mut Duration> {
+fn span(action: &mut ScenarioAction) -> Option<&mut Duration> {
     match action {
-        Action::Pause { span, .. } => Some(span),
-        Action::Latency { span, .. }
-        | Action::Loss { span, .. }
-        | Action::Cut { span, .. }
-        | Action::Churn { span, .. }
-        | Action::Partition { span, .. } => span.as_mut(),
+        ScenarioAction::Pause { span, .. } => Some(span),
+        ScenarioAction::Latency { span, .. }
+        | ScenarioAction::Loss { span, .. }
+        | ScenarioAction::Cut { span, .. }
+        | ScenarioAction::Churn { span, .. }
+        | ScenarioAction::Partition { span, .. } => span.as_mut(),
         _ => None,
     }
 }

@@ -1,8 +1,9 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Action, Adversary, At, CaAction, CaTable, CallKind, Contacts, Error, Expect, Load, NO_STRATEGY,
-    PathKeys, Scenario, Selector, Setting, Source, Start, attack::SCRIPTED, document::Document,
+    Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Load, NO_STRATEGY,
+    PathKeys, Scenario, ScenarioAction, Selector, Setting, Source, Start, attack::SCRIPTED,
+    document::Document,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
@@ -187,31 +188,31 @@ impl Validator<'_> {
     }
 
     /// Checks that an action fits the source of the scenario's certificates.
-    fn identity(&self, key: &str, action: &Action) -> Result<(), Error> {
+    fn identity(&self, key: &str, action: &ScenarioAction) -> Result<(), Error> {
         let has_ca = self.scenario.ca.is_some();
-        if let Action::Ca(CaAction::Roles { add, remove, .. }) = action {
+        if let ScenarioAction::Ca(CaAction::Roles { add, remove, .. }) = action {
             self.roles(&format!("{key}.roles.add"), add)?;
             self.roles(&format!("{key}.roles.remove"), remove)?;
         }
 
         match action {
-            Action::Ca(_) | Action::Disk(_) | Action::Sleep(_) => {
+            ScenarioAction::Ca(_) | ScenarioAction::Disk(_) | ScenarioAction::Sleep(_) => {
                 self.ensure(has_ca, key, "requires the real CA: add the table `[ca]`")
             }
-            Action::Rotate(_) => {
+            ScenarioAction::Rotate(_) => {
                 let reason = r#"is `ca = { rotate = { overlap = "1h" } }` for the real CA"#;
                 self.ensure(!has_ca, key, reason)
             }
-            Action::Certificate { .. } => {
+            ScenarioAction::Certificate { .. } => {
                 self.ensure(!has_ca, key, "bypasses the real CA: set `ca.lifetime` instead")
             }
-            Action::Revoke { to: Some(_), .. } => {
+            ScenarioAction::Revoke { to: Some(_), .. } => {
                 self.ensure(!has_ca, &format!("{key}.to"), "is not needed: members ask the real CA")
             }
-            Action::Join { through, .. } if !through.is_empty() => {
+            ScenarioAction::Join { through, .. } if !through.is_empty() => {
                 self.ensure(!has_ca, &format!("{key}.through"), "is chosen by the real CA")
             }
-            Action::Kill(_) => {
+            ScenarioAction::Kill(_) => {
                 self.ensure(!has_ca, key, "cannot be combined with `[ca]`: use `crash`")
             }
             _ => Ok(()),
@@ -278,26 +279,26 @@ impl Validator<'_> {
         self.action(&format!("{key}.do.{}", at.action.name()), &at.action)
     }
 
-    fn action(&self, key: &str, action: &Action) -> Result<(), Error> {
+    fn action(&self, key: &str, action: &ScenarioAction) -> Result<(), Error> {
         self.identity(key, action)?;
 
         match *action {
-            Action::Join { count, contacts, ref through } => {
+            ScenarioAction::Join { count, contacts, ref through } => {
                 self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?;
 
                 let key = format!("{key}.through");
-                let is_clear = through.is_empty() || contacts == Contacts::default();
+                let is_clear = through.is_empty() || contacts == ContactPool::default();
                 self.ensure(is_clear, &key, "contradicts `contacts`")?;
                 self.at_most(&key, through.len(), SEEDS_MAX)?;
                 self.members(&key, through)?;
             }
-            Action::Twin(ref selector) => {
+            ScenarioAction::Twin(ref selector) => {
                 let reason = "cannot copy a client's directory: use `stack = \"node\"`";
                 self.ensure(self.scenario.stack != Stack::Client, key, reason)?;
                 let has_number = !matches!(selector, Selector::Fraction(_));
                 self.ensure(has_number, key, "requires `count` or `ids`")?;
             }
-            Action::Attack { by, ref to, ref act } => {
+            ScenarioAction::Attack { by, ref to, ref act } => {
                 let is_scripted = |adversary: &Adversary| {
                     adversary.strategy == SCRIPTED
                         && matches!(&adversary.members, Selector::Ids(ids) if ids.contains(&by))
@@ -309,40 +310,40 @@ impl Validator<'_> {
                 self.members(&format!("{key}.to"), to)?;
                 self.members(&format!("{key}.act"), &act.members())?;
             }
-            Action::Publish { bytes, .. } => {
+            ScenarioAction::Publish { bytes, .. } => {
                 let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
                 self.at_most(&format!("{key}.bytes"), bytes, VALUES_MAX / 2)?;
             }
-            Action::Send { bytes, .. } => {
+            ScenarioAction::Send { bytes, .. } => {
                 self.ensure(bytes >= 8, &format!("{key}.bytes"), "must be at least 8")?;
                 self.at_most(&format!("{key}.bytes"), bytes, MESSAGE_MAX)?;
             }
-            Action::Load(ref load) => self.load(key, load)?,
-            Action::Loss { burst: Some(burst), gap: Some(gap), .. } => {
+            ScenarioAction::Load(ref load) => self.load(key, load)?,
+            ScenarioAction::Loss { burst: Some(burst), gap: Some(gap), .. } => {
                 self.mean(&format!("{key}.burst"), burst)?;
                 self.mean(&format!("{key}.gap"), gap)?;
             }
-            Action::Loss { burst: Some(_), gap: None, .. } => {
+            ScenarioAction::Loss { burst: Some(_), gap: None, .. } => {
                 let reason = "requires `gap`, the mean time between bursts";
                 return Err(self.document.error(&format!("{key}.burst"), reason));
             }
-            Action::Loss { burst: None, gap: Some(_), .. } => {
+            ScenarioAction::Loss { burst: None, gap: Some(_), .. } => {
                 let reason = "requires `burst`, the mean duration of a burst";
                 return Err(self.document.error(&format!("{key}.gap"), reason));
             }
-            Action::Certificate { age, .. } => {
+            ScenarioAction::Certificate { age, .. } => {
                 let reason = "must be less than 1h, or members would keep their first certificates";
                 self.ensure(age < Duration::from_secs(3600), &format!("{key}.age"), reason)?;
             }
-            Action::Churn { uptime, downtime, .. } => {
+            ScenarioAction::Churn { uptime, downtime, .. } => {
                 self.mean(&format!("{key}.uptime"), uptime)?;
                 self.mean(&format!("{key}.downtime"), downtime)?;
             }
-            Action::Tamper(_) => {
+            ScenarioAction::Tamper(_) => {
                 let reason = "requires real packets: set `stack = \"node\"`";
                 self.ensure(self.scenario.stack != Stack::Core, key, reason)?;
             }
-            Action::Revoke { ref members, to: Some(ref to) } => {
+            ScenarioAction::Revoke { ref members, to: Some(ref to) } => {
                 self.disjoint([(format!("{key}.members"), members), (format!("{key}.to"), to)])?;
             }
             _ => {}
@@ -488,8 +489,8 @@ impl Validator<'_> {
     fn member_count(&self) -> usize {
         let joins = self.scenario.at.iter().map(|at| match at.action {
             // The number of repetitions is only known at run time.
-            Action::Join { .. } if at.interval().is_some() => MEMBERS_MAX,
-            Action::Join { count, .. } => count,
+            ScenarioAction::Join { .. } if at.interval().is_some() => MEMBERS_MAX,
+            ScenarioAction::Join { count, .. } => count,
             _ => 0,
         });
         joins.fold(self.scenario.members, usize::saturating_add)

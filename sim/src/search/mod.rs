@@ -181,7 +181,7 @@ mod tests {
     struct Digest(u64);
 
     impl crate::Listener for Digest {
-        fn on_second(&mut self, snapshot: &crate::world::Snapshot<'_>, _: &crate::Expected) {
+        fn on_second(&mut self, snapshot: &crate::world::WorldSnapshot<'_>, _: &crate::Expected) {
             self.0 = snapshot.world.digest();
         }
     }

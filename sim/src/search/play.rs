@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     run::{Listener, Options, Runner},
-    scenario::{Action, Scenario},
-    world::{Observation, Snapshot, World},
+    scenario::{Scenario, ScenarioAction},
+    world::{Observation, World, WorldSnapshot},
 };
 use core::{cell::RefCell, fmt, time::Duration};
 use ifrit_core::{MemberId, Mono, Notification, records::Accusation, view::State};
@@ -143,7 +143,7 @@ fn as_played(
 type Removals = RefCell<Vec<(usize, usize)>>;
 
 impl Listener for &Removals {
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation) {
+    fn on_notice(&mut self, snapshot: &WorldSnapshot<'_>, observation: &Observation) {
         if let Notification::Down { member, .. } = &observation.notice {
             self.borrow_mut().push((observation.observer, snapshot.world.index(member)));
         }
@@ -210,7 +210,7 @@ impl<'a> Playout<'a> {
     /// Runs until the next check. Returns `true` if the run should continue.
     fn advance(&mut self) -> bool {
         self.checks += 1;
-        let now = self.start + self.stage.delta / 8 * self.checks - CHECK_LEAD;
+        let now = self.start + self.stage.gossip_time / 8 * self.checks - CHECK_LEAD;
         self.runner.run_until(now).expect("all entries are optional");
         self.check(now)
     }
@@ -230,15 +230,16 @@ impl<'a> Playout<'a> {
             self.checks <= FIRSTS[usize::from(step[plan::FIRST])] + repetitions * SLOW
         };
 
-        let delta = self.stage.delta;
-        let end = (self.start + delta * END).min(self.last_improved + delta * STALL_LIMIT);
+        let gossip_time = self.stage.gossip_time;
+        let end =
+            (self.start + gossip_time * END).min(self.last_improved + gossip_time * STALL_LIMIT);
         self.plan.steps.iter().any(waits) || self.world().now() < end
     }
 
     /// Ends the faults, and also the attack unless `keeps_attack` is set.
     fn end_entries(&mut self, keeps_attack: bool, now: Mono) {
         for (entry, at) in self.stage.scenario.at.iter().enumerate() {
-            if !(keeps_attack && matches!(at.action, Action::Attack { .. })) {
+            if !(keeps_attack && matches!(at.action, ScenarioAction::Attack { .. })) {
                 self.runner.end_entry(entry);
                 self.ended.entry(entry).or_insert(now);
             }

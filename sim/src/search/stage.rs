@@ -8,8 +8,8 @@ use crate::{
     rng::CounterRng,
     run::CERTIFICATE_AGE,
     scenario::{
-        Action, Adversary, At, Contacts, Line, Scenario, Selector,
-        attack::{Accused, Act, Epoch, FrameKind, SCRIPTED, Traffic},
+        Adversary, At, ContactPool, Line, Scenario, ScenarioAction, Selector,
+        attack::{Accused, Act, Epoch, FrameKind, SCRIPTED, TrafficKind},
     },
     world::{World, pki::Pki},
 };
@@ -35,7 +35,7 @@ pub(super) struct Stage {
     /// Time of the first steps.
     pub(super) start: Duration,
     /// Half the rebuttal timeout. All steps are scheduled in eighths of it.
-    pub(super) delta: Duration,
+    pub(super) gossip_time: Duration,
 }
 
 /// Returns the stage of a plan, and the world in which its scenario starts.
@@ -58,9 +58,9 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
     // Certificates end on whole seconds, so start just before one.
     let to_second = Duration::from_millis((1900 - (world.wall() + LEAD).0 % 1000) % 1000);
     let start = if plan.has(Kind::Expire) { LEAD + to_second } else { LEAD };
-    let delta = world.params().rebuttal_timeout / 2;
+    let gossip_time = world.params().rebuttal_timeout / 2;
 
-    let writer = Writer { plan, world: &world, roles: &roles, start, delta };
+    let writer = Writer { plan, world: &world, roles: &roles, start, gossip_time };
     scenario.at = writer.timeline(&steps);
     scenario.adversary.push(Adversary {
         strategy: SCRIPTED.into(),
@@ -70,7 +70,7 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
         params: toml::Table::new(),
         line: Line(0),
     });
-    (Stage { scenario, roles, start, delta }, world)
+    (Stage { scenario, roles, start, gossip_time }, world)
 }
 
 /// Returns a scenario with the plan's members and network parameters.
@@ -101,7 +101,7 @@ struct Writer<'a> {
     world: &'a World,
     roles: &'a Roles,
     start: Duration,
-    delta: Duration,
+    gossip_time: Duration,
 }
 
 impl Writer<'_> {
@@ -112,8 +112,8 @@ impl Writer<'_> {
         let mut has_twin = false;
 
         for step in steps.iter().copied() {
-            let t = self.start + self.delta / 8 * FIRSTS[usize::from(step[plan::FIRST])];
-            let period = self.delta / 8 * PERIODS[usize::from(step[plan::EVERY])];
+            let t = self.start + self.gossip_time / 8 * FIRSTS[usize::from(step[plan::FIRST])];
+            let period = self.gossip_time / 8 * PERIODS[usize::from(step[plan::EVERY])];
             let period = Some(period).filter(|period| !period.is_zero());
             let entry = |t, period, action| At { period, optional: true, ..At::once(t, action) };
 
@@ -142,22 +142,31 @@ impl Writer<'_> {
         }
 
         if self.plan.world[plan::VALUES] > 0 {
-            let publish = Action::Publish { members: ids(0..self.roles.members()), bytes: 5 };
-            entries.push(At { optional: true, ..At::once(self.start + self.delta, publish) });
+            let publish =
+                ScenarioAction::Publish { members: ids(0..self.roles.members()), bytes: 5 };
+            entries.push(At { optional: true, ..At::once(self.start + self.gossip_time, publish) });
         }
         entries
     }
 
     /// Returns the skew and the loss. Clocks are skewed in one direction, so that no two differ by
     /// more than the plan allows.
-    fn setting(&self) -> Vec<Action> {
+    fn setting(&self) -> Vec<ScenarioAction> {
         let (members, by_ms) = self.skew();
-        let skew = Action::Skew { members: ids(members), by_ms };
+        let skew = ScenarioAction::Skew { members: ids(members), by_ms };
 
         let rate = f64::from(LOSSES[usize::from(self.plan.world[plan::LOSS])]) / 1e6;
         let (members, from, to, between) = (None, None, None, None);
-        let loss =
-            Action::Loss { members, from, to, between, rate, burst: None, gap: None, span: None };
+        let loss = ScenarioAction::Loss {
+            members,
+            from,
+            to,
+            between,
+            rate,
+            burst: None,
+            gap: None,
+            span: None,
+        };
 
         [(by_ms != 0).then_some(skew), (rate > 0.0).then_some(loss)].into_iter().flatten().collect()
     }
@@ -179,7 +188,7 @@ impl Writer<'_> {
     }
 
     /// Returns what a step does when it first occurs, at time `t`.
-    fn actions(&self, step: Step, t: Duration) -> Vec<Action> {
+    fn actions(&self, step: Step, t: Duration) -> Vec<ScenarioAction> {
         let roles = self.roles;
         let bystander = roles.bystander(step[plan::WHO]);
         let attack = |act| vec![self.attack(step, self.recipients(step), act)];
@@ -203,20 +212,20 @@ impl Writer<'_> {
                     if is_total { (0..roles.members()).collect() } else { self.recipients(step) };
                 self.attack(step, from, Act::Withhold(Self::withheld(step)))
             }
-            Kind::Crash => Action::Crash(ids([bystander])),
+            Kind::Crash => ScenarioAction::Crash(ids([bystander])),
             Kind::CutOff => {
                 let liar = roles.liars.first().copied().filter(|_| step[plan::NEAR] > 1);
                 let groups = vec![ids(liar.into_iter().chain([bystander]))];
-                Action::Partition { groups, oneway: false, span: None }
+                ScenarioAction::Partition { groups, oneway: false, span: None }
             }
             Kind::Join => {
                 let liars = roles.liars.iter().filter(|_| step[plan::FAR] > 1);
                 let through = liars.chain(roles.covered.iter().take(3)).copied().collect();
-                Action::Join { count: 1, contacts: Contacts::default(), through }
+                ScenarioAction::Join { count: 1, contacts: ContactPool::default(), through }
             }
             Kind::Expire => self.expiry(step, t),
-            Kind::Twin => Action::Twin(ids([bystander])),
-            Kind::Pause => Action::Pause {
+            Kind::Twin => ScenarioAction::Twin(ids([bystander])),
+            Kind::Pause => ScenarioAction::Pause {
                 members: ids([self.pauser(step)]),
                 span: self.world.params().patience,
             },
@@ -225,19 +234,21 @@ impl Writer<'_> {
     }
 
     /// Returns the action that every second occurrence of a step takes instead, if there is one.
-    fn undoing(&self, step: Step) -> Option<Action> {
+    fn undoing(&self, step: Step) -> Option<ScenarioAction> {
         match Kind::of(step[plan::KIND]) {
             Kind::Silence => {
                 Some(self.attack(step, Vec::new(), Act::Withhold(Self::withheld(step))))
             }
-            Kind::Crash => Some(Action::Restart(ids([self.roles.bystander(step[plan::WHO])]))),
-            Kind::CutOff => Some(Action::Heal {}),
+            Kind::Crash => {
+                Some(ScenarioAction::Restart(ids([self.roles.bystander(step[plan::WHO])])))
+            }
+            Kind::CutOff => Some(ScenarioAction::Heal {}),
             _ => None,
         }
     }
 
-    fn attack(&self, step: Step, to: Vec<usize>, act: Act) -> Action {
-        Action::Attack { by: self.speaker(step), to, act }
+    fn attack(&self, step: Step, to: Vec<usize>, act: Act) -> ScenarioAction {
+        ScenarioAction::Attack { by: self.speaker(step), to, act }
     }
 
     /// Returns the Byzantine member that performs a step.
@@ -256,8 +267,8 @@ impl Writer<'_> {
         step[plan::EPOCH] * 5 + step[plan::DATE]
     }
 
-    fn withheld(step: Step) -> Traffic {
-        use Traffic::{Answers, Frames, Messages, Packets, Pings, Sync};
+    fn withheld(step: Step) -> TrafficKind {
+        use TrafficKind::{Answers, Frames, Messages, Packets, Pings, Sync};
         [Messages, Frames, Sync, Pings, Packets, Answers][usize::from(step[plan::EPOCH])]
     }
 
@@ -285,12 +296,16 @@ impl Writer<'_> {
 
     /// Replaces certificates. Either the fastest clock drops a Byzantine member at the next whole
     /// second, or the correct members have 200 s left.
-    fn expiry(&self, step: Step, t: Duration) -> Action {
+    fn expiry(&self, step: Step, t: Duration) -> ScenarioAction {
         let lead_ms = self.skew().1.max(0);
         let correct = self.roles.correct.clone();
         if step[plan::NEAR] > 1 {
             let valid = Duration::from_millis(lead_ms as u64 + 200_000);
-            return Action::Certificate { members: ids(correct), valid, age: CERTIFICATE_AGE };
+            return ScenarioAction::Certificate {
+                members: ids(correct),
+                valid,
+                age: CERTIFICATE_AGE,
+            };
         }
 
         let wall = (self.world.wall() + t).0;
@@ -301,7 +316,7 @@ impl Writer<'_> {
 
     /// Returns one note for each side, or a single note if both sides get the same claim: that the
     /// attacker is live (1) or leaving (2 or 3).
-    fn notes(&self, step: Step) -> Vec<Action> {
+    fn notes(&self, step: Step) -> Vec<ScenarioAction> {
         let (near, far) = self.sides(step);
         let to_near = step[plan::NEAR];
         let to_far = step[plan::FAR];

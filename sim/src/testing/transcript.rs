@@ -104,7 +104,7 @@ impl Transcript {
             params.rings, params.tolerance
         )
         .expect("writing to a String cannot fail");
-        writeln!(text, "; Δ = {:.2} s", params.delta.as_secs_f64())
+        writeln!(text, "; Δ = {:.2} s", params.gossip_time.as_secs_f64())
             .expect("writing to a String cannot fail");
         for ring in 0..params.rings {
             writeln!(text, "ring {ring}: {}", letters(world.ring(ring)))

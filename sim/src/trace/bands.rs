@@ -3,8 +3,8 @@
 use super::{Band, labels};
 use crate::{
     numbers,
-    scenario::{Action, Adversary},
-    world::Snapshot,
+    scenario::{Adversary, ScenarioAction},
+    world::WorldSnapshot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(super) struct BandLog {
 #[derive(Debug)]
 struct Workload {
     /// The first occurrence.
-    action: Action,
+    action: ScenarioAction,
     from_s: f64,
     until_s: f64,
     times: usize,
@@ -47,9 +47,9 @@ impl BandLog {
 
     pub(super) fn on_action(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         now_s: f64,
-        action: &Action,
+        action: &ScenarioAction,
         groups: &[Vec<usize>],
     ) {
         let members = groups.concat();
@@ -68,10 +68,14 @@ impl BandLog {
         }
 
         match action {
-            Action::Heal {} => self.close(now_s, |kind| matches!(kind, "partition" | "cut")),
+            ScenarioAction::Heal {} => {
+                self.close(now_s, |kind| matches!(kind, "partition" | "cut"))
+            }
             // An earlier partition resumes when a temporary one ends.
-            Action::Partition { span: None, .. } => self.close(now_s, |kind| kind == "partition"),
-            Action::Skew { by_ms, .. } => self.replace_skews(now_s, &members, *by_ms),
+            ScenarioAction::Partition { span: None, .. } => {
+                self.close(now_s, |kind| kind == "partition")
+            }
+            ScenarioAction::Skew { by_ms, .. } => self.replace_skews(now_s, &members, *by_ms),
             _ => {}
         }
 

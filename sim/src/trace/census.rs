@@ -2,7 +2,7 @@
 
 use crate::{
     run::Expected,
-    world::{MemberFacts, Snapshot, Views},
+    world::{MemberFacts, Views, WorldSnapshot},
 };
 use core::time::Duration;
 
@@ -30,8 +30,8 @@ pub(super) struct Census {
 impl Census {
     /// `removed` has the running members that each observer has removed in this second. They count as
     /// missing even if they have returned, or short outages would fall between the samples.
-    pub(super) fn take(snapshot: &Snapshot<'_>, expected: &Expected, removed: &Views) -> Self {
-        let Snapshot { truth, views, .. } = snapshot;
+    pub(super) fn take(snapshot: &WorldSnapshot<'_>, expected: &Expected, removed: &Views) -> Self {
+        let WorldSnapshot { truth, views, .. } = snapshot;
         let now = snapshot.now();
         let is_starting = |fact: &MemberFacts| {
             fact.joined.is_none() && fact.started.is_some_and(|at| now.since(at) < JOIN_GRACE)

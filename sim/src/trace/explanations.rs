@@ -1,9 +1,9 @@
 //! Explains the witness of each failed check from what its observer knew at the time.
 
-use super::{Explanation, bands::BandLog};
+use super::{ExplainedFailure, bands::BandLog};
 use crate::{
     run::{Expectation, Violation},
-    world::{Observation, snapshot::Snapshot},
+    world::{Observation, snapshot::WorldSnapshot},
 };
 use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_node::Summary;
@@ -19,12 +19,12 @@ const RECENT_S: f64 = 6.0;
 pub(super) struct Explanations {
     /// Per observer, its notifications in world time.
     history: BTreeMap<usize, VecDeque<(Mono, Notification)>>,
-    by_check: BTreeMap<String, Explanation>,
+    by_check: BTreeMap<String, ExplainedFailure>,
 }
 
 impl Explanations {
     /// Remembers a notification if an explanation may need it.
-    pub(super) fn record(&mut self, snapshot: &Snapshot<'_>, observation: &Observation) {
+    pub(super) fn record(&mut self, snapshot: &WorldSnapshot<'_>, observation: &Observation) {
         let is_needed = matches!(
             observation.notice,
             Notification::Accused { .. }
@@ -44,12 +44,12 @@ impl Explanations {
     }
 
     /// Explains a witness, which replaces any earlier one of its check.
-    pub(super) fn explain(&mut self, snapshot: &Snapshot<'_>, witness: &Violation) {
+    pub(super) fn explain(&mut self, snapshot: &WorldSnapshot<'_>, witness: &Violation) {
         let pair = witness.observer.zip(witness.member);
         // An invariant has its own conditions, which a violation has met.
         let excusable = pair.filter(|_| witness.invariant.starts_with("expect."));
 
-        let explanation = Explanation {
+        let explanation = ExplainedFailure {
             witness: witness.clone(),
             knowledge: pair
                 .and_then(|(observer, member)| self.knowledge(snapshot, observer, member)),
@@ -63,7 +63,7 @@ impl Explanations {
 
     fn knowledge(
         &self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observer: usize,
         member: usize,
     ) -> Option<Summary> {
@@ -86,8 +86,12 @@ impl Explanations {
     }
 
     /// Returns the explanations of the checks that have failed, earliest first.
-    pub(super) fn finish(self, expectations: &[Expectation], bands: &BandLog) -> Vec<Explanation> {
-        let has_failed = |explanation: &Explanation| {
+    pub(super) fn finish(
+        self,
+        expectations: &[Expectation],
+        bands: &BandLog,
+    ) -> Vec<ExplainedFailure> {
+        let has_failed = |explanation: &ExplainedFailure| {
             let Some(key) = explanation.witness.invariant.strip_prefix("expect.") else {
                 return true;
             };
@@ -109,7 +113,7 @@ impl Explanations {
 }
 
 /// Lists the assumptions of the guarantees that do not hold between two members.
-fn excuses(snapshot: &Snapshot<'_>, (observer, member): (usize, usize)) -> Vec<String> {
+fn excuses(snapshot: &WorldSnapshot<'_>, (observer, member): (usize, usize)) -> Vec<String> {
     let world = snapshot.world;
     let excuse = snapshot.truth.excuse(observer, member, snapshot.now());
     let mut excuses = Vec::from_iter(excuse.map(|excuse| excuse.describe().to_owned()));

@@ -4,16 +4,20 @@ use crate::{
     duration::format_duration,
     numbers::{self, member_list},
     scenario::{
-        Action, Adversary, CaAction, DiskAction, LinkConditions, PathKeys, Scenario, Start,
+        Adversary, CaAction, DiskAction, LinkConditions, PathKeys, Scenario, ScenarioAction, Start,
     },
-    world::{Cpu, Latency, Snapshot},
+    world::{Cpu, Latency, WorldSnapshot},
 };
 use core::time::Duration;
 
 /// Says what an action has just done to whom, given the members of each of its selectors.
-pub fn label(snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) -> String {
+pub fn label(
+    snapshot: &WorldSnapshot<'_>,
+    action: &ScenarioAction,
+    groups: &[Vec<usize>],
+) -> String {
     let label = describe(action, groups);
-    if !matches!(action, Action::Restart(_) | Action::Join { .. }) {
+    if !matches!(action, ScenarioAction::Restart(_) | ScenarioAction::Join { .. }) {
         return label;
     }
 
@@ -27,64 +31,71 @@ pub fn label(snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) ->
     }
 }
 
-pub(super) fn describe(action: &Action, groups: &[Vec<usize>]) -> String {
+pub(super) fn describe(action: &ScenarioAction, groups: &[Vec<usize>]) -> String {
     let who = member_list(&groups.concat());
     let paths = || action.paths().map(|keys| paths(keys, groups)).unwrap_or_default();
 
     match action {
-        Action::Crash(_) | Action::Kill(_) | Action::Stop(_) | Action::Restart(_) => {
+        ScenarioAction::Crash(_)
+        | ScenarioAction::Kill(_)
+        | ScenarioAction::Stop(_)
+        | ScenarioAction::Restart(_) => {
             format!("{} of {who}", action.name())
         }
-        Action::Pause { span, .. } => format!("pause of {who} for {}", format_duration(*span)),
-        Action::Twin(_) => format!("second copy of {who}"),
-        Action::Move(_) => format!("new address of {who}"),
-        Action::Erase(_) => format!("erased disk of {who}"),
-        Action::Sever(_) => format!("severed links of {who}"),
-        Action::Rotate(_) => format!("root rotation, known to {who}"),
-        Action::Tamper(_) => format!("tampering with the packets of {who}"),
-        Action::Leave(_) => format!("departure of {who}"),
-        Action::Join { .. } => format!("start of new {who}"),
-        Action::Revoke { .. } => format!("revocation of {who}"),
-        Action::Heal {} => "end of partitions and cuts".into(),
-        Action::Churn { uptime, downtime, .. } => {
+        ScenarioAction::Pause { span, .. } => {
+            format!("pause of {who} for {}", format_duration(*span))
+        }
+        ScenarioAction::Twin(_) => format!("second copy of {who}"),
+        ScenarioAction::Move(_) => format!("new address of {who}"),
+        ScenarioAction::Erase(_) => format!("erased disk of {who}"),
+        ScenarioAction::Sever(_) => format!("severed links of {who}"),
+        ScenarioAction::Rotate(_) => format!("root rotation, known to {who}"),
+        ScenarioAction::Tamper(_) => format!("tampering with the packets of {who}"),
+        ScenarioAction::Leave(_) => format!("departure of {who}"),
+        ScenarioAction::Join { .. } => format!("start of new {who}"),
+        ScenarioAction::Revoke { .. } => format!("revocation of {who}"),
+        ScenarioAction::Heal {} => "end of partitions and cuts".into(),
+        ScenarioAction::Churn { uptime, downtime, .. } => {
             let [up, down] = [*uptime, *downtime].map(format_duration);
             format!("churn of {}: up {up}, down {down}", numbers::members(groups.concat().len()))
         }
-        Action::Certificate { valid, .. } => {
+        ScenarioAction::Certificate { valid, .. } => {
             format!("certificate of {who} valid for only {}", format_duration(*valid))
         }
-        Action::Skew { by_ms, .. } => describe_skew(&who, *by_ms),
-        Action::Cut { .. } => format!("cut {}", paths()),
-        Action::Latency { add, .. } => {
+        ScenarioAction::Skew { by_ms, .. } => describe_skew(&who, *by_ms),
+        ScenarioAction::Cut { .. } => format!("cut {}", paths()),
+        ScenarioAction::Latency { add, .. } => {
             format!("{} more latency {}", format_duration(*add), paths())
         }
-        Action::Loss { rate, burst: Some(burst), gap: Some(gap), .. } => {
+        ScenarioAction::Loss { rate, burst: Some(burst), gap: Some(gap), .. } => {
             let [burst, gap] = [*burst, *gap].map(format_duration);
             format!("{} loss {}, in bursts of {burst}, {gap} apart", percent(*rate), paths())
         }
-        Action::Loss { rate, .. } => format!("{} loss {}", percent(*rate), paths()),
-        Action::Partition { oneway, .. } => {
+        ScenarioAction::Loss { rate, .. } => format!("{} loss {}", percent(*rate), paths()),
+        ScenarioAction::Partition { oneway, .. } => {
             let way = if *oneway { "one-way partition" } else { "partition" };
             let groups = Vec::from_iter(groups.iter().map(|group| member_list(group)));
             format!("{way}: {} | the rest", groups.join(" | "))
         }
-        Action::Publish { bytes, .. } => format!("values of {bytes} B from {who}"),
-        Action::Send { bytes, count, .. } => {
+        ScenarioAction::Publish { bytes, .. } => format!("values of {bytes} B from {who}"),
+        ScenarioAction::Send { bytes, count, .. } => {
             format!("{} of {bytes} B from {who}", numbers::plural(*count as usize, "message"))
         }
-        Action::Load(load) => {
+        ScenarioAction::Load(load) => {
             let calls = numbers::plural(load.concurrency, load.call.as_str());
             format!("{calls} at a time from {who}")
         }
-        Action::Greet(_) => format!("greetings among {who}"),
-        Action::Attack { .. } => format!("attack by {who}"),
-        Action::Ca(action) => describe_ca(action, &who),
-        Action::Disk(DiskAction::Fill(_)) => format!("full disk of {who}"),
-        Action::Disk(DiskAction::Free(_)) => format!("room on the disk of {who}"),
-        Action::Disk(DiskAction::PowerLoss(_)) => format!("power failure of {who}"),
-        Action::Disk(DiskAction::Backup(_)) => format!("backup of {who}"),
-        Action::Disk(DiskAction::Restore(_)) => format!("restore of {who}"),
-        Action::Sleep(span) => format!("power failure everywhere for {}", format_duration(*span)),
+        ScenarioAction::Greet(_) => format!("greetings among {who}"),
+        ScenarioAction::Attack { .. } => format!("attack by {who}"),
+        ScenarioAction::Ca(action) => describe_ca(action, &who),
+        ScenarioAction::Disk(DiskAction::Fill(_)) => format!("full disk of {who}"),
+        ScenarioAction::Disk(DiskAction::Free(_)) => format!("room on the disk of {who}"),
+        ScenarioAction::Disk(DiskAction::PowerLoss(_)) => format!("power failure of {who}"),
+        ScenarioAction::Disk(DiskAction::Backup(_)) => format!("backup of {who}"),
+        ScenarioAction::Disk(DiskAction::Restore(_)) => format!("restore of {who}"),
+        ScenarioAction::Sleep(span) => {
+            format!("power failure everywhere for {}", format_duration(*span))
+        }
     }
 }
 
@@ -185,37 +196,37 @@ pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
 
 /// Returns `true` if a timeline entry without a duration stays in effect until the run ends or
 /// another entry ends it.
-pub(super) fn is_ongoing(action: &Action) -> bool {
+pub(super) fn is_ongoing(action: &ScenarioAction) -> bool {
     match action {
-        Action::Skew { by_ms, .. } => *by_ms != 0,
-        Action::Pause { .. }
-        | Action::Tamper(_)
-        | Action::Twin { .. }
-        | Action::Latency { .. }
-        | Action::Loss { .. }
-        | Action::Cut { .. }
-        | Action::Churn { .. }
-        | Action::Partition { .. }
-        | Action::Certificate { .. } => true,
-        Action::Crash(_)
-        | Action::Kill(_)
-        | Action::Stop(_)
-        | Action::Move(_)
-        | Action::Erase(_)
-        | Action::Sever(_)
-        | Action::Greet(_)
-        | Action::Load(_)
-        | Action::Ca(_)
-        | Action::Disk(_)
-        | Action::Sleep(_)
-        | Action::Attack { .. }
-        | Action::Rotate(_)
-        | Action::Restart(_)
-        | Action::Leave(_)
-        | Action::Join { .. }
-        | Action::Heal {}
-        | Action::Revoke { .. }
-        | Action::Send { .. }
-        | Action::Publish { .. } => false,
+        ScenarioAction::Skew { by_ms, .. } => *by_ms != 0,
+        ScenarioAction::Pause { .. }
+        | ScenarioAction::Tamper(_)
+        | ScenarioAction::Twin { .. }
+        | ScenarioAction::Latency { .. }
+        | ScenarioAction::Loss { .. }
+        | ScenarioAction::Cut { .. }
+        | ScenarioAction::Churn { .. }
+        | ScenarioAction::Partition { .. }
+        | ScenarioAction::Certificate { .. } => true,
+        ScenarioAction::Crash(_)
+        | ScenarioAction::Kill(_)
+        | ScenarioAction::Stop(_)
+        | ScenarioAction::Move(_)
+        | ScenarioAction::Erase(_)
+        | ScenarioAction::Sever(_)
+        | ScenarioAction::Greet(_)
+        | ScenarioAction::Load(_)
+        | ScenarioAction::Ca(_)
+        | ScenarioAction::Disk(_)
+        | ScenarioAction::Sleep(_)
+        | ScenarioAction::Attack { .. }
+        | ScenarioAction::Rotate(_)
+        | ScenarioAction::Restart(_)
+        | ScenarioAction::Leave(_)
+        | ScenarioAction::Join { .. }
+        | ScenarioAction::Heal {}
+        | ScenarioAction::Revoke { .. }
+        | ScenarioAction::Send { .. }
+        | ScenarioAction::Publish { .. } => false,
     }
 }

@@ -26,7 +26,7 @@ mod samples;
 pub use json::ReadError;
 pub use labels::{adversary_label, label};
 pub use recorder::TraceRecorder;
-pub use replay::{Difference, ReplayResult, rerun};
+pub use replay::{ReplayResult, TraceDifference, rerun};
 
 use crate::run::{Expectation, Outcome, Rates, Violation};
 use ifrit_node::Summary;
@@ -68,7 +68,7 @@ pub struct Trace {
     /// Per-member summaries. In large runs, members with unusual behaviour take priority.
     pub members: Vec<MemberSummary>,
     /// The explanation of each failed check that has a witness, earliest first.
-    pub explanations: Vec<Explanation>,
+    pub explanations: Vec<ExplainedFailure>,
     /// Descriptions of the data omitted from this trace.
     pub left_out: Vec<String>,
 }
@@ -98,7 +98,7 @@ pub struct Header {
     /// Number of Byzantine predecessors that a member tolerates.
     pub tolerance: u8,
     /// The message delay bound Δ.
-    pub delta_s: f64,
+    pub gossip_time_s: f64,
     /// Time within which all members detect a crash.
     pub detection_s: f64,
     /// Duration of the run.
@@ -130,7 +130,7 @@ impl Band {
 /// The witness of a failed check, with what was known at its time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Explanation {
+pub struct ExplainedFailure {
     /// The event that shows the failure.
     pub witness: Violation,
     /// What `ifrit explain` would have printed on the observer, if the witness has one that was running.

@@ -15,10 +15,10 @@ use super::{
 };
 use crate::{
     run::{Expectation, Expected, Listener, Outcome, Violation},
-    scenario::{Action, Adversary, Scenario},
+    scenario::{Adversary, Scenario, ScenarioAction},
     world::{
         Observation,
-        snapshot::{GroundTruth, Removal, Snapshot, Views},
+        snapshot::{GroundTruth, RemovalKind, Views, WorldSnapshot},
     },
 };
 use ifrit_core::{Mono, Notification, records::Accusation};
@@ -78,7 +78,7 @@ impl TraceRecorder {
             members: 0,
             rings: 0,
             tolerance: 0,
-            delta_s: 0.0,
+            gossip_time_s: 0.0,
             detection_s: 0.0,
             until_s: scenario.until.as_secs_f64(),
         };
@@ -156,7 +156,7 @@ impl Listener for TraceRecorder {
         self.strategies.extend(liars.iter().map(|liar| (*liar, adversary.strategy.clone())));
     }
 
-    fn on_start(&mut self, snapshot: &Snapshot<'_>) {
+    fn on_start(&mut self, snapshot: &WorldSnapshot<'_>) {
         let members = snapshot.world.len();
         let params = snapshot.params;
         self.origin = snapshot.now();
@@ -165,7 +165,7 @@ impl Listener for TraceRecorder {
         self.header.members = members;
         self.header.rings = params.rings;
         self.header.tolerance = params.tolerance;
-        self.header.delta_s = params.delta.as_secs_f64();
+        self.header.gossip_time_s = params.gossip_time.as_secs_f64();
         self.header.detection_s = params.detection.as_secs_f64();
 
         self.observers = HeatMapBuilder::new(members);
@@ -176,9 +176,14 @@ impl Listener for TraceRecorder {
         self.removed = Views::new(members);
     }
 
-    fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) {
+    fn on_action(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        action: &ScenarioAction,
+        groups: &[Vec<usize>],
+    ) {
         self.bands.on_action(snapshot, self.seconds(snapshot.now()).into(), action, groups);
-        if let Action::Restart(_) = action {
+        if let ScenarioAction::Restart(_) = action {
             for member in groups.concat() {
                 self.accusations.restarted(member);
                 self.removed.clear(member, snapshot.now());
@@ -187,7 +192,7 @@ impl Listener for TraceRecorder {
     }
 
     /// Ignores the notifications of Byzantine members.
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation) {
+    fn on_notice(&mut self, snapshot: &WorldSnapshot<'_>, observation: &Observation) {
         if !snapshot.truth.facts[observation.observer].correct {
             return;
         }
@@ -232,7 +237,7 @@ impl Listener for TraceRecorder {
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, expected_views: &Expected) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, expected_views: &Expected) {
         let span = snapshot.now().since(self.last_sampled);
         if span.is_zero() {
             return;
@@ -267,11 +272,11 @@ impl Listener for TraceRecorder {
         }
     }
 
-    fn on_witness(&mut self, snapshot: &Snapshot<'_>, witness: &Violation) {
+    fn on_witness(&mut self, snapshot: &WorldSnapshot<'_>, witness: &Violation) {
         self.explanations.explain(snapshot, witness);
     }
 
-    fn on_end(&mut self, snapshot: &Snapshot<'_>, expectations: &[Expectation]) {
+    fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, expectations: &[Expectation]) {
         self.expectations = expectations.to_vec();
         self.members = summaries(snapshot, &self.counts, &self.strategies, &mut self.left_out);
 
@@ -298,7 +303,7 @@ fn subject_state(truth: &GroundTruth, observer: usize, report: &Report, at: Mono
         SubjectState::Gone
     } else if !truth.connected(observer, report.subject) {
         SubjectState::Apart
-    } else if truth.removal(observer, report.subject, report.epoch, at) == Removal::False {
+    } else if truth.removal(observer, report.subject, report.epoch, at) == RemovalKind::False {
         SubjectState::Healthy
     } else {
         SubjectState::Disturbed
@@ -306,7 +311,7 @@ fn subject_state(truth: &GroundTruth, observer: usize, report: &Report, at: Mono
 }
 
 fn summaries(
-    snapshot: &Snapshot<'_>,
+    snapshot: &WorldSnapshot<'_>,
     counts: &[MemberCounts],
     strategies: &BTreeMap<usize, String>,
     left_out: &mut Vec<String>,

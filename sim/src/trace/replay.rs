@@ -7,7 +7,7 @@ use crate::{
     run::{self, Expected, Listener, Options, Outcome},
     scenario::{Error, Scenario},
     trace::{Sample, Trace},
-    world::snapshot::Snapshot,
+    world::snapshot::WorldSnapshot,
 };
 use ifrit_core::Mono;
 use std::fmt;
@@ -26,14 +26,14 @@ pub struct ReplayResult {
     /// Number of trace samples that matched.
     pub equal: usize,
     /// The first mismatch, if any.
-    pub differs: Option<Difference>,
+    pub differs: Option<TraceDifference>,
     /// The outcome of the replayed run.
     pub outcome: Outcome,
 }
 
 /// The first difference between a run and its replay.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Difference {
+pub struct TraceDifference {
     /// Time of the last matching sample in seconds, or 0 if there is none.
     pub after_s: f64,
     /// Time of the first mismatching sample.
@@ -44,7 +44,7 @@ pub struct Difference {
     pub version: String,
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for TraceDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [recorded, replayed] = self.views;
         writeln!(
@@ -83,7 +83,7 @@ pub fn rerun(trace: &Trace, options: Options<'_>) -> Result<ReplayResult, Error>
     let is_reproduced =
         |sample: &&Sample| log.at(sample.at_s).is_some_and(|replayed| replayed.matches(sample));
     let equal = trace.samples.iter().take_while(is_reproduced).count();
-    let differs = trace.samples.get(equal).map(|sample| Difference {
+    let differs = trace.samples.get(equal).map(|sample| TraceDifference {
         after_s: equal.checked_sub(1).map_or(0.0, |last| trace.samples[last].at_s),
         at_s: sample.at_s,
         views: [
@@ -117,11 +117,11 @@ impl DigestSample {
 }
 
 impl Listener for DigestLog {
-    fn on_start(&mut self, snapshot: &Snapshot<'_>) {
+    fn on_start(&mut self, snapshot: &WorldSnapshot<'_>) {
         self.origin = snapshot.now();
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &Expected) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &Expected) {
         let facts = snapshot.truth.facts.iter().enumerate();
         let observers = facts.filter(|(_, fact)| fact.correct && fact.is_running());
         let sizes: Vec<_> =

@@ -32,7 +32,7 @@ const SHARED_INVITE: (Duration, u32) = (Duration::from_secs(20 * 365 * 86_400), 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
-pub enum Admission {
+pub enum AdmissionMethod {
     /// Each member has an invite of its own, with a name. It stays in the member's configuration.
     #[default]
     Invite,
@@ -46,7 +46,7 @@ pub enum Admission {
     EphemeralToken,
 }
 
-impl Admission {
+impl AdmissionMethod {
     /// Returns `true` if a member has its own invite, and so depends on renewal.
     pub(crate) fn is_single_use(self) -> bool {
         matches!(self, Self::Invite | Self::InviteOnce)
@@ -61,7 +61,7 @@ impl Admission {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CaSetup {
     /// How members obtain their certificates.
-    pub admission: Admission,
+    pub admission: AdmissionMethod,
     /// The lifetime of certificates, or `None` for the CA's default.
     pub lifetime: Option<Duration>,
     /// The time after its expiry in which a certificate can be renewed, or `None` for the CA's default.
@@ -129,7 +129,7 @@ impl SimulatedCa {
         };
         ca.start()?;
 
-        if ca.setup.admission == Admission::Ephemeral {
+        if ca.setup.admission == AdmissionMethod::Ephemeral {
             let (lifetime, uses) = SHARED_INVITE;
             let grant = ca.default_grant().ephemeral();
             let invite =
@@ -302,10 +302,12 @@ impl SimulatedCa {
         lock(&self.shared.ca).machines.insert(ip, Arc::downgrade(machine));
 
         let invite = match self.setup.admission {
-            Admission::InviteOnce if is_enrolled => None,
-            Admission::Invite | Admission::InviteOnce => self.invites.get(&machine.member),
-            Admission::Ephemeral => self.shared_invite.as_ref(),
-            Admission::Token | Admission::EphemeralToken => {
+            AdmissionMethod::InviteOnce if is_enrolled => None,
+            AdmissionMethod::Invite | AdmissionMethod::InviteOnce => {
+                self.invites.get(&machine.member)
+            }
+            AdmissionMethod::Ephemeral => self.shared_invite.as_ref(),
+            AdmissionMethod::Token | AdmissionMethod::EphemeralToken => {
                 let fingerprint = self.first_fingerprint;
                 return builder.token(PlatformToken {
                     ca: CA_NAME.into(),

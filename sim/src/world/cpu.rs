@@ -76,7 +76,7 @@ pub(super) fn node_work(node: &Node) -> u64 {
 }
 
 fn link_work(counters: &LinkCounters) -> u64 {
-    let packets = PACKET_IN * counters.datagrams_in + PACKET_OUT * counters.datagrams_out;
+    let packets = PACKET_IN * counters.packets_in + PACKET_OUT * counters.packets_out;
     let events = EVENT * (counters.frames_in + counters.pings_in);
     packets + events + HANDSHAKE * (counters.dials + counters.accepts + counters.accepts_failed)
 }

@@ -1,6 +1,6 @@
 //! A member's simulated disk.
 
-use ifrit_core::{MemberId, Persist, PersistedState, Protocol, internals::Snapshot};
+use ifrit_core::{MemberId, Persist, PersistedState, Protocol, internals::ViewSnapshot};
 
 #[derive(Debug, Default)]
 pub(super) struct Disk {
@@ -12,7 +12,7 @@ pub(super) struct Disk {
 pub(super) enum Records {
     Bytes(Vec<u8>),
     /// A snapshot that is serialised only when read, so that 10⁴ disks can share each record.
-    Saved(Snapshot),
+    Saved(ViewSnapshot),
 }
 
 impl Default for Records {

@@ -49,7 +49,7 @@ mod steps;
 mod views;
 
 pub use self::{
-    ca::{Admission, CaSetup, SimulatedCa},
+    ca::{AdmissionMethod, CaSetup, SimulatedCa},
     cpu::Cpu,
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
     net::{Conditions, Latency, Net},
@@ -59,7 +59,8 @@ pub use self::{
         tls::{TlsRng, provider},
     },
     snapshot::{
-        Excuse, GroundTruth, History, MemberFacts, Publication, Refusal, Removal, Snapshot, Views,
+        ConditionHistory, Excuse, FailedStart, GroundTruth, MemberFacts, Publication, RemovalKind,
+        Views, WorldSnapshot,
     },
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };

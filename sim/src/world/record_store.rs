@@ -4,7 +4,7 @@
 use ifrit_core::{
     certificate::Certificate,
     crypto::Hash,
-    internals::{RecordInterner, Run, RunStore},
+    internals::{Chunk, ChunkStore, RecordInterner},
     records::{Accusation, Note},
 };
 use std::{
@@ -13,13 +13,13 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-/// Records, keyed by hash. The tables are never iterated, so their order cannot affect a run.
+/// Records, keyed by hash. The tables are never iterated, so their order cannot affect a chunk.
 #[derive(Default)]
 pub(super) struct RecordStore {
     certificates: Table<Certificate>,
     notes: Table<Note>,
     accusations: Table<Accusation>,
-    runs: Table<Run>,
+    chunks: Table<Chunk>,
 }
 
 /// Weak references, keyed by a prefix of the hash.
@@ -72,13 +72,13 @@ impl RecordInterner for RecordStore {
     }
 }
 
-impl RunStore for RecordStore {
-    fn find_run(&self, run: &Run) -> Option<Arc<Run>> {
-        self.runs.find(run.fingerprint(), run)
+impl ChunkStore for RecordStore {
+    fn find_chunk(&self, chunk: &Chunk) -> Option<Arc<Chunk>> {
+        self.chunks.find(chunk.fingerprint(), chunk)
     }
 
-    fn store_run(&self, run: &Arc<Run>) {
-        self.runs.insert(run.fingerprint(), run);
+    fn store_chunk(&self, chunk: &Arc<Chunk>) {
+        self.chunks.insert(chunk.fingerprint(), chunk);
     }
 }
 

@@ -16,7 +16,7 @@ use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     Action, Command, Input as CoreInput, Lane, LinkError, MemberId, Mono, Notification, Refused,
 };
-use ifrit_node::{Input, Node};
+use ifrit_node::{Node, NodeInput};
 use std::rc::Rc;
 
 /// Minimum delay before a member with more pending work is woken again: roughly the cost of 64
@@ -64,7 +64,7 @@ impl World {
         let result = match &mut self.processes[node].program {
             Some(Program::Core(machine)) => machine.handle(now, CoreInput::RunQueueDelay(delay)),
             _ => {
-                let handle = |node: &mut Node| node.handle(now, Input::RunQueueDelay(delay));
+                let handle = |node: &mut Node| node.handle(now, NodeInput::RunQueueDelay(delay));
                 self.processes[node].with_node(handle).unwrap_or(Ok(()))
             }
         };
@@ -99,7 +99,7 @@ impl World {
                 }
             }
             EventKind::Udp { from, ecn, bytes, .. } => {
-                let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
+                let input = NodeInput::Packet { from, local: None, ecn, bytes: &bytes };
                 // Only commands can be rejected.
                 self.deliver_quic_input(node, input).ok();
             }
@@ -317,12 +317,12 @@ impl World {
     ) -> Result<(), Refused> {
         if self.setup.stack != Stack::Core {
             return match input {
-                CoreInput::Wake => self.deliver_quic_input(node, Input::Wake),
+                CoreInput::Wake => self.deliver_quic_input(node, NodeInput::Wake),
                 CoreInput::Persisted { seq } => {
-                    self.deliver_quic_input(node, Input::Persisted { seq })
+                    self.deliver_quic_input(node, NodeInput::Persisted { seq })
                 }
                 CoreInput::Command(command) => {
-                    self.deliver_quic_input(node, Input::Command(command))
+                    self.deliver_quic_input(node, NodeInput::Command(command))
                 }
                 _ => Ok(()),
             };
@@ -350,7 +350,7 @@ impl World {
         result
     }
 
-    fn deliver_quic_input(&mut self, node: usize, input: Input<'_>) -> Result<(), Refused> {
+    fn deliver_quic_input(&mut self, node: usize, input: NodeInput<'_>) -> Result<(), Refused> {
         self.journal.on_event();
         self.with_node(node, |node, now| node.handle(now, input)).unwrap_or(Ok(()))
     }
@@ -625,7 +625,7 @@ impl World {
                 self.try_deliver_event(to, input).ok();
             }
             Stack::Node | Stack::Client => {
-                let input = Input::Datagram { from, local: None, ecn: None, bytes: will };
+                let input = NodeInput::Packet { from, local: None, ecn: None, bytes: will };
                 self.deliver_quic_input(to, input).ok();
             }
         }

@@ -16,8 +16,8 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::NotesExcuse, "withheld_notes", withheld_notes),
     (Bug::NoAlarms, "one_correct_monitor", one_correct_monitor),
     (Bug::AlarmsDropped, "alarm_during_rest", alarm_during_rest),
-    (Bug::NoAlarmRest, "false_alarms", false_alarms),
-    (Bug::NoSearch, "broken_pair", broken_pair),
+    (Bug::NoAlarmCooldown, "false_alarms", false_alarms),
+    (Bug::NoIndirectProbes, "broken_pair", broken_pair),
     (Bug::NoRelaying, "broken_pair", broken_pair),
 ];
 
@@ -83,7 +83,7 @@ fn alarm_during_rest() -> Result<(), String> {
 
     world.crash(VICTIM);
     raise_alarm(&mut world, observer);
-    world.run_for(world.params().alarm_rest(12, true) + s(7));
+    world.run_for(world.params().alarm_cooldown(12, true) + s(7));
     check(!world.sees_live(observer, VICTIM), "the second alarm was lost")
 }
 

@@ -14,11 +14,11 @@ use std::net::SocketAddr;
 
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::AnyNonce, "replayed_answer", replayed_answer),
-    (Bug::OneVolley, "pause_during_test", pause_during_test),
-    (Bug::UpUntested, "join_after_crash", join_after_crash),
+    (Bug::OneTrain, "pause_during_test", pause_during_test),
+    (Bug::UpUnchecked, "join_after_crash", join_after_crash),
     (Bug::OneAnswerReturns, "lossy_member", lossy_member),
     (Bug::DeadLinkKept, "forgotten_connection", forgotten_connection),
-    (Bug::OldRunLinkKept, "link_to_earlier_run", link_to_earlier_run),
+    (Bug::OldGenerationLinkKept, "link_to_earlier_run", link_to_earlier_run),
 ];
 
 /// Sends nothing over links, and replaces every packet with the first one.

@@ -120,7 +120,7 @@ fn announces_and_stalls() -> Result<(), String> {
             world.command(0, Command::SetTags(tags)).map_err(|refused| refused.to_string())?;
             world.run_for(ms(20));
         }
-        let limit = world.params().delta * 2;
+        let limit = world.params().gossip_time * 2;
         let all = |world: &World| {
             world
                 .correct()
@@ -188,7 +188,7 @@ fn stalling_contact() -> Result<(), String> {
     world.corrupt(4, Box::new(HelloOnly(newcomer)));
     world.set_seeds(20, vec![4, 9]);
     world.start(20);
-    let limit = world.params().delta * 4;
+    let limit = world.params().gossip_time * 4;
     let joined = world.run_until_condition(limit, |world| world.member(20).view().joined());
     check(joined.is_some(), format!("newcomer did not join within {limit:?}"))
 }

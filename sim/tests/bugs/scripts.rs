@@ -5,7 +5,7 @@ use crate::isolated::{Harness, converged, garbled, ms, s};
 use crate::names::Bug;
 use ifrit_core::{
     Command, MemberId, Mono, Notification,
-    internals::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_WALK_REQUEST},
+    internals::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_SYNC_REQUEST},
     records::{self, Mask, Note},
     view::State,
 };
@@ -24,7 +24,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::UnanswerableDisables, "no_rebuttal_needed", no_rebuttal_needed),
     (Bug::ExtraRing, "more_than_t_rings", more_than_t_rings),
     (Bug::SlowAnswer, "repeated_accusations", repeated_accusations),
-    (Bug::OwnDelta, "fast_network", fast_network),
+    (Bug::OwnGossipTime, "fast_network", fast_network),
     (Bug::FireFirst, "queued_rebuttal", queued_rebuttal),
     (Bug::TimerSurvives, "rebutted_in_time", rebutted_in_time),
     (Bug::AgesAtOnce, "accused_after_note", accused_after_note),
@@ -113,7 +113,7 @@ fn cycle() -> Result<(), String> {
         harness.send_accusation(*accusation);
     }
     // An accusation that skips a member may start ageing late (R5).
-    harness.world.run_for(span + harness.world.params().delta * 4);
+    harness.world.run_for(span + harness.world.params().gossip_time * 4);
     check(
         [a, b].iter().all(|node| harness.is_skippable(*node)),
         "dependent members are not skippable",
@@ -177,7 +177,7 @@ fn repeated_accusations() -> Result<(), String> {
         let before = world.sees(3, 3).ok_or("member is not in its own view")?;
         let ring = before.mask.rings().next().ok_or("no ring is enabled")?;
         world.accuse_to_all(world.along(ring, 3, -1), 3, ring);
-        world.run_for(world.params().delta);
+        world.run_for(world.params().gossip_time);
         let has_rebutted = world.sees(0, 3).is_some_and(|view| view.epoch > before.epoch);
         check(has_rebutted, format!("accusation {round} was not rebutted within Δ"))?;
     }
@@ -224,7 +224,7 @@ fn queued_rebuttal() -> Result<(), String> {
 fn paused_observer() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     harness.send_accusation((0, harness.before(0, 3, 1), 3));
-    let span = harness.world.params().delta * 3;
+    let span = harness.world.params().gossip_time * 3;
     harness.world.pause(Harness::OBSERVER, span);
     check(!harness.becomes_skippable(3, span + ms(100)), "accusation aged during the pause")
 }
@@ -247,9 +247,9 @@ fn accused_after_note() -> Result<(), String> {
     harness.send_note(3, &note);
     harness.send_accusation((0, harness.before(0, 3, 1), 3));
     let params = harness.world.params();
-    let span = params.rebuttal_timeout + params.delta / 2;
+    let span = params.rebuttal_timeout + params.gossip_time / 2;
     check(!harness.becomes_skippable(3, span), "accusation aged immediately")?;
-    check(harness.becomes_skippable(3, params.delta), "accusation never aged")
+    check(harness.becomes_skippable(3, params.gossip_time), "accusation never aged")
 }
 
 /// R5: a skipped member that keeps signing notes may look live to the accused, so an accusation that
@@ -353,7 +353,7 @@ fn trickling_contact() -> Result<(), String> {
         world.net.conditions.cut(newcomer, member);
     }
     world.start(newcomer);
-    world.run_for(world.params().delta * 5);
+    world.run_for(world.params().gossip_time * 5);
     check(
         !world.member(newcomer).view().joined(),
         "newcomer joined with only the attacker's records",
@@ -418,9 +418,9 @@ fn push_order() -> Result<(), String> {
     world
         .command(world.along(0, 3, 4), Command::SetTags(b"new".to_vec()))
         .map_err(|refused| refused.to_string())?;
-    world.run_for(world.params().delta);
+    world.run_for(world.params().gossip_time);
     world.accuse_to_all(world.along(0, 3, 4), world.along(0, 3, 5), 0);
-    world.run_for(world.params().delta);
+    world.run_for(world.params().gossip_time);
     let pushed: Vec<_> = frames
         .lock()
         .expect("lock is not poisoned")
@@ -483,7 +483,7 @@ fn expired_lease() -> Result<(), String> {
         mask: Mask::all(7),
         addrs: Vec::new(),
         tags: Vec::new(),
-        run: None,
+        generation: None,
         values: None,
     };
     let old = world.pki().note(&world.scalar(GONE), fields);
@@ -566,7 +566,7 @@ struct NeverPushes;
 
 impl Interceptor for NeverPushes {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        let blocked = [FRAME_ANNOUNCE, FRAME_REDIRECT, FRAME_WALK_REQUEST];
+        let blocked = [FRAME_ANNOUNCE, FRAME_REDIRECT, FRAME_SYNC_REQUEST];
         !matches!(message, Message::Frame(_, frame) if frame.first().is_some_and(|tag| blocked.contains(tag)))
     }
 }

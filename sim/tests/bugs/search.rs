@@ -27,5 +27,5 @@ fn assert_finds(bug: Bug, seed: u64, without: Exclude) {
 
 #[test]
 fn search_finds_removal_when_one_pause_covers_a_test() {
-    assert_finds(Bug::OneVolley, 1, Exclude { clocks: true, ..Exclude::default() });
+    assert_finds(Bug::OneTrain, 1, Exclude { clocks: true, ..Exclude::default() });
 }

@@ -15,7 +15,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::PausedOmitted, "paused_owner", paused_owner),
     (Bug::UnsignedOmitted, "rejoining_owner", rejoining_owner),
     (Bug::MixedValues, "tampering_relay", tampering_relay),
-    (Bug::OldRunKept, "restart_clears_values", restart_clears_values),
+    (Bug::OldGenerationKept, "restart_clears_values", restart_clears_values),
 ];
 
 /// Corrupts the last byte of every outgoing values frame.

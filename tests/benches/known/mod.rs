@@ -31,7 +31,7 @@ pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
         mask: Mask::all(pki.params().rings),
         addrs: vec!["10.1.2.3:7000".parse().expect("valid address")],
         tags: Vec::new(),
-        run: None,
+        generation: None,
         values: None,
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     world::{START, WORLD},
 };
 use ifrit_core::{Mono, Now, RngSeed};
-use ifrit_node::{Input, Node, NodeConfig, Output, pki::Identity};
+use ifrit_node::{Node, NodeConfig, NodeInput, NodeOutput, pki::Identity};
 use ifrit_sim::world::TlsRng;
 use std::{
     collections::VecDeque,
@@ -65,20 +65,20 @@ fn at(mono: Mono) -> Now {
 }
 
 impl Net {
-    fn handle(&mut self, n: usize, input: Input<'_>) {
+    fn handle(&mut self, n: usize, input: NodeInput<'_>) {
         let (now, end) = (at(self.now), &mut self.endpoints[n]);
         end.node.handle(now, input).expect("only commands can be rejected");
         let mut resolve = Vec::new();
         for _ in 0..OUTPUTS_MAX {
             match end.node.poll(now) {
-                Output::Datagram { to, segment, bytes, .. } => {
+                NodeOutput::Packet { to, segment, bytes, .. } => {
                     let to = if to == addr(VICTIM) { VICTIM } else { PEER };
                     let parts = bytes.chunks(segment.unwrap_or(bytes.len()).max(1));
                     self.wire.extend(parts.map(|part| (to, end.addr, part.to_vec())));
                 }
-                Output::Resolve { seed, .. } => resolve.push(seed),
-                Output::Persist { .. } | Output::Notify(_) | Output::Ca(_) => {}
-                Output::Wait { until, .. } => {
+                NodeOutput::Resolve { seed, .. } => resolve.push(seed),
+                NodeOutput::Persist { .. } | NodeOutput::Notify(_) | NodeOutput::Ca(_) => {}
+                NodeOutput::Wait { until, .. } => {
                     end.until = until;
                     for queue in end.node.queues() {
                         assert!(queue.depth <= queue.limit, "{queue:?}");
@@ -87,7 +87,7 @@ impl Net {
                     for seed in resolve {
                         self.handle(
                             n,
-                            Input::Resolved { seed, addrs: vec![addr(usize::from(seed))] },
+                            NodeInput::Resolved { seed, addrs: vec![addr(usize::from(seed))] },
                         );
                     }
                     return;
@@ -103,7 +103,7 @@ impl Net {
             .min_by_key(|n| self.endpoints[*n].until.unwrap_or(Mono(u64::MAX)));
         let first = first.expect("there are two endpoints");
         self.now = self.endpoints[first].until.map_or(self.now, |until| until.max(self.now));
-        self.handle(first, Input::Wake);
+        self.handle(first, NodeInput::Wake);
     }
 }
 
@@ -127,12 +127,12 @@ fn tamper(choices: &mut Choices<'_>, net: &mut Net, from: SocketAddr, mut bytes:
         8 => bytes = choices.bytes(1200).to_vec(),
         _ => {
             net.now = net.now + Duration::from_millis(offset as u64);
-            net.handle(VICTIM, Input::Wake);
+            net.handle(VICTIM, NodeInput::Wake);
         }
     }
     // Occasionally change the source address to exercise connection migration.
     let from = if op >= 200 { addr(9) } else { from };
-    net.handle(VICTIM, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
+    net.handle(VICTIM, NodeInput::Packet { from, local: None, ecn: None, bytes: &bytes });
 }
 
 pub(crate) fn run(bytes: &[u8]) {
@@ -154,7 +154,7 @@ fn run_session(choices: &mut Choices<'_>) {
             }
             Some((to, from, bytes)) => {
                 pass = if to == VICTIM { pass.saturating_sub(1) } else { pass };
-                net.handle(to, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
+                net.handle(to, NodeInput::Packet { from, local: None, ecn: None, bytes: &bytes });
             }
         }
     }

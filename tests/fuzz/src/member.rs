@@ -278,7 +278,7 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
         mask,
         addrs,
         tags: vec![flags; usize::from(flags >> 3 & 7)],
-        run: None,
+        generation: None,
         values: None,
     };
     fields.sign(&params, &mut FakeSigner(owner.public))

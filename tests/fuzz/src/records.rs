@@ -3,7 +3,7 @@
 use crate::world::{FakeSigner, FakeVerifier, START, WORLD};
 use ifrit_core::{
     Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RngSeed, Seeds,
-    internals::{WalkRequest, WalkResponse},
+    internals::{SyncRequest, SyncResponse},
     params::NetworkParams,
     recorder::replay,
     records::{self, Accusation, BroadcastMessage, Note, Revocations},
@@ -22,8 +22,8 @@ pub(crate) fn run(bytes: &[u8]) {
                 assert_eq!(params.encode()[..], *bytes);
             }
         }
-        5 => assert!(WalkRequest::decode(bytes).is_none_or(|request| request.encode() == bytes)),
-        6 => assert!(WalkResponse::decode(bytes).is_none_or(|response| response.encode() == bytes)),
+        5 => assert!(SyncRequest::decode(bytes).is_none_or(|request| request.encode() == bytes)),
+        6 => assert!(SyncResponse::decode(bytes).is_none_or(|response| response.encode() == bytes)),
         // Traces are shared between operators, so they are untrusted input.
         7 => drop(replay(bytes, Arc::new(FakeVerifier))),
         _ => check_saved_view(bytes),
@@ -47,7 +47,7 @@ fn check_note(bytes: &[u8]) {
         mask: note.mask(),
         addrs: note.addrs(),
         tags: note.tags().to_vec(),
-        run: None,
+        generation: None,
         values: None,
     };
     // Future versions may add flags and append fields.
@@ -93,7 +93,7 @@ fn check_broadcast(bytes: &[u8]) {
     let signature = message.signed().signature();
     let rebuilt = BroadcastMessage::new(
         &params,
-        message.run_id(),
+        message.series_id(),
         message.sequence(),
         message.at(),
         (message.topic(), message.bytes()),

@@ -56,7 +56,7 @@ fn notes(signer: &mut P256Signer) -> Proof {
         mask: Mask::all(network.rings),
         addrs: vec![addr],
         tags: b"role=web".to_vec(),
-        run: None,
+        generation: None,
         values: None,
     }
     .sign(&network, signer);

@@ -4,8 +4,8 @@ use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
     Lane,
     internals::{
-        ANNOUNCE_MAX, FRAME_CLOCK_REQUEST, FRAME_LATER, FRAME_WALK_REQUEST, Prefix, WALK_MAX,
-        WANT_MAX, WalkRequest,
+        ANNOUNCE_MAX, FRAME_CLOCK_REQUEST, FRAME_LATER, FRAME_SYNC_REQUEST, Prefix, SYNC_MAX,
+        SyncRequest, WANT_MAX,
     },
 };
 use ifrit_sim::wire::{self, Bundle};
@@ -37,11 +37,11 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
     let count = members.min(60);
     let ids: Vec<_> = (1..=members.min(ANNOUNCE_MAX as u32)).map(id).collect();
     let walk_request = |depth: u8| {
-        let nodes = ids.iter().take(WALK_MAX).map(|id| (Prefix::of(id, depth), [7; 32].into()));
+        let nodes = ids.iter().take(SYNC_MAX).map(|id| (Prefix::of(id, depth), [7; 32].into()));
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_unstable_by_key(|(prefix, _)| *prefix);
         nodes.dedup_by_key(|(prefix, _)| *prefix);
-        [&[FRAME_WALK_REQUEST][..], &WalkRequest { nodes }.encode()].concat()
+        [&[FRAME_SYNC_REQUEST][..], &SyncRequest { nodes }.encode()].concat()
     };
     let old = (1..=count).map(|n| {
         let mut member = victim.peer(n);

@@ -253,7 +253,7 @@ fn note(ca: &Authority, of: &mut TestPeer, epoch: u64) -> Note {
         mask: Mask::all(params.rings),
         addrs: vec!["10.0.0.1:7000".parse().expect("address is valid")],
         tags: Vec::new(),
-        run: None,
+        generation: None,
         values: None,
     };
     fields.sign(&params, &mut of.signer)

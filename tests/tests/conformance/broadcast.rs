@@ -18,8 +18,8 @@ async fn receive<D: Driver>(
     let all = async {
         while received.len() < count {
             match from.next().await.expect("member is running") {
-                Broadcast::Message { author, run, sequence, body, .. } if author == of => {
-                    received.push((run, sequence, body));
+                Broadcast::Message { author, generation, sequence, body, .. } if author == of => {
+                    received.push((generation, sequence, body));
                 }
                 Broadcast::Message { .. } => {}
                 other => panic!("unexpected broadcast event: {other:?}"),

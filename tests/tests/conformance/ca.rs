@@ -3,7 +3,7 @@
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_ca as ca;
-use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::Network, wall};
+use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::LocalNetwork, wall};
 use ifrit_driver::{
     Client,
     enrol::{self, EnrolError, Enrolment},
@@ -36,7 +36,7 @@ fn enrol(invite: &str) -> Result<Enrolment, EnrolError> {
 
 pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
     let network = ifrit_ca::testing::network(D::RUNTIME, 2, |_, builder| builder);
-    let network: Network = D::within("network start", network).await.expect("network starts");
+    let network: LocalNetwork = D::within("network start", network).await.expect("network starts");
     let [one, revoked] = network.members() else { panic!("expected two members") };
     let dir = tempfile::tempdir().expect("temp dir is created");
     let invite = network.ca().invite().await.expect("invite is created");
@@ -57,7 +57,7 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
 
 pub(crate) async fn r9_new_member_does_not_wait_for_departed_members<D: Driver>() {
     let network = ifrit_ca::testing::network(D::RUNTIME, 6, |_, builder| builder);
-    let network: Network = D::within("network start", network).await.expect("network starts");
+    let network: LocalNetwork = D::within("network start", network).await.expect("network starts");
     let (_remaining, leavers) = network.members().split_first().expect("network has six members");
     D::within("five members leaving", join_all(leavers.iter().map(Client::leave))).await;
     let (dir, began) = (tempfile::tempdir().expect("temp dir is created"), wall());

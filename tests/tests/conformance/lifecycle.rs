@@ -221,7 +221,7 @@ pub(crate) async fn junk_datagrams_are_counted_and_do_not_block_calls<D: Driver>
     flood.join().expect("flood thread does not panic");
     let counters = member.query(|node| node.counters()).await.expect("member is running");
     assert!(
-        counters.transport.datagrams_in > 0
+        counters.transport.packets_in > 0
             && counters.transport.strays > 0
             && counters.transport.panics == 0,
         "{counters:?}"

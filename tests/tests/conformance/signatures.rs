@@ -6,7 +6,7 @@ use ifrit_core::{
     crypto::{Signature, Signed},
     records::Note,
 };
-use ifrit_node::{Verdict, pki::RingVerifier};
+use ifrit_node::{SignatureStatus, pki::RingVerifier};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -19,11 +19,15 @@ pub(crate) async fn signature_verifies_everywhere_for_signed_bytes_only<D: Drive
         let verdict = |bytes: &'static [u8], signature| async move {
             member.verify(signer.id(), bytes, &signature).await.expect("member is running")
         };
-        assert_eq!(verdict(b"agreed", signature).await, Verdict::Valid);
-        assert_eq!(verdict(b"agree", signature).await, Verdict::Invalid);
-        assert_eq!(verdict(b"agreed", Signature([7; 64])).await, Verdict::Invalid);
+        assert_eq!(verdict(b"agreed", signature).await, SignatureStatus::Valid);
+        assert_eq!(verdict(b"agree", signature).await, SignatureStatus::Invalid);
+        assert_eq!(verdict(b"agreed", Signature([7; 64])).await, SignatureStatus::Invalid);
         let other = cluster.members[1].sign(b"agreed");
-        assert_eq!(verdict(b"agreed", other).await, Verdict::Invalid, "signed by another member");
+        assert_eq!(
+            verdict(b"agreed", other).await,
+            SignatureStatus::Invalid,
+            "signed by another member"
+        );
     }
     cluster.stop::<D>().await;
 }
@@ -37,15 +41,15 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
     let alone =
         D::builder().data_dir(cluster.dirs[index].path()).start().await.expect("member starts");
     let (id, signature) = (alone.id(), alone.sign(b"early"));
-    assert_eq!(member.verify(id, b"early", &signature).await, Ok(Verdict::Unknown));
+    assert_eq!(member.verify(id, b"early", &signature).await, Ok(SignatureStatus::Unknown));
     let short = member.verify_within(id, b"early", &signature, Duration::from_millis(1));
-    assert_eq!(D::within("a verdict", short).await, Ok(Verdict::Unknown));
+    assert_eq!(D::within("a verdict", short).await, Ok(SignatureStatus::Unknown));
     D::within("stop", alone.stop()).await.expect("member was running");
 
     let (verdict, started) =
         join(member.verify_within(id, b"early", &signature, TIMEOUT), builder.start()).await;
     cluster.members.push(started.expect("member starts"));
-    assert_eq!(verdict, Ok(Verdict::Valid), "should verify once the signer is known");
+    assert_eq!(verdict, Ok(SignatureStatus::Valid), "should verify once the signer is known");
     cluster.stop::<D>().await;
 }
 
@@ -73,7 +77,7 @@ pub(crate) async fn application_signature_cannot_forge_note<D: Driver>() {
     let verdict = member.verify(id, body, &genuine).await;
     assert_eq!(
         verdict,
-        Ok(Verdict::Invalid),
+        Ok(SignatureStatus::Invalid),
         "note signature must not verify as an application signature"
     );
     cluster.stop::<D>().await;

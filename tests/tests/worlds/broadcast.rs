@@ -61,17 +61,23 @@ impl Net {
         for event in &self.events[member] {
             match event {
                 NodeEvent::Broadcast(Broadcast::Message {
-                    author, run, sequence, body, ..
+                    author,
+                    generation,
+                    sequence,
+                    body,
+                    ..
                 }) => {
-                    let expected = next.entry((*author, *run)).or_default();
+                    let expected = next.entry((*author, *generation)).or_default();
                     assert_eq!(sequence, expected, "{author} at {member}");
                     *expected += 1;
                     if *author == wanted {
-                        received.entry(*run).or_default().push(body.to_vec());
+                        received.entry(*generation).or_default().push(body.to_vec());
                     }
                 }
-                NodeEvent::Broadcast(Broadcast::Missed { author, run, from, to, .. }) => {
-                    let expected = next.entry((*author, *run)).or_default();
+                NodeEvent::Broadcast(Broadcast::Missed {
+                    author, generation, from, to, ..
+                }) => {
+                    let expected = next.entry((*author, *generation)).or_default();
                     assert_eq!(from, expected, "{author} at {member}");
                     *expected = *to;
                 }

@@ -19,8 +19,9 @@ const SECOND: Duration = Duration::from_secs(1);
 type Row = (Vec<SocketAddr>, BTreeMap<String, String>, u64);
 
 fn table<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeMap<MemberId, Row> {
-    let row =
-        |member: &Member| (member.id, (member.addrs.clone(), member.tags.clone(), member.run));
+    let row = |member: &Member| {
+        (member.id, (member.addrs.clone(), member.tags.clone(), member.generation))
+    };
     members.into_iter().filter(|member| member.state.is_live()).map(row).collect()
 }
 
@@ -246,7 +247,8 @@ fn values_of_an_earlier_run_are_never_shown_again() {
         let id = members[4].id();
         net.run(members[4].values().set("ready", "yes")).expect("value fits");
         net.run_for(2 * SECOND);
-        let run = |net: &mut Network| net.run(members[0].member(id)).ok().flatten().map(|m| m.run);
+        let run =
+            |net: &mut Network| net.run(members[0].member(id)).ok().flatten().map(|m| m.generation);
         let first_run = run(&mut net);
         assert_eq!(net.run(members[0].values().find("")).map(|found| found.len()), Ok(1));
         net.crash(4);

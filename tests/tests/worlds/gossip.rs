@@ -33,7 +33,7 @@ impl Net {
 
     /// Runs for one Δ, which is long enough for one ring's turn, including the replies.
     fn turn(&mut self) {
-        let end = self.world.now() + self.world.params().delta;
+        let end = self.world.now() + self.world.params().gossip_time;
         while self.world.now() < end {
             for member in 0..self.world.len() {
                 for event in self.world.take_node_events(member) {

@@ -21,7 +21,7 @@ use ifrit_tokio::{
     MemberId,
     discovery::Completeness,
     error::{BroadcastError, ClientError},
-    identity::{Signature, Verdict},
+    identity::{Signature, SignatureStatus},
     values::Value,
 };
 use serde::{Deserialize, Serialize};
@@ -256,9 +256,9 @@ pub(super) async fn verify(
     let signature = Signature(bytes.ok_or_else(invalid)?);
 
     let verdict = match agent.client.verify(signed.member, &body, &signature).await? {
-        Verdict::Valid => "valid",
-        Verdict::Invalid => "invalid",
-        Verdict::Unknown => "unknown",
+        SignatureStatus::Valid => "valid",
+        SignatureStatus::Invalid => "invalid",
+        SignatureStatus::Unknown => "unknown",
     };
     Ok(Json(Verified { verdict }))
 }

@@ -133,7 +133,7 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
             "epsilon": f64::from(root.params.epsilon_ppm) / 1e6,
             "preset": format!("{:?}", root.params.preset).to_lowercase(),
             "patience_ms": root.params.patience_ms,
-            "delta_ms": params.delta.as_millis() as u64,
+            "gossip_time_ms": params.gossip_time.as_millis() as u64,
             "lease_ms": params.lease.as_millis() as u64,
             "detection_bound_ms": params.detection.as_millis() as u64,
         }),

@@ -50,7 +50,8 @@ impl Harness {
         let previous = self.note();
         let addrs = hosts.iter().copied().map(addr).collect();
         let fields = note_fields(&network, PEER, previous.epoch() + 1);
-        let note = NoteFields { addrs, run: Some(1), ..fields }.sign(&network, &mut DummySigner);
+        let note =
+            NoteFields { addrs, generation: Some(1), ..fields }.sign(&network, &mut DummySigner);
 
         self.dialer.on_note(&note, &previous, self.members.params());
         self.members.apply_note(certificate(PEER), Arc::new(note), now(self.ms));

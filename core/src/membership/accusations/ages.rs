@@ -19,7 +19,7 @@ pub(super) fn earliest_start(accused: Ix, slot: &Slot, ctx: &Context<'_>) -> Mon
     planted!(AgesAtOnce => return Mono(0));
     let note_since = |ix| ctx.records.peer(ix).note_since;
 
-    let after_accused = note_since(accused) + ctx.params.delta;
+    let after_accused = note_since(accused) + ctx.params.gossip_time;
     match skipped_by(accused, slot, ctx.records).map(note_since).max() {
         Some(latest_skipped) => after_accused.max(latest_skipped + ctx.params.note_spread * 2),
         None => after_accused,

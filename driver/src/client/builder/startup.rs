@@ -28,7 +28,7 @@ use crate::{
 use futures_util::FutureExt;
 use ifrit_core::{Command, RngSeed, SetValue};
 use ifrit_node::{
-    Input, Node,
+    Node, NodeInput,
     internals::AppSigner,
     pki::{Identity, Invite, PlatformToken},
 };
@@ -294,7 +294,8 @@ fn publish_values(node: &mut Node, clock: &Clock, values: Vec<SetValue>) -> Resu
     if values.is_empty() {
         return Ok(());
     }
-    node.handle(clock.now(), Input::Command(Command::SetValues(values))).map_err(StartError::Values)
+    node.handle(clock.now(), NodeInput::Command(Command::SetValues(values)))
+        .map_err(StartError::Values)
 }
 
 #[cfg(feature = "discovery")]

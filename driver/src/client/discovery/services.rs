@@ -17,7 +17,7 @@ use ifrit_core::{
     Command, MemberId, Mono, SetValue,
     view::{MemberView, State, View},
 };
-use ifrit_node::{Event, Input, Member, Node, internals::own_addrs};
+use ifrit_node::{Event, Member, Node, NodeInput, internals::own_addrs};
 use std::{collections::BTreeSet, fmt, pin::pin};
 
 impl Client {
@@ -111,7 +111,7 @@ impl Services<'_> {
     ) -> Result<Scheduled, ClientError> {
         let publish = move |node: &mut Node, now| {
             let changes = changes(&node.view())?;
-            node.handle(now, Input::Command(Command::SetValues(changes)))?;
+            node.handle(now, NodeInput::Command(Command::SetValues(changes)))?;
             Ok(Scheduled { delay: node.view().values_delay() })
         };
         self.0.retry(publish).await
@@ -288,7 +288,9 @@ fn read_member(view: &View<'_>, id: MemberId, now: Mono) -> (Peer, Option<Record
 fn presence_of(view: &View<'_>, member: &MemberView) -> Presence {
     match member.state {
         State::Live => Presence::Live,
-        State::Accused => Presence::Accused { overdue_at: member.since + view.params().delta },
+        State::Accused => {
+            Presence::Accused { overdue_at: member.since + view.params().gossip_time }
+        }
         State::Down if member.cause.is_none() => {
             Presence::Silent { is_ephemeral: member.grant.ephemeral }
         }

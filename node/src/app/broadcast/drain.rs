@@ -2,10 +2,10 @@
 //! delivery positions over to the next run.
 
 use super::{
-    BroadcastState, RESTART_GAP_DELTAS,
+    BroadcastState, RESTART_GAP_GOSSIP_TIMES,
     store::{Position, Stamp},
 };
-use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
+use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::SeriesId};
 use std::{collections::BTreeSet, ops::Range};
 
 /// The local member's broadcasts to one topic.
@@ -76,9 +76,9 @@ pub(crate) struct Quorum {
 /// Size of a saved position: the author, its floor, the run, the next sequence number and the topic.
 const POSITION_LEN: usize = 64;
 
-fn encode(Position { run_id, floor, next }: Position) -> Vec<u8> {
-    let numbers = [floor, run_id.run, next].map(u64::to_be_bytes);
-    [&run_id.author.0[..], numbers.as_flattened(), &run_id.topic].concat()
+fn encode(Position { series_id, floor, next }: Position) -> Vec<u8> {
+    let numbers = [floor, series_id.generation, next].map(u64::to_be_bytes);
+    [&series_id.author.0[..], numbers.as_flattened(), &series_id.topic].concat()
 }
 
 impl BroadcastState {
@@ -98,8 +98,8 @@ impl BroadcastState {
     /// Records that the network has no other member, so that later ones need none of the broadcasts
     /// so far.
     pub(crate) fn on_alone(&mut self, now: Mono) {
-        for (run_id, published) in &mut self.published {
-            let (stored, _) = self.store.range(*run_id);
+        for (series_id, published) in &mut self.published {
+            let (stored, _) = self.store.range(*series_id);
             published.relayed = (stored.end, now);
         }
     }
@@ -107,31 +107,37 @@ impl BroadcastState {
     /// Announces each local run to every neighbour that has not confirmed all of it, and asks for
     /// its position.
     pub(crate) fn request_confirmations(&mut self) {
-        for (run_id, published) in &self.published {
-            let (stored, _) = self.store.range(*run_id);
+        for (series_id, published) in &self.published {
+            let (stored, _) = self.store.range(*series_id);
             if published.settled >= stored.end {
                 continue;
             }
 
             for (id, peer) in &mut self.peers {
-                if peer.confirmed(*run_id, &self.store).end < stored.end {
-                    peer.queue_range(*run_id);
-                    peer.to_confirm.insert(*run_id);
+                if peer.confirmed(*series_id, &self.store).end < stored.end {
+                    peer.queue_range(*series_id);
+                    peer.to_confirm.insert(*series_id);
                     self.active.insert(*id);
                 }
             }
         }
     }
 
-    pub(super) fn on_confirmation(&mut self, now: Mono, from: MemberId, run_id: RunId, next: u64) {
-        let Some(published) = self.published.get_mut(&run_id) else { return };
+    pub(super) fn on_confirmation(
+        &mut self,
+        now: Mono,
+        from: MemberId,
+        series_id: SeriesId,
+        next: u64,
+    ) {
+        let Some(published) = self.published.get_mut(&series_id) else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
 
-        let (stored, _) = self.store.range(run_id);
-        peer.confirmed.insert(run_id, next.min(stored.end));
+        let (stored, _) = self.store.range(series_id);
+        peer.confirmed.insert(series_id, next.min(stored.end));
 
         // The position advances only if the confirmation leaves no stored broadcast out.
-        let confirmed = peer.confirmed(run_id, &self.store);
+        let confirmed = peer.confirmed(series_id, &self.store);
         let (relayed_end, _) = published.relayed;
         if confirmed.contains(&relayed_end.max(stored.start)) {
             published.relayed = (confirmed.end, now);
@@ -142,10 +148,10 @@ impl BroadcastState {
     /// neighbours that need them have confirmed.
     pub(crate) fn unconfirmed(&self, quorum: &Quorum) -> usize {
         let mut count = 0;
-        for (run_id, published) in &self.published {
-            let (stored, _) = self.store.range(*run_id);
+        for (series_id, published) in &self.published {
+            let (stored, _) = self.store.range(*series_id);
             let confirmed_by = |id: &MemberId| {
-                self.peers.get(id).map_or(0..0, |peer| peer.confirmed(*run_id, &self.store))
+                self.peers.get(id).map_or(0..0, |peer| peer.confirmed(*series_id, &self.store))
             };
             let confirmed: Vec<_> = quorum.neighbours.iter().map(confirmed_by).collect();
             count += published.unconfirmed(stored, &confirmed, quorum);
@@ -164,7 +170,7 @@ impl BroadcastState {
     /// Encodes the positions of the broadcasts that this process has sent. Appended to earlier
     /// [`Self::positions`], they replace those of the same run and topic.
     pub(crate) fn own_positions(&self) -> impl Iterator<Item = u8> {
-        let is_own = |position: &Position| self.published.contains_key(&position.run_id);
+        let is_own = |position: &Position| self.published.contains_key(&position.series_id);
         self.store.positions().filter(is_own).flat_map(encode)
     }
 
@@ -186,7 +192,7 @@ impl BroadcastState {
         self.first_start = first_start;
         self.restored_at = now;
         if !saved.is_empty() {
-            self.gaps_until = now.mono + self.delta * RESTART_GAP_DELTAS;
+            self.gaps_until = now.mono + self.gossip_time * RESTART_GAP_GOSSIP_TIMES;
         }
         if !wants_history {
             let age = now.wall.since(first_start).as_millis() as u64;
@@ -195,10 +201,10 @@ impl BroadcastState {
 
         let positions = positions.chunks_exact(POSITION_LEN);
         for (author, rest) in positions.filter_map(<[u8]>::split_first_chunk) {
-            let (&[floor, run, next, topic], _) = rest.as_chunks() else { continue };
-            let [floor, run, next] = [floor, run, next].map(u64::from_be_bytes);
-            let run_id = RunId { author: MemberId(*author), run, topic };
-            self.store.restore(now.mono, Position { run_id, floor, next });
+            let (&[floor, generation, next, topic], _) = rest.as_chunks() else { continue };
+            let [floor, generation, next] = [floor, generation, next].map(u64::from_be_bytes);
+            let series_id = SeriesId { author: MemberId(*author), generation, topic };
+            self.store.restore(now.mono, Position { series_id, floor, next });
         }
     }
 }

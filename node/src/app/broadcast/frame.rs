@@ -6,7 +6,7 @@
 
 use ifrit_core::{
     MemberId,
-    records::{BroadcastMessage, RunId},
+    records::{BroadcastMessage, SeriesId},
 };
 use std::mem::take;
 
@@ -25,16 +25,16 @@ const HEADER_LEN: usize = 5;
 
 /// A frame on a relay stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum RelayFrame {
+pub(crate) enum BroadcastFrame {
     /// Offers the broadcasts `first..next` of a run. `is_start` claims that the earlier ones are
     /// from before the receiver's start, rather than lost.
-    Range { run_id: RunId, first: u64, next: u64, tip: Tip, is_start: bool },
+    Range { series_id: SeriesId, first: u64, next: u64, tip: Tip, is_start: bool },
     /// The age of a broadcast in milliseconds, and the broadcast as signed by its author.
     Body(u32, Vec<u8>),
     /// Requests those of the broadcasts `first..next` that the receiver stores, up to
     /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the run's last
     /// request.
-    Pull { run_id: RunId, first: u64, next: u64 },
+    Pull { series_id: SeriesId, first: u64, next: u64 },
     /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
     /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already
@@ -44,10 +44,10 @@ pub(crate) enum RelayFrame {
     Unknown(Vec<Tip>),
     /// Asks how far the receiver has delivered a run of the sender, after an upload or before a
     /// stop.
-    Confirm { run_id: RunId },
-    /// Responds to [`RelayFrame::Confirm`] with the next sequence number to be delivered.
-    Delivered { run_id: RunId, next: u64 },
-    /// Asks for [`RelayFrame::Age`].
+    Confirm { series_id: SeriesId },
+    /// Responds to [`BroadcastFrame::Confirm`] with the next sequence number to be delivered.
+    Delivered { series_id: SeriesId, next: u64 },
+    /// Asks for [`BroadcastFrame::Age`].
     AskAge,
     /// The age in milliseconds of the oldest broadcasts that the sender wants.
     Age(u64),
@@ -64,23 +64,23 @@ pub(crate) type Tip = [u8; 8];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-impl RelayFrame {
+impl BroadcastFrame {
     /// Encoded size of an announcement.
     pub(crate) const RANGE_BYTES: usize = HEADER_LEN + 32 + 4 * 8 + size_of::<Tip>() + 1;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Range { run_id, first, next, tip, is_start } => {
-                let range = encode_run(run_id, &[*first, *next]);
+            Self::Range { series_id, first, next, tip, is_start } => {
+                let range = encode_run(series_id, &[*first, *next]);
                 join(TAG_RANGE, &[&range, tip, &[u8::from(*is_start)]])
             }
             Self::Body(age, bytes) => join(TAG_BODY, &[&age.to_be_bytes(), bytes]),
-            Self::Pull { run_id, first, next } => {
-                join(TAG_PULL, &[&encode_run(run_id, &[*first, *next])])
+            Self::Pull { series_id, first, next } => {
+                join(TAG_PULL, &[&encode_run(series_id, &[*first, *next])])
             }
-            Self::Confirm { run_id } => join(TAG_CONFIRM, &[&encode_run(run_id, &[])]),
-            Self::Delivered { run_id, next } => {
-                join(TAG_DELIVERED, &[&encode_run(run_id, &[*next])])
+            Self::Confirm { series_id } => join(TAG_CONFIRM, &[&encode_run(series_id, &[])]),
+            Self::Delivered { series_id, next } => {
+                join(TAG_DELIVERED, &[&encode_run(series_id, &[*next])])
             }
             Self::Again => join(TAG_AGAIN, &[]),
             Self::Tips(tips) => join(TAG_TIPS, &[tips.as_flattened()]),
@@ -95,26 +95,28 @@ impl RelayFrame {
         let mut fields = Fields(content);
         let frame = match tag {
             TAG_RANGE => {
-                let run_id = fields.run_id()?;
+                let series_id = fields.series_id()?;
                 let (first, next) = fields.range()?;
                 let tip = fields.array()?;
                 let is_start = fields.array()? != [0];
-                Self::Range { run_id, first, next, tip, is_start }
+                Self::Range { series_id, first, next, tip, is_start }
             }
             TAG_BODY => {
                 let age = u32::from_be_bytes(fields.array()?);
                 Self::Body(age, take(&mut fields.0).to_vec())
             }
             TAG_PULL => {
-                let run_id = fields.run_id()?;
+                let series_id = fields.series_id()?;
                 let (first, next) = fields.range()?;
-                Self::Pull { run_id, first, next }
+                Self::Pull { series_id, first, next }
             }
             TAG_AGAIN => Self::Again,
             TAG_TIPS => Self::Tips(fields.tips()),
             TAG_UNKNOWN => Self::Unknown(fields.tips()),
-            TAG_CONFIRM => Self::Confirm { run_id: fields.run_id()? },
-            TAG_DELIVERED => Self::Delivered { run_id: fields.run_id()?, next: fields.number()? },
+            TAG_CONFIRM => Self::Confirm { series_id: fields.series_id()? },
+            TAG_DELIVERED => {
+                Self::Delivered { series_id: fields.series_id()?, next: fields.number()? }
+            }
             TAG_ASK_AGE => Self::AskAge,
             TAG_AGE => Self::Age(fields.number()?),
             _ => return Ok(None),
@@ -144,8 +146,12 @@ impl Fields<'_> {
         if first <= next { Ok((first, next)) } else { Err(Malformed) }
     }
 
-    fn run_id(&mut self) -> Result<RunId, Malformed> {
-        Ok(RunId { author: MemberId(self.array()?), run: self.number()?, topic: self.array()? })
+    fn series_id(&mut self) -> Result<SeriesId, Malformed> {
+        Ok(SeriesId {
+            author: MemberId(self.array()?),
+            generation: self.number()?,
+            topic: self.array()?,
+        })
     }
 
     fn tips(&mut self) -> Vec<Tip> {
@@ -171,7 +177,7 @@ impl FrameReader {
 
     /// Returns the next frame, or `None` if it is incomplete. Frames longer than the largest
     /// broadcast are rejected without waiting for their payload.
-    pub(crate) fn next(&mut self) -> Result<Option<RelayFrame>, Malformed> {
+    pub(crate) fn next(&mut self) -> Result<Option<BroadcastFrame>, Malformed> {
         loop {
             let unread = &self.bytes[self.consumed..];
             let Some((head, rest)) = unread.split_first_chunk::<HEADER_LEN>() else {
@@ -184,7 +190,7 @@ impl FrameReader {
             }
 
             let Some(content) = rest.get(..len) else { return Ok(None) };
-            let frame = RelayFrame::parse(tag, content)?;
+            let frame = BroadcastFrame::parse(tag, content)?;
             self.consumed += HEADER_LEN + len;
             if frame.is_some() {
                 return Ok(frame);
@@ -194,8 +200,9 @@ impl FrameReader {
 }
 
 /// Encodes a run id followed by sequence numbers.
-fn encode_run(run_id: &RunId, numbers: &[u64]) -> Vec<u8> {
-    let mut out = [&run_id.author.0[..], &run_id.run.to_be_bytes(), &run_id.topic].concat();
+fn encode_run(series_id: &SeriesId, numbers: &[u64]) -> Vec<u8> {
+    let mut out =
+        [&series_id.author.0[..], &series_id.generation.to_be_bytes(), &series_id.topic].concat();
     for number in numbers {
         out.extend(number.to_be_bytes());
     }
@@ -219,19 +226,19 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn frames() -> Vec<RelayFrame> {
-        let run_id = RunId { author: MemberId([7; 32]), run: 9, topic: [3; 8] };
+    fn frames() -> Vec<BroadcastFrame> {
+        let series_id = SeriesId { author: MemberId([7; 32]), generation: 9, topic: [3; 8] };
         vec![
-            RelayFrame::Range { run_id, first: 3, next: 5, tip: [1; 8], is_start: true },
-            RelayFrame::Body(9, vec![1, 2, 3]),
-            RelayFrame::Confirm { run_id },
-            RelayFrame::Delivered { run_id, next: 5 },
-            RelayFrame::AskAge,
-            RelayFrame::Age(7),
-            RelayFrame::Pull { run_id, first: 4, next: 32 },
-            RelayFrame::Again,
-            RelayFrame::Tips(vec![[1; 8], [2; 8]]),
-            RelayFrame::Unknown(vec![[3; 8]]),
+            BroadcastFrame::Range { series_id, first: 3, next: 5, tip: [1; 8], is_start: true },
+            BroadcastFrame::Body(9, vec![1, 2, 3]),
+            BroadcastFrame::Confirm { series_id },
+            BroadcastFrame::Delivered { series_id, next: 5 },
+            BroadcastFrame::AskAge,
+            BroadcastFrame::Age(7),
+            BroadcastFrame::Pull { series_id, first: 4, next: 32 },
+            BroadcastFrame::Again,
+            BroadcastFrame::Tips(vec![[1; 8], [2; 8]]),
+            BroadcastFrame::Unknown(vec![[3; 8]]),
         ]
     }
 
@@ -257,12 +264,13 @@ mod tests {
     fn malformed_frames_are_rejected_early() {
         let too_long =
             [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 5).to_be_bytes()].concat();
-        let run_id = RunId { author: MemberId([7; 32]), run: 9, topic: [3; 8] };
+        let series_id = SeriesId { author: MemberId([7; 32]), generation: 9, topic: [3; 8] };
         let backwards =
-            RelayFrame::Range { run_id, first: 5, next: 4, tip: [0; 8], is_start: false }.encode();
-        let mut short = RelayFrame::Pull { run_id, first: 4, next: 32 }.encode();
+            BroadcastFrame::Range { series_id, first: 5, next: 4, tip: [0; 8], is_start: false }
+                .encode();
+        let mut short = BroadcastFrame::Pull { series_id, first: 4, next: 32 }.encode();
         short[4] -= 1;
-        let too_many = RelayFrame::Tips(vec![[0; 8]; TIPS_MAX + 1]).encode();
+        let too_many = BroadcastFrame::Tips(vec![[0; 8]; TIPS_MAX + 1]).encode();
         for bytes in [too_long, backwards, short, too_many] {
             assert_eq!(FrameReader { bytes, consumed: 0 }.next(), Err(Malformed));
         }

@@ -3,7 +3,7 @@
 //!
 //! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a
 //! broadcast but not alter it. Each member announces the sequence numbers it stores for each run to
-//! some of its ring neighbours ([`RelayFrame::Range`]), which request the ones they are missing.
+//! some of its ring neighbours ([`BroadcastFrame::Range`]), which request the ones they are missing.
 //! Each member therefore receives each body about once. Catching up after a partition or
 //! restart uses the same mechanism: all runs are announced to a new neighbour. Delivery requires
 //! one path of correct members from author to receiver, which the rings provide.
@@ -12,7 +12,7 @@
 //! member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes fan-in equal
 //! to fan-out. If 10 % of members are Byzantine, about one member in 1000 has only Byzantine or
 //! silent predecessors on those rings. As a fallback, predecessors on [`LAZY_FANOUT`] further rings
-//! piggyback the broadcast's 8-byte tip ([`RelayFrame::Tips`]) on their next ping. A member that
+//! piggyback the broadcast's 8-byte tip ([`BroadcastFrame::Tips`]) on their next ping. A member that
 //! already has the broadcast does not respond.
 //!
 //! A request covers a range, so throughput does not depend on the round-trip time. If a relay falls
@@ -27,7 +27,7 @@
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
 //! limit are fetched later and do not delay other authors.
 //!
-//! **History.** A member tells each neighbour its age ([`RelayFrame::Age`]), and is offered only
+//! **History.** A member tells each neighbour its age ([`BroadcastFrame::Age`]), and is offered only
 //! the broadcasts that the neighbour has stored for less time. This compares no clocks, and errs
 //! towards delivery, so one correct neighbour suffices for everything since the start. A Byzantine
 //! or partitioned neighbour can pass on history. A Byzantine one can also pass off the beginning of
@@ -44,28 +44,28 @@
 //! Broadcasts older than the retention time are never delivered, even if a neighbour still stores
 //! them. This prevents replays to members that are new or have lost their delivery state.
 //!
-//! This module is a sans-IO state machine that consumes and produces [`RelayFrame`]s.
+//! This module is a sans-IO state machine that consumes and produces [`BroadcastFrame`]s.
 
+mod disseminator;
 mod drain;
 mod fetch;
 mod frame;
 mod peer;
 mod plan;
-mod relay;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use self::drain::Quorum;
+pub(super) use self::{
+    disseminator::Disseminator,
+    frame::{BroadcastFrame, FrameReader},
+};
 use self::{
     drain::Published,
     fetch::{Fetch, Offer},
     peer::PeerState,
     store::{MessageStore, Stamp, size},
-};
-pub(super) use self::{
-    frame::{FrameReader, RelayFrame},
-    relay::Relay,
 };
 use super::api::BroadcastError;
 use crate::limits::*;
@@ -74,7 +74,7 @@ use ifrit_core::{
     crypto::{Signature, Signed},
     internals::{RateLimit, TokenBucket},
     params::NetworkParams,
-    records::{BroadcastMessage, BroadcastMessageError, RunId},
+    records::{BroadcastMessage, BroadcastMessageError, SeriesId},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -94,11 +94,11 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time after a start, in multiples of Δ, during which a member believes the ages that relays
 /// claim. Its backlog would otherwise look new to other newcomers. Later, a false age would only
 /// spread.
-const CATCH_UP_DELTAS: u32 = 16;
+const CATCH_UP_GOSSIP_TIMES: u32 = 16;
 /// Time after a restart, in multiples of Δ, for which a member waits for a neighbour that can fill
 /// a gap. It covers a join that waits for silent contacts. The gap holds back later broadcasts, so
 /// this must end within the recovery bound.
-const RESTART_GAP_DELTAS: u32 = 10;
+const RESTART_GAP_GOSSIP_TIMES: u32 = 10;
 
 /// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members
 /// would have to wait for a ping when 10 % are Byzantine. Each additional neighbour costs an eighth
@@ -135,9 +135,9 @@ pub(crate) enum BroadcastEvent {
     /// The next broadcast of a run.
     Delivered(BroadcastMessage),
     /// Broadcasts of a run that are no longer available from any member.
-    Missed { run_id: RunId, topic: String, numbers: Range<u64> },
+    Missed { series_id: SeriesId, topic: String, numbers: Range<u64> },
     /// The author signed two bodies with the same sequence number. Reported once per run.
-    Equivocation { run_id: RunId, ours: Signed, theirs: Signed },
+    Equivocation { series_id: SeriesId, ours: Signed, theirs: Signed },
     /// A relay sent a malformed broadcast or one with an invalid signature.
     InvalidData { relay: MemberId },
 }
@@ -145,14 +145,14 @@ pub(crate) enum BroadcastEvent {
 impl BroadcastEvent {
     /// Reports a gap in the run of `message`.
     fn missed(message: &BroadcastMessage, numbers: Range<u64>) -> Self {
-        Self::Missed { run_id: message.run_id(), topic: message.topic().into(), numbers }
+        Self::Missed { series_id: message.series_id(), topic: message.topic().into(), numbers }
     }
 }
 
 /// Identifies the run or peer that a timer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    Run(RunId),
+    Series(SeriesId),
     Peer(MemberId),
 }
 
@@ -161,8 +161,8 @@ enum Timer {
 pub(crate) struct BroadcastState {
     network: NetworkParams,
     me: MemberId,
-    delta: Duration,
-    published: BTreeMap<RunId, Published>,
+    gossip_time: Duration,
+    published: BTreeMap<SeriesId, Published>,
     /// Time at which the member first started with its current directory.
     first_start: Wall,
     /// Time at which this process started.
@@ -172,7 +172,7 @@ pub(crate) struct BroadcastState {
     /// Time before which the member wants no broadcasts.
     since: Stamp,
     store: MessageStore,
-    fetches: BTreeMap<RunId, Fetch>,
+    fetches: BTreeMap<SeriesId, Fetch>,
     peers: BTreeMap<MemberId, PeerState>,
     timers: BTreeSet<(Mono, Timer)>,
     /// Peers that may have frames waiting to be sent.
@@ -193,7 +193,7 @@ impl BroadcastState {
         Self {
             network,
             me,
-            delta: network.delta(),
+            gossip_time: network.gossip_time(),
             published: BTreeMap::new(),
             first_start: Wall(0),
             restored_at: Now { mono: Mono(0), wall: Wall(0) },
@@ -223,19 +223,21 @@ impl BroadcastState {
     }
 
     /// Broadcasts `bytes` and returns its sequence number.
-    /// `run` is an epoch from the current run; it is ignored after the first call.
+    /// `generation` is an epoch from the current run; it is ignored after the first call.
     pub(crate) fn publish(
         &mut self,
         Now { mono: now, wall }: Now,
-        run: u64,
+        generation: u64,
         (topic, bytes): (&str, &[u8]),
         sign: impl FnOnce(&[u8]) -> Signature,
         validator: &impl Validator,
     ) -> Result<u64, BroadcastError> {
-        let run = self.published.keys().next().map_or(run, |run_id| run_id.run);
-        let run_id = RunId { author: self.me, run, topic: RunId::topic_hash(topic) };
+        let generation =
+            self.published.keys().next().map_or(generation, |series_id| series_id.generation);
+        let series_id =
+            SeriesId { author: self.me, generation, topic: SeriesId::topic_hash(topic) };
         let too_many = BroadcastError::TooManyTopics { limit: BROADCAST_TOPICS_MAX };
-        let sequence = self.store.next(run_id).ok_or(too_many)?;
+        let sequence = self.store.next(series_id).ok_or(too_many)?;
 
         let quota = self.store.quota(now, self.me);
         if !quota.has(1, AUTHOR_LIMIT, now) {
@@ -243,21 +245,23 @@ impl BroadcastState {
         }
 
         // Keep pace with the fastest neighbour while it makes progress.
-        let published = self.published.entry(run_id).or_default();
+        let published = self.published.entry(series_id).or_default();
         let (_, uploaded_at) = published.uploaded;
-        if published.unsent_bytes as u64 > BROADCAST_BURST && now.since(uploaded_at) < self.delta {
-            return Err(BroadcastError::Busy { wait: self.delta / 64 });
+        if published.unsent_bytes as u64 > BROADCAST_BURST
+            && now.since(uploaded_at) < self.gossip_time
+        {
+            return Err(BroadcastError::Busy { wait: self.gossip_time / 64 });
         }
 
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
         let message =
-            BroadcastMessage::new(&self.network, run_id, sequence, wall, (topic, bytes), sign);
+            BroadcastMessage::new(&self.network, series_id, sequence, wall, (topic, bytes), sign);
         published.unsent_bytes += size(&message);
 
         // Opening the run may end an earlier local run, but no broadcasts are lost.
-        self.open(now, run_id);
+        self.open(now, series_id);
         self.store.append(now, Stamp::at(now), message);
-        self.announce(run_id, &Fetch::default(), validator);
+        self.announce(series_id, &Fetch::default(), validator);
         Ok(sequence)
     }
 
@@ -265,8 +269,8 @@ impl BroadcastState {
     /// announcements.
     pub(crate) fn on_neighbour_returned(&mut self, id: &MemberId) {
         if let Some(peer) = self.peers.get_mut(id) {
-            for run_id in self.store.runs() {
-                peer.queue_range(run_id);
+            for series_id in self.store.all_series() {
+                peer.queue_range(series_id);
             }
             self.active.insert(*id);
         }
@@ -289,8 +293,8 @@ impl BroadcastState {
         if let Some(uploaded) = self.saved_quotas.remove(&id) {
             peer.uploaded = uploaded;
         }
-        for run_id in self.store.runs() {
-            peer.queue_range(run_id);
+        for series_id in self.store.all_series() {
+            peer.queue_range(series_id);
         }
 
         self.peers.insert(id, peer);
@@ -308,8 +312,8 @@ impl BroadcastState {
         }
         self.active.remove(id);
 
-        for run_id in affected {
-            self.plan(now, run_id, validator);
+        for series_id in affected {
+            self.plan(now, series_id, validator);
         }
     }
 
@@ -317,20 +321,20 @@ impl BroadcastState {
         &mut self,
         now: Mono,
         from: MemberId,
-        frame: RelayFrame,
+        frame: BroadcastFrame,
         validator: &impl Validator,
     ) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         match frame {
-            RelayFrame::Pull { run_id, first, next } => {
-                peer.queue_upload(run_id, first..next);
+            BroadcastFrame::Pull { series_id, first, next } => {
+                peer.queue_upload(series_id, first..next);
                 self.active.insert(from);
             }
-            RelayFrame::AskAge => {
+            BroadcastFrame::AskAge => {
                 peer.needs_age = true;
                 self.active.insert(from);
             }
-            RelayFrame::Age(age) if peer.started_at.is_none() => {
+            BroadcastFrame::Age(age) if peer.started_at.is_none() => {
                 // The peer measured its age after it was asked, so it did not start before this
                 // time.
                 peer.started_at = peer.asked_at.map(|at| at.earlier_by(age));
@@ -338,29 +342,31 @@ impl BroadcastState {
                     self.on_neighbour_returned(&from);
                 }
             }
-            RelayFrame::Age(_) => {}
-            RelayFrame::Again => {
+            BroadcastFrame::Age(_) => {}
+            BroadcastFrame::Again => {
                 peer.is_resend_pending = true;
                 let at = peer.resend_at.max(now);
                 self.timers.insert((at, Timer::Peer(from)));
             }
-            RelayFrame::Unknown(tips) => {
-                for run_id in tips.iter().filter_map(|tip| self.store.run_of(tip)) {
-                    peer.queue_range(run_id);
+            BroadcastFrame::Unknown(tips) => {
+                for series_id in tips.iter().filter_map(|tip| self.store.run_of(tip)) {
+                    peer.queue_range(series_id);
                 }
                 self.active.insert(from);
             }
-            RelayFrame::Confirm { run_id } => {
+            BroadcastFrame::Confirm { series_id } => {
                 if peer.to_report.len() < BROADCAST_TOPICS_MAX {
-                    peer.to_report.insert(run_id);
+                    peer.to_report.insert(series_id);
                 }
                 self.active.insert(from);
             }
             // An ignored peer is still served, but its offers, bodies and confirmations are
             // dropped.
             _ if peer.ignored_until.is_some() => {}
-            RelayFrame::Delivered { run_id, next } => self.on_confirmation(now, from, run_id, next),
-            RelayFrame::Tips(mut tips) => {
+            BroadcastFrame::Delivered { series_id, next } => {
+                self.on_confirmation(now, from, series_id, next)
+            }
+            BroadcastFrame::Tips(mut tips) => {
                 tips.retain(|tip| self.store.run_of(tip).is_none());
                 peer.unknown.extend(tips);
 
@@ -371,11 +377,11 @@ impl BroadcastState {
                 }
                 self.active.insert(from);
             }
-            RelayFrame::Range { run_id, first, next, tip, is_start } => {
-                self.on_range(from, run_id, (first..next, is_start), tip);
-                self.plan(now, run_id, validator);
+            BroadcastFrame::Range { series_id, first, next, tip, is_start } => {
+                self.on_range(from, series_id, (first..next, is_start), tip);
+                self.plan(now, series_id, validator);
             }
-            RelayFrame::Body(age, bytes) => self.on_body(now, from, age, &bytes, validator),
+            BroadcastFrame::Body(age, bytes) => self.on_body(now, from, age, &bytes, validator),
         }
     }
 
@@ -390,7 +396,7 @@ impl BroadcastState {
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
             let Some((_, timer)) = self.timers.pop_first() else { break };
             match timer {
-                Timer::Run(run_id) => self.plan(now, run_id, validator),
+                Timer::Series(series_id) => self.plan(now, series_id, validator),
                 Timer::Peer(id) => self.on_peer_timer(now, id),
             }
         }
@@ -414,7 +420,7 @@ impl BroadcastState {
     }
 
     /// Returns the next announcement or broadcast to send to a neighbour.
-    pub(crate) fn next_content(&mut self, now: Mono, to: &MemberId) -> Option<RelayFrame> {
+    pub(crate) fn next_content(&mut self, now: Mono, to: &MemberId) -> Option<BroadcastFrame> {
         loop {
             let peer = self.peers.get_mut(to)?;
             if peer.has_content() && !peer.uploaded.has(1, UPLOAD_LIMIT, now) {
@@ -423,18 +429,18 @@ impl BroadcastState {
             }
             if peer.has_content() && peer.asked_at.is_none() {
                 peer.asked_at = Some(Stamp::at(now));
-                return Some(RelayFrame::AskAge);
+                return Some(BroadcastFrame::AskAge);
             }
 
-            let runs = peer.take_pending_tips();
-            let stored = runs
+            let series = peer.take_pending_tips();
+            let stored = series
                 .into_iter()
-                .map(|run_id| self.store.range(run_id))
+                .map(|series_id| self.store.range(series_id))
                 .filter(|(range, _)| !range.is_empty());
             let tips: Vec<_> = stored.map(|(_, tip)| tip).collect();
             if !tips.is_empty() {
                 peer.uploaded.take(tips.as_flattened().len() as u64, UPLOAD_LIMIT, now);
-                return Some(RelayFrame::Tips(tips));
+                return Some(BroadcastFrame::Tips(tips));
             }
 
             // Until the peer has responded, it is only known to have been running when it was
@@ -442,109 +448,112 @@ impl BroadcastState {
             let since = peer.started_at.or(peer.asked_at)?;
             let is_age_known = peer.started_at.is_some();
 
-            if let Some(run_id) = peer.next_pending_range() {
-                let (range, frame) = announcement(&self.store, run_id, since, is_age_known);
-                let theirs = self.fetches.get(&run_id).and_then(|fetch| fetch.offers.get(to));
+            if let Some(series_id) = peer.next_pending_range() {
+                let (range, frame) = announcement(&self.store, series_id, since, is_age_known);
+                let theirs = self.fetches.get(&series_id).and_then(|fetch| fetch.offers.get(to));
                 if range.is_empty() || theirs.is_some_and(|theirs| theirs.range.end >= range.end) {
                     continue;
                 }
-                peer.uploaded.take(RelayFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
+                peer.uploaded.take(BroadcastFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
                 return Some(frame);
             }
 
-            let Some((run_id, mut transfer)) = peer.uploads.pop() else {
-                return peer.to_confirm.pop_first().map(|run_id| RelayFrame::Confirm { run_id });
+            let Some((series_id, mut transfer)) = peer.uploads.pop() else {
+                return peer
+                    .to_confirm
+                    .pop_first()
+                    .map(|series_id| BroadcastFrame::Confirm { series_id });
             };
 
-            let (stored, _) = self.store.range(run_id);
+            let (stored, _) = self.store.range(series_id);
             let sequence = transfer.range.start.max(stored.start);
             let entry =
-                self.store.entry(run_id, sequence).filter(|_| sequence < transfer.range.end);
+                self.store.entry(series_id, sequence).filter(|_| sequence < transfer.range.end);
             let Some(store::Stored { sent, message, .. }) = entry else {
                 // Nothing of the request is stored, so tell the peer what is.
                 peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
-                let (_, frame) = announcement(&self.store, run_id, since, is_age_known);
+                let (_, frame) = announcement(&self.store, series_id, since, is_age_known);
                 return Some(frame);
             };
 
             let has_more = transfer.advance(sequence, size(message));
             if has_more {
-                peer.uploads.push(run_id, transfer);
+                peer.uploads.push(series_id, transfer);
             }
 
             // The first upload of a local broadcast is followed by a request to confirm it.
-            if let Some(published) = self.published.get_mut(&run_id)
+            if let Some(published) = self.published.get_mut(&series_id)
                 && published.is_unsent(sequence)
             {
-                let is_last = self.store.next(run_id) == Some(sequence + 1);
+                let is_last = self.store.next(series_id) == Some(sequence + 1);
                 published.unsent_bytes =
                     if is_last { 0 } else { published.unsent_bytes - size(message) };
                 published.uploaded = (sequence + 1, now);
-                peer.to_confirm.insert(run_id);
+                peer.to_confirm.insert(series_id);
             }
 
             peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
             let age = sent.age(now).try_into().unwrap_or(u32::MAX);
-            return Some(RelayFrame::Body(age, message.signed().bytes().to_vec()));
+            return Some(BroadcastFrame::Body(age, message.signed().bytes().to_vec()));
         }
     }
 
     /// Returns the next request or response to send on the stream that a neighbour has opened.
-    pub(crate) fn next_pull(&mut self, now: Mono, to: &MemberId) -> Option<RelayFrame> {
+    pub(crate) fn next_pull(&mut self, now: Mono, to: &MemberId) -> Option<BroadcastFrame> {
         let peer = self.peers.get_mut(to)?;
         if peer.needs_age {
             peer.needs_age = false;
             // Round up, because both ends truncate their clocks.
-            return Some(RelayFrame::Age(self.since.age(now).saturating_add(1)));
+            return Some(BroadcastFrame::Age(self.since.age(now).saturating_add(1)));
         }
         if peer.needs_resync {
             peer.needs_resync = false;
-            return Some(RelayFrame::Again);
+            return Some(BroadcastFrame::Again);
         }
 
-        if let Some(run_id) = peer.to_report.pop_first() {
-            let next = self.store.next(run_id).unwrap_or(0);
-            return Some(RelayFrame::Delivered { run_id, next });
+        if let Some(series_id) = peer.to_report.pop_first() {
+            let next = self.store.next(series_id).unwrap_or(0);
+            return Some(BroadcastFrame::Delivered { series_id, next });
         }
         if !peer.unknown.is_empty() {
-            return Some(RelayFrame::Unknown(std::mem::take(&mut peer.unknown)));
+            return Some(BroadcastFrame::Unknown(std::mem::take(&mut peer.unknown)));
         }
 
-        let (run_id, range) = peer.pulls.pop_first()?;
-        Some(RelayFrame::Pull { run_id, first: range.start, next: range.end })
+        let (series_id, range) = peer.pulls.pop_first()?;
+        Some(BroadcastFrame::Pull { series_id, first: range.start, next: range.end })
     }
 
     fn on_range(
         &mut self,
         from: MemberId,
-        run_id: RunId,
+        series_id: SeriesId,
         (range, is_start): (Range<u64>, bool),
         tip: frame::Tip,
     ) {
-        if self.published.contains_key(&run_id) {
+        if self.published.contains_key(&series_id) {
             return;
         }
-        let Some(next) = self.store.next(run_id) else { return };
+        let Some(next) = self.store.next(series_id) else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
 
         // If the tips differ, the peer must see the local one too, or it would miss the
         // equivocation.
-        let (_, local_tip) = self.store.range(run_id);
+        let (_, local_tip) = self.store.range(series_id);
         if range.end > next || (range.end == next && tip == local_tip) {
-            peer.cancel_announcements(run_id);
+            peer.cancel_announcements(series_id);
         }
 
         // An empty range offers nothing, regardless of where it starts.
         if range.end <= next || range.is_empty() {
-            self.withdraw(&from, run_id);
-            self.check_tip(from, run_id, range.clone().next_back(), tip);
+            self.withdraw(&from, series_id);
+            self.check_tip(from, series_id, range.clone().next_back(), tip);
             return;
         }
 
-        let offers = &mut self.fetches.entry(run_id).or_default().offers;
+        let offers = &mut self.fetches.entry(series_id).or_default().offers;
         if let Some(offer) = offers.get_mut(&from) {
             offer.update(range, is_start);
-        } else if peer.admit_offer(run_id) {
+        } else if peer.admit_offer(series_id) {
             self.offer_counter += 1;
             let offer = Offer { range, is_start, order: self.offer_counter, ..Offer::default() };
             offers.insert(from, offer);
@@ -574,17 +583,17 @@ impl BroadcastState {
         let age = max_age.min(Duration::from_millis(age.into())).as_millis() as u64;
         let sent = Stamp::at(now).earlier_by(age).max(self.since);
 
-        let run_id = message.run_id();
+        let series_id = message.series_id();
         self.buffer(now, from, sent, message, validator);
-        self.plan(now, run_id, validator);
+        self.plan(now, series_id, validator);
     }
 
     /// Returns the greatest age that is believed for a `message` received from `from`.
     fn max_credible_age(&self, now: Mono, from: MemberId, message: &BroadcastMessage) -> Duration {
         let uptime = now.since(self.restored_at.mono);
-        if uptime >= self.delta * CATCH_UP_DELTAS {
+        if uptime >= self.gossip_time * CATCH_UP_GOSSIP_TIMES {
             Duration::ZERO
-        } else if from == message.run_id().author {
+        } else if from == message.series_id().author {
             Duration::MAX
         } else {
             // A false age would hide the broadcast from other members, so its timestamp caps a
@@ -602,9 +611,10 @@ impl BroadcastState {
         message: BroadcastMessage,
         validator: &impl Validator,
     ) {
-        let run_id = message.run_id();
+        let series_id = message.series_id();
         let sequence = message.sequence();
-        let (Some(next), Some(fetch)) = (self.store.next(run_id), self.fetches.get_mut(&run_id))
+        let (Some(next), Some(fetch)) =
+            (self.store.next(series_id), self.fetches.get_mut(&series_id))
         else {
             self.check_equivocation(now, from, &message, validator);
             return;
@@ -627,7 +637,7 @@ impl BroadcastState {
 
         // The author may have left the view since the request, which is not the relay's fault
         // (R22).
-        if !validator.knows(&run_id.author) || !has_capacity {
+        if !validator.knows(&series_id.author) || !has_capacity {
             return;
         }
         if validator.is_untimely(&message) {
@@ -649,7 +659,7 @@ impl BroadcastState {
         }
 
         let cost = message.bytes().len() + BROADCAST_OVERHEAD;
-        self.store.quota(now, run_id.author).take(cost as u64, AUTHOR_LIMIT, now);
+        self.store.quota(now, series_id.author).take(cost as u64, AUTHOR_LIMIT, now);
 
         // If the buffer is full, this is the run's lowest broadcast, and it displaces the highest.
         self.buffered_bytes += size(&message);
@@ -657,7 +667,7 @@ impl BroadcastState {
             self.buffered_bytes -= size(&highest);
         }
         fetch.buffered.insert(sequence, (sent, message));
-        self.open(now, run_id);
+        self.open(now, series_id);
     }
 
     /// Checks a broadcast that has no outstanding request. It is either a late duplicate or may
@@ -669,15 +679,15 @@ impl BroadcastState {
         message: &BroadcastMessage,
         validator: &impl Validator,
     ) {
-        let run_id = message.run_id();
+        let series_id = message.series_id();
         let sequence = message.sequence();
-        let fetch = self.fetches.get(&run_id);
+        let fetch = self.fetches.get(&series_id);
         let buffered = fetch.and_then(|fetch| fetch.buffered.get(&sequence)).map(|(_, ours)| ours);
-        let Some(ours) = self.store.get(run_id, sequence).or(buffered) else { return };
+        let Some(ours) = self.store.get(series_id, sequence).or(buffered) else { return };
 
         if ours.signed().body() == message.signed().body()
-            || self.store.is_equivocated(run_id)
-            || !validator.knows(&run_id.author)
+            || self.store.is_equivocated(series_id)
+            || !validator.knows(&series_id.author)
         {
             return;
         }
@@ -688,23 +698,29 @@ impl BroadcastState {
 
         let ours = ours.signed().clone();
         let theirs = message.signed().clone();
-        let is_first = self.store.mark_equivocated(run_id);
+        let is_first = self.store.mark_equivocated(series_id);
         if is_first {
-            self.events.push_back(BroadcastEvent::Equivocation { run_id, ours, theirs });
+            self.events.push_back(BroadcastEvent::Equivocation { series_id, ours, theirs });
         }
     }
 
     /// Requests a neighbour's last broadcast if its tip differs from the local tip, to obtain proof
     /// of equivocation.
-    fn check_tip(&mut self, from: MemberId, run_id: RunId, last: Option<u64>, tip: frame::Tip) {
+    fn check_tip(
+        &mut self,
+        from: MemberId,
+        series_id: SeriesId,
+        last: Option<u64>,
+        tip: frame::Tip,
+    ) {
         let Some(last) = last else { return };
-        let differs = self.store.entry(run_id, last).is_some_and(|ours| ours.tip != tip);
+        let differs = self.store.entry(series_id, last).is_some_and(|ours| ours.tip != tip);
         if differs
             && let Some(peer) = self.peers.get_mut(&from)
             && peer.equivocation_checks < BROADCAST_EQUIVOCATION_CHECKS_MAX
         {
             peer.equivocation_checks += 1;
-            peer.queue_pull(run_id, last..last + 1);
+            peer.queue_pull(series_id, last..last + 1);
             self.active.insert(from);
         }
     }
@@ -717,8 +733,8 @@ impl BroadcastState {
         let until = peer.ignore(now);
         self.timers.insert((until, Timer::Peer(from)));
 
-        for run_id in self.withdraw_all(&from) {
-            self.plan(now, run_id, validator);
+        for series_id in self.withdraw_all(&from) {
+            self.plan(now, series_id, validator);
         }
     }
 
@@ -731,9 +747,9 @@ impl BroadcastState {
 
         if peer.is_resend_pending && peer.resend_at <= now {
             peer.is_resend_pending = false;
-            peer.resend_at = now + self.delta;
-            for run_id in self.store.runs() {
-                peer.queue_range(run_id);
+            peer.resend_at = now + self.gossip_time;
+            for series_id in self.store.all_series() {
+                peer.queue_range(series_id);
             }
         }
 
@@ -742,8 +758,8 @@ impl BroadcastState {
 
     /// Announces a run to the successors on the selected rings, skipping those that are already up
     /// to date.
-    fn announce(&mut self, run_id: RunId, fetch: &Fetch, validator: &impl Validator) {
-        let (range, tip) = self.store.range(run_id);
+    fn announce(&mut self, series_id: SeriesId, fetch: &Fetch, validator: &impl Validator) {
+        let (range, tip) = self.store.range(series_id);
         let rings = self.network.rings;
         // The tip selects the rings, so that all members use the same ones.
         let first_ring = usize::from(tip[0] % rings);
@@ -764,18 +780,18 @@ impl BroadcastState {
             }
 
             if is_eager {
-                peer.queue_range(run_id);
+                peer.queue_range(series_id);
                 self.active.insert(id);
             } else {
-                peer.queue_tip(run_id);
+                peer.queue_tip(series_id);
             }
         }
     }
 
     /// Starts tracking a run. If this evicts an older run, reports that run's undelivered
     /// broadcasts as missed.
-    fn open(&mut self, now: Mono, run_id: RunId) {
-        for (ended, next) in self.store.open(now, run_id) {
+    fn open(&mut self, now: Mono, series_id: SeriesId) {
+        for (ended, next) in self.store.open(now, series_id) {
             let last = self.fetches.get(&ended).and_then(|fetch| fetch.buffered.last_key_value());
             if let Some((sequence, (_, message))) = last {
                 self.events.push_back(BroadcastEvent::missed(message, next..sequence + 1));
@@ -785,22 +801,22 @@ impl BroadcastState {
 
     /// Withdraws all of a neighbour's offers and all requests sent to it. Returns the affected
     /// runs.
-    fn withdraw_all(&mut self, id: &MemberId) -> Vec<RunId> {
-        let mut runs = self.peers.get(id).map(PeerState::offers).unwrap_or_default();
-        runs.retain(|run_id| self.withdraw(id, *run_id));
-        runs
+    fn withdraw_all(&mut self, id: &MemberId) -> Vec<SeriesId> {
+        let mut series = self.peers.get(id).map(PeerState::offers).unwrap_or_default();
+        series.retain(|series_id| self.withdraw(id, *series_id));
+        series
     }
 
     /// Withdraws a neighbour's offer for a run, along with the request. Returns `true` if there was
     /// one.
-    fn withdraw(&mut self, id: &MemberId, run_id: RunId) -> bool {
-        let offer = self.fetches.get_mut(&run_id).and_then(|fetch| fetch.offers.remove(id));
+    fn withdraw(&mut self, id: &MemberId, series_id: SeriesId) -> bool {
+        let offer = self.fetches.get_mut(&series_id).and_then(|fetch| fetch.offers.remove(id));
         if offer.is_none() {
             return false;
         }
 
         if let Some(peer) = self.peers.get_mut(id) {
-            let needs_resync = peer.on_offer_removed(run_id);
+            let needs_resync = peer.on_offer_removed(series_id);
             if needs_resync {
                 self.active.insert(*id);
             }
@@ -821,15 +837,15 @@ impl BroadcastState {
 /// offers it.
 fn announcement(
     store: &MessageStore,
-    run_id: RunId,
+    series_id: SeriesId,
     since: Stamp,
     is_age_known: bool,
-) -> (Range<u64>, RelayFrame) {
-    let (stored, tip) = store.range(run_id);
-    let (first, is_start) = store.first_since(run_id, since);
+) -> (Range<u64>, BroadcastFrame) {
+    let (stored, tip) = store.range(series_id);
+    let (first, is_start) = store.first_since(series_id, since);
 
     // If some broadcasts may predate the peer, offer nothing until its age is known.
     let first = if is_age_known || first == stored.start { first } else { stored.end };
     let is_start = is_start && is_age_known;
-    (first..stored.end, RelayFrame::Range { run_id, first, next: stored.end, tip, is_start })
+    (first..stored.end, BroadcastFrame::Range { series_id, first, next: stored.end, tip, is_start })
 }

@@ -6,7 +6,7 @@ use super::{
     store::{MessageStore, Stamp},
 };
 use crate::limits::*;
-use ifrit_core::{Mono, internals::TokenBucket, records::RunId};
+use ifrit_core::{Mono, internals::TokenBucket, records::SeriesId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -17,27 +17,27 @@ use std::{
 /// takes linear time.
 #[derive(Debug, Default)]
 pub(super) struct RunQueue<T = ()> {
-    order: BTreeMap<u64, (RunId, T)>,
+    order: BTreeMap<u64, (SeriesId, T)>,
     /// The key of each run in `order`.
-    entries: BTreeMap<RunId, u64>,
+    entries: BTreeMap<SeriesId, u64>,
 }
 
 impl<T> RunQueue<T> {
     /// Appends an entry, or replaces that of the same run in place.
-    pub(super) fn push(&mut self, run_id: RunId, value: T) {
+    pub(super) fn push(&mut self, series_id: SeriesId, value: T) {
         let end = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
-        let key = *self.entries.entry(run_id).or_insert(end);
-        self.order.insert(key, (run_id, value));
+        let key = *self.entries.entry(series_id).or_insert(end);
+        self.order.insert(key, (series_id, value));
     }
 
-    fn remove(&mut self, run_id: RunId) -> Option<(RunId, T)> {
-        let key = self.entries.remove(&run_id)?;
+    fn remove(&mut self, series_id: SeriesId) -> Option<(SeriesId, T)> {
+        let key = self.entries.remove(&series_id)?;
         self.order.remove(&key)
     }
 
-    pub(super) fn pop(&mut self) -> Option<(RunId, T)> {
-        let (_, &(run_id, _)) = self.order.first_key_value()?;
-        self.remove(run_id)
+    pub(super) fn pop(&mut self) -> Option<(SeriesId, T)> {
+        let (_, &(series_id, _)) = self.order.first_key_value()?;
+        self.remove(series_id)
     }
 
     fn is_empty(&self) -> bool {
@@ -59,7 +59,7 @@ pub(super) struct PeerState {
     pub(super) uploads: RunQueue<Transfer>,
     pub(super) uploaded: TokenBucket,
     /// Requests that have yet to be sent to the peer.
-    pub(super) pulls: BTreeMap<RunId, Range<u64>>,
+    pub(super) pulls: BTreeMap<SeriesId, Range<u64>>,
     /// Time at which the peer was asked for its age.
     pub(super) asked_at: Option<Stamp>,
     /// Time before which broadcasts are history to the peer, once it has responded.
@@ -71,7 +71,7 @@ pub(super) struct PeerState {
     /// Whether any of the peer's announcements were dropped for lack of capacity.
     overflowed: bool,
     /// The runs in which the peer is ahead of the local member.
-    offers: BTreeSet<RunId>,
+    offers: BTreeSet<SeriesId>,
     /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
     /// Number of requests sent solely to check for equivocation.
@@ -83,44 +83,45 @@ pub(super) struct PeerState {
     pub(super) resend_at: Mono,
     pub(super) is_resend_pending: bool,
     /// The local runs whose delivery position the peer has yet to be asked for.
-    pub(super) to_confirm: BTreeSet<RunId>,
+    pub(super) to_confirm: BTreeSet<SeriesId>,
     /// The position that the peer has confirmed in each local run.
-    pub(super) confirmed: BTreeMap<RunId, u64>,
+    pub(super) confirmed: BTreeMap<SeriesId, u64>,
     /// The peer's runs whose delivery position it has asked for.
-    pub(super) to_report: BTreeSet<RunId>,
+    pub(super) to_report: BTreeSet<SeriesId>,
 }
 
 impl PeerState {
-    pub(super) fn queue_pull(&mut self, run_id: RunId, range: Range<u64>) {
-        self.pulls.insert(run_id, range);
+    pub(super) fn queue_pull(&mut self, series_id: SeriesId, range: Range<u64>) {
+        self.pulls.insert(series_id, range);
     }
 
     /// Returns the part of a local run that the peer has confirmed. It starts after the broadcasts
     /// that predate the peer.
-    pub(super) fn confirmed(&self, run_id: RunId, store: &MessageStore) -> Range<u64> {
-        let first = self.started_at.map(|at| store.first_since(run_id, at));
+    pub(super) fn confirmed(&self, series_id: SeriesId, store: &MessageStore) -> Range<u64> {
+        let first = self.started_at.map(|at| store.first_since(series_id, at));
         let start = first.filter(|(_, is_start)| *is_start).map_or(0, |(first, _)| first);
-        let end = self.confirmed.get(&run_id).map_or(start, |next| start.max(*next));
+        let end = self.confirmed.get(&series_id).map_or(start, |next| start.max(*next));
         start..end
     }
 
     /// Queues a response. A correct peer has at most one request per offer, so the oldest one
     /// beyond twice that number is obsolete.
-    pub(super) fn queue_upload(&mut self, run_id: RunId, range: Range<u64>) {
-        self.uploads.remove(run_id);
+    pub(super) fn queue_upload(&mut self, series_id: SeriesId, range: Range<u64>) {
+        self.uploads.remove(series_id);
         if self.uploads.entries.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
             self.uploads.pop();
         }
-        self.uploads.push(run_id, Transfer::new(range));
+        self.uploads.push(series_id, Transfer::new(range));
     }
 
     /// Counts a new offer if there is capacity, half of which is reserved for authors with few
     /// offers. Returns `true` if the offer was added.
-    pub(super) fn admit_offer(&mut self, run_id: RunId) -> bool {
-        let mut from_author = self.offers.range(RunId { run: 0, topic: [0; 8], ..run_id }..);
+    pub(super) fn admit_offer(&mut self, series_id: SeriesId) -> bool {
+        let mut from_author =
+            self.offers.range(SeriesId { generation: 0, topic: [0; 8], ..series_id }..);
         let has_many = from_author
-            .nth(BROADCAST_RUNS_MAX - 1)
-            .is_some_and(|offer| offer.author == run_id.author);
+            .nth(BROADCAST_SERIES_MAX - 1)
+            .is_some_and(|offer| offer.author == series_id.author);
         let capacity =
             if has_many { BROADCAST_OFFERS_PER_PEER / 2 } else { BROADCAST_OFFERS_PER_PEER };
 
@@ -128,18 +129,18 @@ impl PeerState {
             self.overflowed = true;
             return false;
         }
-        self.offers.insert(run_id)
+        self.offers.insert(series_id)
     }
 
-    pub(super) fn offers(&self) -> Vec<RunId> {
+    pub(super) fn offers(&self) -> Vec<SeriesId> {
         self.offers.iter().copied().collect()
     }
 
     /// Forgets an offer and its unsent request. Returns `true` if there is now capacity for the
     /// offers that were dropped, in which case a resync is queued.
-    pub(super) fn on_offer_removed(&mut self, run_id: RunId) -> bool {
-        self.offers.remove(&run_id);
-        self.pulls.remove(&run_id);
+    pub(super) fn on_offer_removed(&mut self, series_id: SeriesId) -> bool {
+        self.offers.remove(&series_id);
+        self.pulls.remove(&series_id);
 
         let has_capacity = self.overflowed && self.offers.len() <= BROADCAST_OFFERS_PER_PEER / 4;
         if has_capacity {
@@ -149,23 +150,23 @@ impl PeerState {
         has_capacity
     }
 
-    pub(super) fn queue_range(&mut self, run_id: RunId) {
-        self.pending_ranges.push(run_id, ());
+    pub(super) fn queue_range(&mut self, series_id: SeriesId) {
+        self.pending_ranges.push(series_id, ());
     }
 
     /// Queues a run's tip to be sent with the next ping.
-    pub(super) fn queue_tip(&mut self, run_id: RunId) {
-        self.pending_tips.push(run_id, ());
+    pub(super) fn queue_tip(&mut self, series_id: SeriesId) {
+        self.pending_tips.push(series_id, ());
     }
 
     /// Cancels the queued announcement and tip for a run in which the peer is up to date.
-    pub(super) fn cancel_announcements(&mut self, run_id: RunId) {
-        self.pending_ranges.remove(run_id);
-        self.pending_tips.remove(run_id);
+    pub(super) fn cancel_announcements(&mut self, series_id: SeriesId) {
+        self.pending_ranges.remove(series_id);
+        self.pending_tips.remove(series_id);
     }
 
-    pub(super) fn next_pending_range(&mut self) -> Option<RunId> {
-        self.pending_ranges.pop().map(|(run_id, ())| run_id)
+    pub(super) fn next_pending_range(&mut self) -> Option<SeriesId> {
+        self.pending_ranges.pop().map(|(series_id, ())| series_id)
     }
 
     /// Records that a ping is about to be sent. Returns `true` if there are tips to piggyback on
@@ -176,14 +177,14 @@ impl PeerState {
     }
 
     /// Takes the runs whose tips should be sent now.
-    pub(super) fn take_pending_tips(&mut self) -> Vec<RunId> {
+    pub(super) fn take_pending_tips(&mut self) -> Vec<SeriesId> {
         if !self.should_send_tips {
             return Vec::new();
         }
         self.should_send_tips = false;
 
         let pending = std::iter::from_fn(|| self.pending_tips.pop());
-        pending.take(TIPS_MAX).map(|(run_id, ())| run_id).collect()
+        pending.take(TIPS_MAX).map(|(series_id, ())| series_id).collect()
     }
 
     /// Returns `true` if there is an announcement or broadcast to send.
@@ -216,8 +217,9 @@ impl PeerState {
 
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
-        let runs = self.pending_ranges.entries.len() + self.pending_tips.entries.len();
-        runs + self.unknown.len()
+        let series = self.pending_ranges.entries.len() + self.pending_tips.entries.len();
+        series
+            + self.unknown.len()
             + self.uploads.entries.len()
             + self.pulls.len()
             + self.offers.len()

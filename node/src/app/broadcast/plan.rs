@@ -7,7 +7,7 @@ use super::{
     store::{Stamp, size},
 };
 use crate::limits::*;
-use ifrit_core::{MemberId, Mono, records::RunId};
+use ifrit_core::{MemberId, Mono, records::SeriesId};
 
 /// Timeout for a gap that a trusted neighbour offers to fill, in multiples of Δ.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
@@ -27,23 +27,23 @@ struct Candidate {
 
 impl BroadcastState {
     /// Advances a possibly incomplete run and reschedules its timer.
-    pub(super) fn plan(&mut self, now: Mono, run_id: RunId, validator: &impl Validator) {
-        let Some(mut fetch) = self.fetches.remove(&run_id) else { return };
+    pub(super) fn plan(&mut self, now: Mono, series_id: SeriesId, validator: &impl Validator) {
+        let Some(mut fetch) = self.fetches.remove(&series_id) else { return };
         if let Some(at) = fetch.timer.take() {
-            self.timers.remove(&(at, Timer::Run(run_id)));
+            self.timers.remove(&(at, Timer::Series(series_id)));
         }
 
-        match self.advance(now, run_id, &mut fetch, validator) {
+        match self.advance(now, series_id, &mut fetch, validator) {
             Some(at) => {
                 fetch.timer = Some(at);
-                self.timers.insert((at, Timer::Run(run_id)));
-                self.fetches.insert(run_id, fetch);
+                self.timers.insert((at, Timer::Series(series_id)));
+                self.fetches.insert(series_id, fetch);
             }
             None => {
                 let discarded: usize =
                     fetch.buffered.values().map(|(_, message)| size(message)).sum();
                 self.buffered_bytes -= discarded;
-                self.discard_offers(run_id, &mut fetch, u64::MAX);
+                self.discard_offers(series_id, &mut fetch, u64::MAX);
             }
         }
     }
@@ -53,24 +53,24 @@ impl BroadcastState {
     fn advance(
         &mut self,
         now: Mono,
-        run_id: RunId,
+        series_id: SeriesId,
         fetch: &mut Fetch,
         validator: &impl Validator,
     ) -> Option<Mono> {
         loop {
-            let next = self.deliver(now, run_id, fetch, validator)?;
-            self.discard_offers(run_id, fetch, next);
+            let next = self.deliver(now, series_id, fetch, validator)?;
+            self.discard_offers(series_id, fetch, next);
             if fetch.offers.is_empty() && fetch.buffered.is_empty() {
                 return None;
             }
 
             // An unknown author may become known later. Poll infrequently, since anyone can
             // fabricate author ids.
-            let is_known = validator.knows(&run_id.author);
-            let resume_at = if is_known { self.request(now, run_id, fetch, next) } else { None };
-            let resume_at = resume_at.unwrap_or(now + self.delta);
+            let is_known = validator.knows(&series_id.author);
+            let resume_at = if is_known { self.request(now, series_id, fetch, next) } else { None };
+            let resume_at = resume_at.unwrap_or(now + self.gossip_time);
 
-            let deadline = self.gap_deadline(now, run_id, fetch, next);
+            let deadline = self.gap_deadline(now, series_id, fetch, next);
             let Some((&first, (_, message))) =
                 fetch.buffered.first_key_value().filter(|_| deadline <= now)
             else {
@@ -78,12 +78,12 @@ impl BroadcastState {
             };
 
             // The wait for the gap before `first` has ended, so skip it.
-            let is_history = next == 0 && fetch.is_history_before(&run_id.author, first);
+            let is_history = next == 0 && fetch.is_history_before(&series_id.author, first);
             if !is_history {
                 self.events.push_back(BroadcastEvent::missed(message, next..first));
             }
             let sent = if is_history { self.since } else { Stamp::at(now) };
-            self.store.skip(now, run_id, first, sent);
+            self.store.skip(now, series_id, first, sent);
         }
     }
 
@@ -92,11 +92,11 @@ impl BroadcastState {
     fn deliver(
         &mut self,
         now: Mono,
-        run_id: RunId,
+        series_id: SeriesId,
         fetch: &mut Fetch,
         validator: &impl Validator,
     ) -> Option<u64> {
-        let first = self.store.next(run_id)?;
+        let first = self.store.next(series_id)?;
         let mut next = first;
         while let Some((sent, message)) = fetch.buffered.remove(&next) {
             self.buffered_bytes -= size(&message);
@@ -107,13 +107,13 @@ impl BroadcastState {
 
         if next > first {
             fetch.blocked_since = None;
-            self.announce(run_id, fetch, validator);
+            self.announce(series_id, fetch, validator);
         }
         Some(next)
     }
 
     /// Discards the offers and requests that end at or before `next`.
-    fn discard_offers(&mut self, run_id: RunId, fetch: &mut Fetch, next: u64) {
+    fn discard_offers(&mut self, series_id: SeriesId, fetch: &mut Fetch, next: u64) {
         fetch.offers.retain(|id, offer| {
             offer.request.take_if(|(transfer, _)| transfer.range.end <= next);
             if offer.range.end > next {
@@ -121,7 +121,7 @@ impl BroadcastState {
             }
 
             if let Some(peer) = self.peers.get_mut(id) {
-                let needs_resync = peer.on_offer_removed(run_id);
+                let needs_resync = peer.on_offer_removed(series_id);
                 if needs_resync {
                     self.active.insert(*id);
                 }
@@ -131,11 +131,17 @@ impl BroadcastState {
     }
 
     /// Returns the time at which to give up on `next`, because later broadcasts are buffered.
-    fn gap_deadline(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
+    fn gap_deadline(
+        &mut self,
+        now: Mono,
+        series_id: SeriesId,
+        fetch: &mut Fetch,
+        next: u64,
+    ) -> Mono {
         let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
 
         // Only the author's offer ends a newcomer's wait, because a relay may be withholding.
-        if next == 0 && fetch.is_start_by(&run_id.author, *first) {
+        if next == 0 && fetch.is_start_by(&series_id.author, *first) {
             return now;
         }
 
@@ -146,23 +152,29 @@ impl BroadcastState {
         let deltas = if is_offered { OFFERED_GAP_TIMEOUT } else { 1 };
 
         // The timeout does not run while the author's quota prevents a request.
-        let has_quota = self.store.quota(now, run_id.author).has(1, AUTHOR_LIMIT, now);
+        let has_quota = self.store.quota(now, series_id.author).has(1, AUTHOR_LIMIT, now);
         if !has_quota && gap_offers.any(|(_, offer)| offer.request.is_none()) {
             fetch.blocked_since = None;
         }
         let blocked_since = *fetch.blocked_since.get_or_insert(now);
-        let deadline = blocked_since + self.delta * deltas;
+        let deadline = blocked_since + self.gossip_time * deltas;
 
         // A restarted member waits for more neighbours, unless that is pointless: what the author
         // no longer offers is unlikely to be stored elsewhere, and history is not wanted.
-        let is_settled = fetch.offers.contains_key(&run_id.author)
+        let is_settled = fetch.offers.contains_key(&series_id.author)
             || (next == 0 && fetch.offers.values().all(|offer| offer.is_start));
         if is_settled { deadline } else { deadline.max(self.gaps_until) }
     }
 
     /// Requests the lowest broadcasts on offer, unless a request for them is not overdue yet.
     /// Returns the time at which to try again.
-    fn request(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Option<Mono> {
+    fn request(
+        &mut self,
+        now: Mono,
+        series_id: SeriesId,
+        fetch: &mut Fetch,
+        next: u64,
+    ) -> Option<Mono> {
         for (id, offer) in &mut fetch.offers {
             if offer.is_overdue(now) && !offer.has_failed {
                 offer.has_failed = true;
@@ -171,21 +183,21 @@ impl BroadcastState {
         }
 
         while let Some(Candidate { start, end, peer, .. }) = self.best_candidate(fetch, next) {
-            let quota = self.store.quota(now, run_id.author);
+            let quota = self.store.quota(now, series_id.author);
             if !quota.has(1, AUTHOR_LIMIT, now) {
                 return Some(quota.ready_at(1, AUTHOR_LIMIT));
             }
 
             for (id, offer) in &mut fetch.offers {
                 if *id == peer {
-                    offer.request = Some((Transfer::new(start..end), now + self.delta / 8));
+                    offer.request = Some((Transfer::new(start..end), now + self.gossip_time / 8));
                     offer.passed_over_at = None;
                 } else if offer.range.end > end && offer.request.is_none() {
                     offer.passed_over_at.get_or_insert(now);
                 }
             }
 
-            self.peers.get_mut(&peer)?.queue_pull(run_id, start..end);
+            self.peers.get_mut(&peer)?.queue_pull(series_id, start..end);
             self.active.insert(peer);
         }
 

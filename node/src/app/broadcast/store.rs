@@ -6,7 +6,7 @@ use crate::limits::*;
 use ifrit_core::{
     MemberId, Mono,
     internals::TokenBucket,
-    records::{BroadcastMessage, RunId},
+    records::{BroadcastMessage, SeriesId},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
@@ -47,7 +47,7 @@ pub(super) struct Stored {
 
 /// Delivery state of one run.
 #[derive(Debug, Default)]
-struct Run {
+struct Series {
     /// Next sequence number. All lower ones have been delivered or reported as missed.
     next: u64,
     /// The most recent contiguous broadcasts.
@@ -59,7 +59,7 @@ struct Run {
     equivocated: bool,
 }
 
-impl Run {
+impl Series {
     fn first(&self) -> u64 {
         self.next - self.stored.len() as u64
     }
@@ -69,7 +69,7 @@ impl Run {
 struct Author {
     /// Lowest run number that has not ended.
     floor: u64,
-    runs: BTreeMap<RunId, Run>,
+    series: BTreeMap<SeriesId, Series>,
     /// Number of bytes stored, including overhead.
     bytes: usize,
     quota: TokenBucket,
@@ -80,7 +80,7 @@ struct Author {
 
 /// How far a run has been delivered, as saved across restarts.
 pub(super) struct Position {
-    pub(super) run_id: RunId,
+    pub(super) series_id: SeriesId,
     /// The author's lowest run number that has not ended.
     pub(super) floor: u64,
     /// Next sequence number.
@@ -95,7 +95,7 @@ pub(super) struct MessageStore {
     /// Authors ordered by the number of bytes stored.
     sizes: BTreeSet<(usize, MemberId)>,
     /// Maps the tip of every stored message to its run.
-    tips: BTreeMap<Tip, RunId>,
+    tips: BTreeMap<Tip, SeriesId>,
     bytes: usize,
 }
 
@@ -123,18 +123,18 @@ impl MessageStore {
         self.bytes
     }
 
-    fn run(&self, run_id: RunId) -> Option<&Run> {
-        self.authors.get(&run_id.author)?.runs.get(&run_id)
+    fn series(&self, series_id: SeriesId) -> Option<&Series> {
+        self.authors.get(&series_id.author)?.series.get(&series_id)
     }
 
-    fn run_mut(&mut self, run_id: RunId) -> Option<&mut Run> {
-        self.authors.get_mut(&run_id.author)?.runs.get_mut(&run_id)
+    fn series_mut(&mut self, series_id: SeriesId) -> Option<&mut Series> {
+        self.authors.get_mut(&series_id.author)?.series.get_mut(&series_id)
     }
 
     fn author(&mut self, now: Mono, id: MemberId) -> &mut Author {
         self.authors.entry(id).or_insert_with(|| Author {
             floor: 0,
-            runs: BTreeMap::new(),
+            series: BTreeMap::new(),
             bytes: 0,
             quota: TokenBucket::default(),
             last_seen: now,
@@ -143,56 +143,57 @@ impl MessageStore {
 
     /// Returns the next expected sequence number, or `None` if the run has ended or has too many
     /// topics.
-    pub(super) fn next(&self, run_id: RunId) -> Option<u64> {
-        let Some(author) = self.authors.get(&run_id.author) else { return Some(0) };
-        if let Some(run) = author.runs.get(&run_id) {
-            return Some(run.next);
+    pub(super) fn next(&self, series_id: SeriesId) -> Option<u64> {
+        let Some(author) = self.authors.get(&series_id.author) else { return Some(0) };
+        if let Some(series) = author.series.get(&series_id) {
+            return Some(series.next);
         }
-        if run_id.run < author.floor {
+        if series_id.generation < author.floor {
             return None;
         }
 
-        let with_topic = |byte| RunId { topic: [byte; 8], ..run_id };
-        let topics = author.runs.range(with_topic(0)..=with_topic(u8::MAX)).count();
+        let with_topic = |byte| SeriesId { topic: [byte; 8], ..series_id };
+        let topics = author.series.range(with_topic(0)..=with_topic(u8::MAX)).count();
         (topics < BROADCAST_TOPICS_MAX).then_some(0)
     }
 
     /// Returns a run's range of stored sequence numbers and its tip.
-    pub(super) fn range(&self, run_id: RunId) -> (Range<u64>, Tip) {
-        let Some(run) = self.run(run_id) else { return (0..0, Tip::default()) };
-        let tip = run.stored.back().map(|stored| stored.tip).unwrap_or_default();
-        (run.first()..run.next, tip)
+    pub(super) fn range(&self, series_id: SeriesId) -> (Range<u64>, Tip) {
+        let Some(series) = self.series(series_id) else { return (0..0, Tip::default()) };
+        let tip = series.stored.back().map(|stored| stored.tip).unwrap_or_default();
+        (series.first()..series.next, tip)
     }
 
     /// Returns the first stored broadcast that may have been sent at or after `since`, and whether
     /// all earlier ones are older.
-    pub(super) fn first_since(&self, run_id: RunId, since: Stamp) -> (u64, bool) {
-        let Some(run) = self.run(run_id) else { return (0, false) };
-        let older = run.stored.partition_point(|stored| stored.sent < since);
-        let is_start = older > 0 || run.dropped.is_some_and(|sent| sent < since);
-        (run.first() + older as u64, is_start)
+    pub(super) fn first_since(&self, series_id: SeriesId, since: Stamp) -> (u64, bool) {
+        let Some(series) = self.series(series_id) else { return (0, false) };
+        let older = series.stored.partition_point(|stored| stored.sent < since);
+        let is_start = older > 0 || series.dropped.is_some_and(|sent| sent < since);
+        (series.first() + older as u64, is_start)
     }
 
-    pub(super) fn get(&self, run_id: RunId, sequence: u64) -> Option<&BroadcastMessage> {
-        self.entry(run_id, sequence).map(|stored| &stored.message)
+    pub(super) fn get(&self, series_id: SeriesId, sequence: u64) -> Option<&BroadcastMessage> {
+        self.entry(series_id, sequence).map(|stored| &stored.message)
     }
 
-    pub(super) fn entry(&self, run_id: RunId, sequence: u64) -> Option<&Stored> {
-        let run = self.run(run_id)?;
-        let index = usize::try_from(sequence.checked_sub(run.first())?).ok()?;
-        run.stored.get(index)
+    pub(super) fn entry(&self, series_id: SeriesId, sequence: u64) -> Option<&Stored> {
+        let series = self.series(series_id)?;
+        let index = usize::try_from(sequence.checked_sub(series.first())?).ok()?;
+        series.stored.get(index)
     }
 
     /// Returns the run of the stored message with the given tip.
-    pub(super) fn run_of(&self, tip: &Tip) -> Option<RunId> {
+    pub(super) fn run_of(&self, tip: &Tip) -> Option<SeriesId> {
         self.tips.get(tip).copied()
     }
 
     /// Returns all runs that have stored messages.
-    pub(super) fn runs(&self) -> impl Iterator<Item = RunId> + '_ {
+    pub(super) fn all_series(&self) -> impl Iterator<Item = SeriesId> + '_ {
         self.sizes.iter().flat_map(|(_, author)| {
-            let runs = self.authors[author].runs.iter().filter(|(_, run)| !run.stored.is_empty());
-            runs.map(|(run_id, _)| *run_id)
+            let series =
+                self.authors[author].series.iter().filter(|(_, series)| !series.stored.is_empty());
+            series.map(|(series_id, _)| *series_id)
         })
     }
 
@@ -204,82 +205,82 @@ impl MessageStore {
     /// Starts tracking a run whose first message has been verified. If the author has then
     /// restarted too often, ends its oldest run, and returns the next sequence number of each of
     /// its topics.
-    pub(super) fn open(&mut self, now: Mono, run_id: RunId) -> Vec<(RunId, u64)> {
-        let author = self.author(now, run_id.author);
-        let Entry::Vacant(entry) = author.runs.entry(run_id) else { return Vec::new() };
-        entry.insert(Run::default());
+    pub(super) fn open(&mut self, now: Mono, series_id: SeriesId) -> Vec<(SeriesId, u64)> {
+        let author = self.author(now, series_id.author);
+        let Entry::Vacant(entry) = author.series.entry(series_id) else { return Vec::new() };
+        entry.insert(Series::default());
 
-        let numbers = BTreeSet::from_iter(author.runs.keys().map(|known| known.run));
-        let Some(oldest) = numbers.into_iter().nth_back(BROADCAST_RUNS_MAX) else {
+        let numbers = BTreeSet::from_iter(author.series.keys().map(|known| known.generation));
+        let Some(oldest) = numbers.into_iter().nth_back(BROADCAST_SERIES_MAX) else {
             return Vec::new();
         };
         author.floor = oldest + 1;
 
-        let ended = author.runs.iter().take_while(|(known, _)| known.run <= oldest);
-        let ended: Vec<_> = ended.map(|(known, run)| (*known, run.next)).collect();
+        let ended = author.series.iter().take_while(|(known, _)| known.generation <= oldest);
+        let ended: Vec<_> = ended.map(|(known, series)| (*known, series.next)).collect();
         for (known, _) in &ended {
             while self.drop_first(*known) {}
-            self.author(now, run_id.author).runs.remove(known);
+            self.author(now, series_id.author).series.remove(known);
         }
         ended
     }
 
     /// Appends the next message of a run, which was sent no later than `sent`.
     pub(super) fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
-        let run_id = message.run_id();
+        let series_id = message.series_id();
         let size = size(&message);
         let tip = tip(&message);
 
-        let author = self.author(now, run_id.author);
+        let author = self.author(now, series_id.author);
         author.last_seen = now;
-        let run = author.runs.entry(run_id).or_default();
-        debug_assert_eq!(run.next, message.sequence(), "messages must be appended in order");
+        let series = author.series.entry(series_id).or_default();
+        debug_assert_eq!(series.next, message.sequence(), "messages must be appended in order");
 
         // Keep the times sorted, because `first_since` bisects them.
-        let previous = run.stored.back().map_or(Stamp::MIN, |stored| stored.sent);
-        run.stored.push_back(Stored { sent: sent.max(previous), message, tip });
-        run.next += 1;
-        run.bytes += size;
+        let previous = series.stored.back().map_or(Stamp::MIN, |stored| stored.sent);
+        series.stored.push_back(Stored { sent: sent.max(previous), message, tip });
+        series.next += 1;
+        series.bytes += size;
 
-        self.tips.insert(tip, run_id);
-        self.resize(run_id.author, size as isize);
-        self.evict(run_id);
+        self.tips.insert(tip, series_id);
+        self.resize(series_id.author, size as isize);
+        self.evict(series_id);
     }
 
     /// Skips ahead to `next`, giving up on earlier broadcasts, which were sent no later than
     /// `sent`. Drops the run's stored messages, because the stored range must be contiguous.
-    pub(super) fn skip(&mut self, now: Mono, run_id: RunId, next: u64, sent: Stamp) {
-        while self.drop_first(run_id) {}
-        let run = self.author(now, run_id.author).runs.entry(run_id).or_default();
-        run.next = next;
-        run.dropped = Some(sent);
+    pub(super) fn skip(&mut self, now: Mono, series_id: SeriesId, next: u64, sent: Stamp) {
+        while self.drop_first(series_id) {}
+        let series = self.author(now, series_id.author).series.entry(series_id).or_default();
+        series.next = next;
+        series.dropped = Some(sent);
     }
 
     /// Returns the position of each run.
     pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
         self.authors.values().flat_map(|author| {
-            author.runs.iter().map(|(run_id, run)| Position {
-                run_id: *run_id,
+            author.series.iter().map(|(series_id, series)| Position {
+                series_id: *series_id,
                 floor: author.floor,
-                next: run.next,
+                next: series.next,
             })
         })
     }
 
-    pub(super) fn restore(&mut self, now: Mono, Position { run_id, floor, next }: Position) {
-        self.skip(now, run_id, next, Stamp::at(now));
-        self.author(now, run_id.author).floor = floor;
+    pub(super) fn restore(&mut self, now: Mono, Position { series_id, floor, next }: Position) {
+        self.skip(now, series_id, next, Stamp::at(now));
+        self.author(now, series_id.author).floor = floor;
     }
 
-    pub(super) fn is_equivocated(&self, run_id: RunId) -> bool {
-        self.run(run_id).is_some_and(|run| run.equivocated)
+    pub(super) fn is_equivocated(&self, series_id: SeriesId) -> bool {
+        self.series(series_id).is_some_and(|series| series.equivocated)
     }
 
     /// Records an equivocation in the run. Returns `true` if it is the first.
-    pub(super) fn mark_equivocated(&mut self, run_id: RunId) -> bool {
-        let Some(run) = self.run_mut(run_id) else { return false };
-        let is_first = !run.equivocated;
-        run.equivocated = true;
+    pub(super) fn mark_equivocated(&mut self, series_id: SeriesId) -> bool {
+        let Some(series) = self.series_mut(series_id) else { return false };
+        let is_first = !series.equivocated;
+        series.equivocated = true;
         is_first
     }
 
@@ -290,15 +291,15 @@ impl MessageStore {
             Duration::from_millis(sent.age(now)) >= BROADCAST_RETENTION
                 || validator.is_untimely(message)
         };
-        let count_old = |run: &Run| {
-            run.stored.iter().take_while(|stored| is_old(stored.sent, &stored.message)).count()
+        let count_old = |series: &Series| {
+            series.stored.iter().take_while(|stored| is_old(stored.sent, &stored.message)).count()
         };
 
-        let runs: Vec<_> = self.runs().collect();
-        for run_id in runs {
-            let count = self.run(run_id).map_or(0, count_old);
+        let series: Vec<_> = self.all_series().collect();
+        for series_id in series {
+            let count = self.series(series_id).map_or(0, count_old);
             for _ in 0..count {
-                self.drop_first(run_id);
+                self.drop_first(series_id);
             }
         }
 
@@ -309,7 +310,7 @@ impl MessageStore {
 
     /// Enforces the per-author limit, then the total limit by evicting from the author with the
     /// most bytes stored.
-    fn evict(&mut self, newest: RunId) {
+    fn evict(&mut self, newest: SeriesId) {
         while self.authors[&newest.author].bytes > BROADCAST_STORED_PER_AUTHOR {
             self.drop_oldest_of(newest.author);
         }
@@ -322,21 +323,23 @@ impl MessageStore {
     /// Drops the oldest message of the author's largest run, so that one topic cannot displace
     /// another.
     fn drop_oldest_of(&mut self, author: MemberId) {
-        let largest = self.authors[&author].runs.iter().max_by_key(|(_, run)| run.bytes);
-        if let Some((run_id, _)) = largest {
-            self.drop_first(*run_id);
+        let largest = self.authors[&author].series.iter().max_by_key(|(_, series)| series.bytes);
+        if let Some((series_id, _)) = largest {
+            self.drop_first(*series_id);
         }
     }
 
     /// Drops the oldest stored message of a run. Returns `false` if there is none.
-    fn drop_first(&mut self, run_id: RunId) -> bool {
-        let Some(run) = self.run_mut(run_id) else { return false };
-        let Some(Stored { sent, message, tip }) = run.stored.pop_front() else { return false };
+    fn drop_first(&mut self, series_id: SeriesId) -> bool {
+        let Some(series) = self.series_mut(series_id) else { return false };
+        let Some(Stored { sent, message, tip }) = series.stored.pop_front() else {
+            return false;
+        };
 
-        run.dropped = Some(sent);
-        run.bytes -= size(&message);
+        series.dropped = Some(sent);
+        series.bytes -= size(&message);
         self.tips.remove(&tip);
-        self.resize(run_id.author, -(size(&message) as isize));
+        self.resize(series_id.author, -(size(&message) as isize));
         true
     }
 

@@ -112,13 +112,13 @@ fn restarted_author_starts_new_run_and_receives_old_one() {
 #[test]
 fn only_latest_runs_are_tracked_after_repeated_restarts() {
     let mut net = Net::line(3);
-    for _ in 0..BROADCAST_RUNS_MAX * 3 {
+    for _ in 0..BROADCAST_SERIES_MAX * 3 {
         net.publish(0, b"0");
         net.run(LONG);
         net.restart(0);
     }
-    assert_eq!(net.bodies(2, 0).len(), BROADCAST_RUNS_MAX * 3);
-    assert!(net.ends[&2].state.store.runs().count() <= BROADCAST_RUNS_MAX);
+    assert_eq!(net.bodies(2, 0).len(), BROADCAST_SERIES_MAX * 3);
+    assert!(net.ends[&2].state.store.all_series().count() <= BROADCAST_SERIES_MAX);
     net.check();
 }
 
@@ -178,8 +178,8 @@ fn flooding_author_is_throttled_without_delaying_others() {
         for _ in 0..20 {
             let end = net.ends.get_mut(&0).expect("member should exist");
             *end.state.store.quota(net.now, id(0)) = TokenBucket::default();
-            for run in end.state.published.values_mut() {
-                (run.uploaded.0, run.unsent_bytes) = (u64::MAX, 0);
+            for generation in end.state.published.values_mut() {
+                (generation.uploaded.0, generation.unsent_bytes) = (u64::MAX, 0);
             }
             net.publish(0, &large);
             published += 1;
@@ -218,14 +218,16 @@ fn broadcasts_are_fetched_once_author_becomes_known() {
 #[test]
 fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
-    let run_id = RunId { author: id(7), run: 1, topic: [0; 8] };
+    let series_id = SeriesId { author: id(7), generation: 1, topic: [0; 8] };
     let signed_message = |text: &[u8]| {
-        BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", text), |body| sign(id(7), body))
+        BroadcastMessage::new(&network(), series_id, 0, Wall(0), ("", text), |body| {
+            sign(id(7), body)
+        })
     };
     // The author sends different bodies to the two ends of the line.
     for (n, text) in [(0, b"one"), (2, b"two")] {
         let end = net.ends.get_mut(&n).expect("member should exist");
-        end.state.open(net.now, run_id);
+        end.state.open(net.now, series_id);
         end.state.store.append(net.now, Stamp::at(net.now), signed_message(text));
     }
     for n in [0, 2] {
@@ -239,7 +241,7 @@ fn equivocation_is_reported_once() {
         .filter(|event| matches!(event, BroadcastEvent::Equivocation { .. }))
         .collect();
     let expected = BroadcastEvent::Equivocation {
-        run_id,
+        series_id,
         ours: signed_message(b"one").signed().clone(),
         theirs: signed_message(b"two").signed().clone(),
     };
@@ -252,14 +254,21 @@ fn store_respects_configured_capacity() {
     for capacity in [20_000, 100_000] {
         let mut state = BroadcastState::new(network(), id(0), capacity);
         for author in 10..60u8 {
-            let run_id = RunId { author: id(author), run: 1, topic: [0; 8] };
-            state.open(Mono(0), run_id);
+            let series_id = SeriesId { author: id(author), generation: 1, topic: [0; 8] };
+            state.open(Mono(0), series_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
                 state.store.append(
                     Mono(0),
                     Stamp::at(Mono(0)),
-                    BroadcastMessage::new(&network(), run_id, n, Wall(0), ("", &[7; 1000]), body),
+                    BroadcastMessage::new(
+                        &network(),
+                        series_id,
+                        n,
+                        Wall(0),
+                        ("", &[7; 1000]),
+                        body,
+                    ),
                 );
             }
         }
@@ -274,11 +283,11 @@ fn offer_overflow_triggers_resync() {
     let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
     // Exceed the per-neighbour offer limit: 150 authors with 4 runs each.
     for author in 10..160u8 {
-        for run in 1..=BROADCAST_RUNS_MAX as u64 {
-            let run_id = RunId { author: id(author), run, topic: [0; 8] };
-            state.open(net.now, run_id);
+        for generation in 1..=BROADCAST_SERIES_MAX as u64 {
+            let series_id = SeriesId { author: id(author), generation, topic: [0; 8] };
+            state.open(net.now, series_id);
             let message =
-                BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", b"x"), |body| {
+                BroadcastMessage::new(&network(), series_id, 0, Wall(0), ("", b"x"), |body| {
                     sign(id(author), body)
                 });
             state.store.append(net.now, Stamp::at(net.now), message);
@@ -354,17 +363,20 @@ fn newcomer_is_told_of_lost_broadcasts_but_not_of_expired_history() {
 
 #[test]
 fn positions_survive_restarts() {
-    let run_id = RunId { author: id(7), run: 3, topic: [9; 8] };
+    let series_id = SeriesId { author: id(7), generation: 3, topic: [9; 8] };
     let first_start = 0_u64.to_be_bytes();
     let numbers = [1, 3, 5].map(u64::to_be_bytes);
     let mut saved =
-        [&first_start[..], &run_id.author.0, numbers.as_flattened(), &run_id.topic].concat();
+        [&first_start[..], &series_id.author.0, numbers.as_flattened(), &series_id.topic].concat();
 
     for _ in 0..2 {
         let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
         state.restore(clocks(Mono(MS)), &saved, false);
         assert_eq!(
-            (state.store.next(run_id), state.store.next(RunId { run: 0, ..run_id })),
+            (
+                state.store.next(series_id),
+                state.store.next(SeriesId { generation: 0, ..series_id })
+            ),
             (Some(5), None)
         );
         saved = state.positions();
@@ -389,36 +401,46 @@ fn topics_are_numbered_separately_and_limited() {
 }
 
 /// Generates frames from a hostile neighbour.
-fn hostile() -> impl Strategy<Value = RelayFrame> {
-    let run_id =
-        (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run, topic: [0; 8] });
+fn hostile() -> impl Strategy<Value = BroadcastFrame> {
+    let series_id = (0..40u8, 0..200u64).prop_map(|(n, generation)| SeriesId {
+        author: id(n),
+        generation,
+        topic: [0; 8],
+    });
     let number = prop_oneof![0..100u64, Just(u64::MAX), Just(u64::MAX - 1), any::<u64>()];
-    let range = (run_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>()).prop_map(
-        |(run_id, a, b, tip)| RelayFrame::Range {
-            run_id,
+    let range = (series_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>()).prop_map(
+        |(series_id, a, b, tip)| BroadcastFrame::Range {
+            series_id,
             first: a.min(b),
             next: a.max(b),
             tip,
             is_start: a < b,
         },
     );
-    let pull = (run_id.clone(), number.clone(), any::<u32>()).prop_map(|(run_id, first, count)| {
-        RelayFrame::Pull { run_id, first, next: first.saturating_add(count.into()) }
-    });
-    let body = (run_id, 0..100u64, any::<bool>()).prop_map(|(run_id, sequence, is_valid)| {
-        let message =
-            BroadcastMessage::new(&network(), run_id, sequence, Wall(0), ("", b"text"), |body| {
-                if is_valid { sign(run_id.author, body) } else { Signature([0; 64]) }
-            });
-        RelayFrame::Body(0, message.signed().bytes().to_vec())
+    let pull =
+        (series_id.clone(), number.clone(), any::<u32>()).prop_map(|(series_id, first, count)| {
+            BroadcastFrame::Pull { series_id, first, next: first.saturating_add(count.into()) }
+        });
+    let body = (series_id, 0..100u64, any::<bool>()).prop_map(|(series_id, sequence, is_valid)| {
+        let message = BroadcastMessage::new(
+            &network(),
+            series_id,
+            sequence,
+            Wall(0),
+            ("", b"text"),
+            |body| {
+                if is_valid { sign(series_id.author, body) } else { Signature([0; 64]) }
+            },
+        );
+        BroadcastFrame::Body(0, message.signed().bytes().to_vec())
     });
     prop_oneof![
         range,
         pull,
         body,
-        Just(RelayFrame::Again),
-        Just(RelayFrame::Body(0, vec![1, 2, 3])),
-        any::<u64>().prop_map(RelayFrame::Age)
+        Just(BroadcastFrame::Again),
+        Just(BroadcastFrame::Body(0, vec![1, 2, 3])),
+        any::<u64>().prop_map(BroadcastFrame::Age)
     ]
 }
 
@@ -445,7 +467,7 @@ proptest! {
         assert_eq!(net.bodies(1, 2).last(), Some(&b"0".to_vec()));
         let (entries, bytes) = net.ends[&1].state.load();
         let per_peer = 3 * BROADCAST_OFFERS_PER_PEER + 192;
-        prop_assert!(entries <= 3 * per_peer && bytes <= 40 * BROADCAST_RUNS_MAX * 100 * 1000, "{entries} {bytes}");
+        prop_assert!(entries <= 3 * per_peer && bytes <= 40 * BROADCAST_SERIES_MAX * 100 * 1000, "{entries} {bytes}");
     }
 
     #[test]
@@ -498,10 +520,10 @@ proptest! {
         net.run(LONG);
         net.check();
         for (author, count) in published {
-            let run = net.ends[&author].run;
+            let generation = net.ends[&author].generation;
             for (n, end) in net.ends.iter().filter(|(n, _)| **n != author && **n < 100) {
                 let got = end.events.iter().filter(|event| {
-                    matches!(event, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run, topic: [0; 8] })
+                    matches!(event, BroadcastEvent::Delivered(m) if m.series_id() == SeriesId { author: id(author), generation, topic: [0; 8] })
                 });
                 prop_assert_eq!(got.count() as u64, count, "author {}, member {}", author, n);
             }
@@ -516,18 +538,20 @@ fn lower_offer_of_a_relay_does_not_turn_history_into_a_gap() {
     net.run(LONG);
     add_newcomer(&mut net, 9, &[1]);
     net.publish(0, b"new");
-    let (now, run_id) = (net.now, RunId { author: id(0), run: 1, topic: RunId::topic_hash("") });
-    let message = net.end(0).state.store.get(run_id, 1).expect("broadcast is stored").clone();
+    let (now, series_id) =
+        (net.now, SeriesId { author: id(0), generation: 1, topic: SeriesId::topic_hash("") });
+    let message = net.end(0).state.store.get(series_id, 1).expect("broadcast is stored").clone();
     let state = &mut net.end(9).state;
     state.add_peer(id(0));
     for (from, first) in [(0, 1), (1, 0)] {
-        let range = RelayFrame::Range { run_id, first, next: 2, tip: [0; 8], is_start: true };
+        let range =
+            BroadcastFrame::Range { series_id, first, next: 2, tip: [0; 8], is_start: true };
         state.receive(now, id(from), range, &Known(u8::MAX));
     }
     state.receive(
         now,
         id(0),
-        RelayFrame::Body(0, message.signed().bytes().to_vec()),
+        BroadcastFrame::Body(0, message.signed().bytes().to_vec()),
         &Known(u8::MAX),
     );
     assert_eq!(state.next_event(), Some(BroadcastEvent::Delivered(message)));

@@ -29,8 +29,8 @@ impl Gossip {
     /// The interval defaults to Δ, the time a note update takes to propagate. A shorter one costs
     /// more than the membership protocol itself.
     pub(crate) fn new(network: &NetworkParams, interval: Option<Duration>) -> Self {
-        let period = interval.unwrap_or_else(|| network.delta()).max(GOSSIP_INTERVAL_MIN);
-        let timeout = period.max(network.delta());
+        let period = interval.unwrap_or_else(|| network.gossip_time()).max(GOSSIP_INTERVAL_MIN);
+        let timeout = period.max(network.gossip_time());
         Self { content: None, period, timeout, due: Mono::default(), ring: 0, rings: network.rings }
     }
 

@@ -74,7 +74,7 @@ impl Requests<'_> {
     /// 64 bytes for [`Target::Echo`].
     ///
     /// The request waits in the node until the recipient has capacity for it. Beyond the recipient's share of
-    /// [`Limits::outgoing_bytes`](crate::Limits::outgoing_bytes), it fails at once with [`RequestError::Busy`].
+    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes), it fails at once with [`RequestError::Busy`].
     /// That is back-pressure: send it again after the next reply.
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_on_topic(to, Topic::default(), body, timeout)

@@ -101,7 +101,7 @@ fn request_and_response_take_two_packets() {
     const TURNS: usize = 100;
     let mut world = World::pair();
     let sent = |world: &World| {
-        world.ends.values().map(|end| end.transport.counters().datagrams_out).sum::<u64>()
+        world.ends.values().map(|end| end.transport.counters().packets_out).sum::<u64>()
     };
     let (mut before, mut turns) = (0, 0);
     while turns < 2 * TURNS {
@@ -311,7 +311,7 @@ fn hung_peer_exhausts_only_its_own_share_of_the_outgoing_budget() {
 
     let admitted = (0..).take_while(|_| !is_busy(&mut world, 2)).count();
     let bytes = admitted * (CALL_OVERHEAD + SMALL_MAX);
-    assert!(bytes < Limits::default().outgoing_bytes / 2, "{admitted}");
+    assert!(bytes < NodeLimits::default().outgoing_bytes / 2, "{admitted}");
     assert!(!is_busy(&mut world, 3));
 }
 

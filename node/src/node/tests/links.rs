@@ -61,7 +61,7 @@ impl Pair {
     /// Has the callee advertise these hosts, and waits until the caller knows.
     fn advertise(&mut self, hosts: &[u8]) {
         let addrs = Vec::from_iter(hosts.iter().copied().map(addr));
-        self.world.handle(self.callee, Input::Command(Command::SetAddrs(addrs.clone())));
+        self.world.handle(self.callee, NodeInput::Command(Command::SetAddrs(addrs.clone())));
 
         let callee = id(self.callee);
         self.world
@@ -71,12 +71,13 @@ impl Pair {
     /// Restarts the callee on `host`, and waits until the caller knows.
     fn restart_on(&mut self, host: u8) {
         let callee = id(self.callee);
-        let run = |world: &World| world.ends[&CALLER].view().member(&callee).unwrap().run;
-        let earlier_run = run(&self.world);
+        let generation =
+            |world: &World| world.ends[&CALLER].view().member(&callee).unwrap().generation;
+        let earlier_run = generation(&self.world);
 
         self.world.crash(self.callee);
         self.world.start_as(identity(&self.world.authority, self.callee), host, &[1]);
-        self.world.until(|world| run(world) > earlier_run);
+        self.world.until(|world| generation(world) > earlier_run);
     }
 
     /// Performs an operation, and returns its outcome and its duration.

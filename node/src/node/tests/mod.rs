@@ -62,7 +62,7 @@ impl Host for NodeHost {
 
     fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8], _: &mut Environment) {
         self.node
-            .handle(now, Input::Datagram { from, local: None, ecn: None, bytes })
+            .handle(now, NodeInput::Packet { from, local: None, ecn: None, bytes })
             .expect("only commands can be rejected");
     }
 
@@ -72,7 +72,7 @@ impl Host for NodeHost {
 
     fn wake(&mut self, now: Now, _: &mut Environment) {
         if self.deadline.is_some_and(|deadline| deadline <= now.mono) {
-            self.node.handle(now, Input::Wake).expect("only commands can be rejected");
+            self.node.handle(now, NodeInput::Wake).expect("only commands can be rejected");
         }
     }
 
@@ -80,20 +80,20 @@ impl Host for NodeHost {
         let mut sent = Vec::new();
         loop {
             match self.node.poll(now) {
-                Output::Datagram { to, segment, bytes, .. } => {
-                    sent.extend(datagrams(to, bytes, segment))
+                NodeOutput::Packet { to, segment, bytes, .. } => {
+                    sent.extend(packets(to, bytes, segment))
                 }
-                Output::Resolve { seed, name } => {
+                NodeOutput::Resolve { seed, name } => {
                     let addrs = env
                         .names
                         .get(name)
                         .cloned()
                         .unwrap_or_else(|| name.parse().into_iter().collect());
                     self.node
-                        .handle(now, Input::Resolved { seed, addrs })
+                        .handle(now, NodeInput::Resolved { seed, addrs })
                         .expect("only commands can be rejected");
                 }
-                Output::Persist { seq, what } => {
+                NodeOutput::Persist { seq, what } => {
                     let disk = env.disks.entry(self.n).or_default();
                     match what {
                         Save::EpochCeiling(ceiling) => disk.epoch_ceiling = ceiling,
@@ -103,13 +103,13 @@ impl Host for NodeHost {
                     }
                     if let Some(seq) = seq {
                         self.node
-                            .handle(now, Input::Persisted { seq })
+                            .handle(now, NodeInput::Persisted { seq })
                             .expect("only commands can be rejected");
                     }
                 }
-                Output::Ca(_) => {} // this loop deliberately reports no result
-                Output::Notify(event) => self.events.push(event),
-                Output::Wait { until, .. } => {
+                NodeOutput::Ca(_) => {} // this loop deliberately reports no result
+                NodeOutput::Notify(event) => self.events.push(event),
+                NodeOutput::Wait { until, .. } => {
                     self.deadline = until;
                     return sent;
                 }
@@ -195,7 +195,7 @@ impl World {
         result
     }
 
-    fn handle(&mut self, n: u8, input: Input<'_>) {
+    fn handle(&mut self, n: u8, input: NodeInput<'_>) {
         self.call(n, |node, now| node.handle(now, input)).expect("the input is accepted");
     }
 
@@ -285,7 +285,7 @@ fn different_minor_versions_interoperate() {
 
     let mut world = World::joined(3);
     let set_minor = |world: &mut World, n, minor| {
-        world.handle(n, Input::Command(Command::SetProtocolMinor(minor)));
+        world.handle(n, NodeInput::Command(Command::SetProtocolMinor(minor)));
     };
     let tags_for = |version: u8| vec![version, 7];
     // Restart the members one at a time, as in a rolling upgrade.
@@ -299,7 +299,7 @@ fn different_minor_versions_interoperate() {
         world.start(n, if n == 1 { &[2] } else { &[1] });
         set_minor(&mut world, n, LATER);
         // The member's next note contains a flag and a field that no build recognises.
-        world.handle(n, Input::Command(Command::SetTags(tags_for(n))));
+        world.handle(n, NodeInput::Command(Command::SetTags(tags_for(n))));
         world.until(|world| {
             let minor = |peer| world.ends[&peer].view().explain(&id(n)).and_then(|why| why.minor);
             world.ends.keys().filter(|peer| **peer != n).all(|peer| minor(*peer) == Some(LATER))
@@ -363,7 +363,7 @@ fn crashed_member_is_detected_and_rejoins_after_restart() {
 fn graceful_leave_takes_effect_immediately() {
     let mut world = World::joined(3);
     let before = world.now;
-    world.handle(3, Input::Command(Command::Leave));
+    world.handle(3, NodeInput::Command(Command::Leave));
     world.until(|world| world.live(1) == 2 && world.live(2) == 2);
     assert!(world.now.since(before) < Duration::from_secs(2));
     let view = world.ends[&1].view();
@@ -373,7 +373,7 @@ fn graceful_leave_takes_effect_immediately() {
 #[test]
 fn departure_is_heard_by_a_running_member() {
     let mut world = World::joined(2);
-    world.handle(2, Input::Command(Command::Leave));
+    world.handle(2, NodeInput::Command(Command::Leave));
     world.until(|world| world.ends[&2].has_left());
     assert!(!world.ends[&2].is_departure_unheard());
 }
@@ -382,7 +382,7 @@ fn departure_is_heard_by_a_running_member() {
 fn departure_is_unheard_if_the_link_is_lost() {
     let mut world = World::joined(2);
     world.crash(1);
-    world.handle(2, Input::Command(Command::Leave));
+    world.handle(2, NodeInput::Command(Command::Leave));
 
     world.call(2, |node, now| {
         node.transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
@@ -450,7 +450,7 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
             {
                 let (from, _, bytes) = entry.remove();
                 victim
-                    .handle(now, Input::Datagram { from, local: None, ecn: None, bytes: &bytes })
+                    .handle(now, NodeInput::Packet { from, local: None, ecn: None, bytes: &bytes })
                     .expect("only commands can be rejected");
             }
             world.settle();
@@ -470,13 +470,13 @@ fn backlog_is_processed_in_a_turn_during_which_time_passes() {
     let began = world.at();
     let later = Now { mono: began.mono + Duration::from_millis(1), ..began };
     let node = &mut world.end(1).node;
-    node.handle(began, Input::Wake).expect("only commands can be rejected");
+    node.handle(began, NodeInput::Wake).expect("only commands can be rejected");
 
     // The state after a link event has reached a core with a backlog.
     node.core_deadline = Some(later.mono);
     node.core_reason = WaitReason::Backlog;
 
-    while !matches!(node.poll(later), Output::Wait { .. }) {}
+    while !matches!(node.poll(later), NodeOutput::Wait { .. }) {}
     assert_ne!(node.core_reason, WaitReason::Backlog);
 }
 
@@ -487,7 +487,7 @@ fn eight_idle_members_stay_within_budget_and_detect_crash() {
     world.run(Duration::from_secs(20));
     let sent = |world: &World| -> u64 {
         let counters = world.ends.values().map(|node| node.counters().transport);
-        counters.map(|counters| counters.bytes_out + 28 * counters.datagrams_out).sum()
+        counters.map(|counters| counters.bytes_out + 28 * counters.packets_out).sum()
     };
     let before = sent(&world);
     world.run(Duration::from_secs(60));

@@ -227,8 +227,8 @@ impl<H: Host> Network<H> {
         let now = self.at();
         let polled: Vec<_> =
             self.ends.iter_mut().map(|(n, end)| (*n, end.poll(now, &mut self.shared))).collect();
-        for (from, datagrams) in polled {
-            for (to, bytes) in datagrams {
+        for (from, packets) in polled {
+            for (to, bytes) in packets {
                 self.send(from, to, bytes);
             }
         }
@@ -254,10 +254,10 @@ impl<H: Host> Network<H> {
 }
 
 /// Splits a batch into its datagrams.
-pub(crate) fn datagrams(
+pub(crate) fn packets(
     to: SocketAddr,
     bytes: &[u8],
     segment: Option<usize>,
 ) -> impl Iterator<Item = (SocketAddr, Vec<u8>)> {
-    bytes.chunks(segment.unwrap_or(bytes.len()).max(1)).map(move |datagram| (to, datagram.to_vec()))
+    bytes.chunks(segment.unwrap_or(bytes.len()).max(1)).map(move |packet| (to, packet.to_vec()))
 }

@@ -19,7 +19,7 @@ fn relay_request(world: &World, observer: u8, nonce: u16) -> Vec<u8> {
 
 fn ask_relay(world: &mut World, observer: u8, nonce: u16, local: IpAddr) {
     let bytes = &relay_request(world, observer, nonce);
-    let input = Input::Datagram { from: addr(observer), local: Some(local), ecn: None, bytes };
+    let input = NodeInput::Packet { from: addr(observer), local: Some(local), ecn: None, bytes };
     world.handle(RELAY, input);
 }
 
@@ -30,7 +30,7 @@ fn settled(members: u8) -> World {
     world
 }
 
-fn datagrams_at_target(world: &World) -> u64 {
+fn packets_at_target(world: &World) -> u64 {
     world.ends[&TARGET].transport.counters().pings_in
 }
 
@@ -39,14 +39,14 @@ fn r17_request_to_a_broadcast_address_is_not_relayed() {
     let mut world = settled(3);
 
     let mut relayed = |first_nonce: u16, local: IpAddr| {
-        let before = datagrams_at_target(&world);
+        let before = packets_at_target(&world);
         for nonce in first_nonce..first_nonce + 50 {
             ask_relay(&mut world, 3, nonce, local);
             world.run(RTT);
         }
 
         // A monitor's ping may arrive at the same time.
-        (datagrams_at_target(&world) - before) / 10
+        (packets_at_target(&world) - before) / 10
     };
     assert_eq!(relayed(0, IpAddr::from([10, 0, 0, 255])), 0);
     assert_eq!(relayed(50, addr(RELAY).ip()), 5);
@@ -55,7 +55,7 @@ fn r17_request_to_a_broadcast_address_is_not_relayed() {
 #[test]
 fn r17_limit_on_pings_does_not_narrow_the_shares_of_observers() {
     let mut world = settled(6);
-    let before = datagrams_at_target(&world);
+    let before = packets_at_target(&world);
 
     for round in 0..100 {
         for observer in 3..=6 {
@@ -65,6 +65,6 @@ fn r17_limit_on_pings_does_not_narrow_the_shares_of_observers() {
         world.run(Duration::from_millis(10));
     }
 
-    assert!(datagrams_at_target(&world) - before > 2 * (PING_LIMIT.burst + PING_LIMIT.tokens));
+    assert!(packets_at_target(&world) - before > 2 * (PING_LIMIT.burst + PING_LIMIT.tokens));
     assert_eq!(world.ends[&TARGET].transport.counters().pings_dropped, 0);
 }

@@ -25,14 +25,14 @@ fn succession_list(next: &Authority) -> Revocations {
 
 fn announce_root(world: &mut World, n: u8, next: &Authority) {
     let list = succession_list(next).signed().bytes().to_vec();
-    world.handle(n, Input::Command(Command::SetRevocations(list)));
+    world.handle(n, NodeInput::Command(Command::SetRevocations(list)));
 }
 
 fn renew(world: &mut World, n: u8, next: &Authority) {
     let key = identity(&world.authority, n).certificate.key();
     let now = world.at().wall;
     let der = next.issue(&key, id(n), now, now + HOUR * 9, 100 + u64::from(n));
-    world.handle(n, Input::Command(Command::SetCertificate(der)));
+    world.handle(n, NodeInput::Command(Command::SetCertificate(der)));
 }
 
 fn trusts(world: &World, n: u8, next: &Authority) -> bool {
@@ -142,10 +142,10 @@ fn r18_revocations_persist_when_root_arrives_before_list() {
     let list = fields
         .sign(&root.params, &mut world.authority.key().clone())
         .expect("valid revocation list");
-    world.handle(1, Input::Command(Command::SetRevocations(list.signed().bytes().to_vec())));
+    world.handle(1, NodeInput::Command(Command::SetRevocations(list.signed().bytes().to_vec())));
 
     let next = next_authority(&world);
-    world.handle(1, Input::Command(Command::SetRoot(next.root().bundle())));
+    world.handle(1, NodeInput::Command(Command::SetRoot(next.root().bundle())));
     assert!(trusts(&world, 1, &next));
 
     world.crash(1);
@@ -195,15 +195,15 @@ fn r18_new_root_is_persisted_before_new_certificate() {
 
     let node = &mut world.end(1).node;
     for command in [Command::SetRoot(next.root().bundle()), Command::SetCertificate(der)] {
-        node.handle(now, Input::Command(command)).expect("valid command");
+        node.handle(now, NodeInput::Command(command)).expect("valid command");
     }
 
     let mut saved = Vec::new();
     loop {
         match node.poll(now) {
-            Output::Persist { what: Save::Root(_), .. } => saved.push("root"),
-            Output::Persist { what: Save::Certificate(_), .. } => saved.push("certificate"),
-            Output::Wait { .. } => break,
+            NodeOutput::Persist { what: Save::Root(_), .. } => saved.push("root"),
+            NodeOutput::Persist { what: Save::Certificate(_), .. } => saved.push("certificate"),
+            NodeOutput::Wait { .. } => break,
             _ => {}
         }
     }

@@ -109,7 +109,7 @@ fn handshake_and_ping_traffic_stays_within_budget() {
     let sent = |world: &mut World| -> (u64, u64) {
         let counters = world.ends.values().map(|end| end.transport.counters());
         counters.fold((0, 0), |(n, bytes), c| {
-            (n + c.datagrams_out, bytes + c.bytes_out + 28 * c.datagrams_out)
+            (n + c.packets_out, bytes + c.bytes_out + 28 * c.packets_out)
         })
     };
     let (packets, bytes) = sent(&mut world);

@@ -32,9 +32,9 @@ fn pings_are_sent_under_congestion() {
         if round % 10 == 0 && world.end(1).transport.is_up(&id(2)) {
             world.frame(1, 2, Lane::Records, &[1; 20_000]);
         }
-        let before = world.end(1).transport.counters().datagrams_out;
+        let before = world.end(1).transport.counters().packets_out;
         assert!(world.ping(1, 2, &round.to_be_bytes()), "ping {round} should be sent");
-        assert_eq!(world.end(1).transport.counters().datagrams_out, before + 1);
+        assert_eq!(world.end(1).transport.counters().packets_out, before + 1);
         sent += 1;
         world.run(Duration::from_millis(200));
     }

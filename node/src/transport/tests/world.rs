@@ -4,7 +4,7 @@ pub(crate) use crate::node::tests::network::*;
 use crate::{
     app::{App, AppSigner, Directory, NodeEvent, Session},
     diagnostics::offenders::Offenders,
-    limits::Limits,
+    limits::NodeLimits,
     pki::Identity,
     transport::{Frame, LinkEvent, Transport, provider},
 };
@@ -117,7 +117,7 @@ impl Host for End {
     const TIMEOUT: Duration = Duration::from_secs(600);
 
     fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8], (): &mut ()) {
-        self.transport.handle_datagram(now, from, None, None, bytes);
+        self.transport.handle_packet(now, from, None, None, bytes);
     }
 
     fn deadline(&self) -> Option<Mono> {
@@ -134,7 +134,7 @@ impl Host for End {
         loop {
             let mut busy = self.transport.work(now) || self.transport.transmit(now);
             while let Some(packet) = self.transport.next_packet() {
-                sent.extend(datagrams(packet.to, &packet.bytes, packet.segment));
+                sent.extend(packets(packet.to, &packet.bytes, packet.segment));
                 busy = true;
             }
             while let Some(event) = self.transport.events().pop() {
@@ -199,7 +199,7 @@ impl World {
             offenders: Offenders::default(),
             events: Vec::new(),
             frames: Vec::new(),
-            app: App::new(AppSigner::new(identity), &Limits::default(), None),
+            app: App::new(AppSigner::new(identity), &NodeLimits::default(), None),
             app_events: Vec::new(),
             view: FakeView { is_gone: false, limit: 50, admits: true, ring_neighbours: Vec::new() },
             blocked_lanes: BTreeSet::new(),

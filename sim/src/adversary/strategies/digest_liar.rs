@@ -12,7 +12,7 @@ use crate::{
 };
 use ifrit_core::{
     MemberId,
-    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_WALK_RESPONSE},
+    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_SYNC_RESPONSE},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "digest-liar", params: PARAMS, make };
@@ -53,7 +53,7 @@ impl Interceptor for DigestLiar {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         match message {
             Message::Datagram(bytes) => !self.send_bogus_digest(ctx, to, bytes),
-            Message::Frame(_, [FRAME_WALK_RESPONSE, ..]) => !self.rng.chance(self.stall),
+            Message::Frame(_, [FRAME_SYNC_RESPONSE, ..]) => !self.rng.chance(self.stall),
             Message::Frame(..) => true,
         }
     }

@@ -10,7 +10,7 @@ use crate::{
     rng::Rng,
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use ifrit_core::{MemberId, internals::FRAME_WALK_RESPONSE};
+use ifrit_core::{MemberId, internals::FRAME_SYNC_RESPONSE};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "false-contact", params: PARAMS, make };
 
@@ -30,7 +30,7 @@ struct FalseContact {
 
 impl Interceptor for FalseContact {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        if let Message::Frame(_, [FRAME_WALK_RESPONSE, ..]) = message {
+        if let Message::Frame(_, [FRAME_SYNC_RESPONSE, ..]) = message {
             return self.rng.chance(self.drip);
         }
 

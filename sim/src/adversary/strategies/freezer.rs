@@ -38,13 +38,13 @@ impl Interceptor for Freezer {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         let now = ctx.now.mono;
-        let delta = Params::derive(ctx.params).delta;
-        ctx.wake_at(now + delta / 8);
+        let gossip_time = Params::derive(ctx.params).gossip_time;
+        ctx.wake_at(now + gossip_time / 8);
 
         self.since.retain(|id, _| ctx.peers.contains(id));
         for id in ctx.peers {
             let since = *self.since.entry(*id).or_insert(now);
-            if now.since(since) >= delta * self.keeps {
+            if now.since(since) >= gossip_time * self.keeps {
                 ctx.close_link(*id);
                 self.since.remove(id);
             }

@@ -88,8 +88,8 @@ impl Interceptor for LateAnswerer {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         let now = ctx.now.mono;
-        let delta = Params::derive(ctx.params).delta;
-        ctx.wake_at(now + delta / 16);
+        let gossip_time = Params::derive(ctx.params).gossip_time;
+        ctx.wake_at(now + gossip_time / 16);
 
         match self.phase {
             Phase::Idle if now >= self.next => {

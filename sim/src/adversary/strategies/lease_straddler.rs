@@ -66,7 +66,7 @@ impl LeaseStraddler {
         let epoch = (ctx.now.wall + self.left).0.saturating_sub(lease_ms);
         let note = ctx.note(|note| {
             note.epoch = epoch;
-            note.run = None;
+            note.generation = None;
         });
 
         let id = ctx.id;

@@ -78,7 +78,7 @@ impl Sybil {
                 mask: Mask::all(ctx.params.rings),
                 addrs: Vec::new(),
                 tags: Vec::new(),
-                run: None,
+                generation: None,
                 values: None,
             };
             let note = fields.sign(ctx.params, &mut key);

@@ -151,7 +151,7 @@ impl TwoFaced {
 
     /// Sends each side its notes. Returns the delay until the next round.
     fn run_round(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles) -> Duration {
-        let refill = Params::derive(ctx.params).delta / 4;
+        let refill = Params::derive(ctx.params).gossip_time / 4;
         match self.round {
             // Allow time for the links to the deceived side to be established.
             0 if self.camp => return refill * 8,

@@ -15,8 +15,8 @@ use core::time::Duration;
 use ifrit_core::{
     Lane, MemberId,
     internals::{
-        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_PUSH, FRAME_VALUES_WALK_REQUEST,
-        FRAME_VALUES_WALK_RESPONSE, FRAME_VALUES_WANT,
+        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_PUSH, FRAME_VALUES_SYNC_REQUEST,
+        FRAME_VALUES_SYNC_RESPONSE, FRAME_VALUES_WANT,
     },
 };
 
@@ -107,10 +107,10 @@ impl Interceptor for ValueFuzzer {
             {
                 return false;
             }
-            FRAME_VALUES | FRAME_VALUES_ANNOUNCE | FRAME_VALUES_WALK_RESPONSE => {
+            FRAME_VALUES | FRAME_VALUES_ANNOUNCE | FRAME_VALUES_SYNC_RESPONSE => {
                 self.keep(frame.to_vec())
             }
-            FRAME_VALUES_WANT | FRAME_VALUES_WALK_REQUEST if self.rng.chance(500_000) => {
+            FRAME_VALUES_WANT | FRAME_VALUES_SYNC_REQUEST if self.rng.chance(500_000) => {
                 self.keep(frame.to_vec());
                 for short in read_values_wanted(frame).unwrap_or_default() {
                     if let Some(owner) = self.ids.iter().find(|id| id.0.starts_with(&short)) {

@@ -10,7 +10,7 @@ use crate::{
 };
 use ifrit_core::{
     MemberId,
-    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_VALUES_WALK_REQUEST},
+    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_VALUES_SYNC_REQUEST},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy {
@@ -48,6 +48,6 @@ impl Interceptor for ValueStaller {
         if let Message::Datagram(ping @ [DATAGRAM_QUIET_PING, ..]) = message {
             send_bogus_pong(ctx, from, ping);
         }
-        !matches!(message, Message::Frame(_, [FRAME_VALUES_WALK_REQUEST, ..]))
+        !matches!(message, Message::Frame(_, [FRAME_VALUES_SYNC_REQUEST, ..]))
     }
 }

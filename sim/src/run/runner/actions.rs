@@ -3,8 +3,8 @@
 use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Scheduled};
 use crate::{
     run::timeline::Occurrence,
-    scenario::{Action, Contacts, Error, Selector},
-    world::{Publication, Refusal, World, net::PathEffect},
+    scenario::{ContactPool, Error, ScenarioAction, Selector},
+    world::{FailedStart, Publication, World, net::PathEffect},
 };
 use core::time::Duration;
 use ifrit_core::{Command, Mono, Wall, internals::REVOKED_MAX, records::Cause};
@@ -33,7 +33,7 @@ impl Runner<'_> {
         let entry = &self.scenario.at[occurrence.entry];
         let facts = &self.state.truth.facts;
         let (pool, population) = match entry.action {
-            Action::Restart(_) | Action::Move(_) | Action::Erase(_) => {
+            ScenarioAction::Restart(_) | ScenarioAction::Move(_) | ScenarioAction::Erase(_) => {
                 let exited: Vec<_> =
                     (0..facts.len()).filter(|member| self.has_exited(*member)).collect();
                 let count = exited.len();
@@ -90,7 +90,7 @@ impl Runner<'_> {
     }
 
     /// Makes all running members eligible again if too few are left for a repeated action.
-    fn refill_pool(&mut self, action: &Action) {
+    fn refill_pool(&mut self, action: &ScenarioAction) {
         let (pool, running) = self.pool();
         let count = |(_, selector): (String, &Selector)| match selector {
             Selector::Count(count) => *count,
@@ -137,49 +137,57 @@ impl Runner<'_> {
     /// network-wide.
     fn perform(
         &mut self,
-        action: &Action,
+        action: &ScenarioAction,
         occurrence: Occurrence,
     ) -> Result<Vec<Vec<usize>>, Error> {
         let members = match action {
-            Action::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
-            Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
-            Action::Tamper(selector) => self.each(selector, occurrence, |runner, member, _| {
-                runner.state.world.tamper_with(member);
-                runner.has_lasting_fault = true;
-                runner.chooser.release(member);
-                true
-            })?,
-            Action::Stop(selector) => self.each(selector, occurrence, Self::stop)?,
-            Action::Move(selector) => self.each(selector, occurrence, Self::change_address)?,
-            Action::Erase(selector) => self.each(selector, occurrence, Self::erase)?,
-            Action::Sever(selector) => self.each(selector, occurrence, Self::sever)?,
-            Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
-            Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
-            Action::Join { count, .. } if self.has_ca() => {
+            ScenarioAction::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
+            ScenarioAction::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
+            ScenarioAction::Tamper(selector) => {
+                self.each(selector, occurrence, |runner, member, _| {
+                    runner.state.world.tamper_with(member);
+                    runner.has_lasting_fault = true;
+                    runner.chooser.release(member);
+                    true
+                })?
+            }
+            ScenarioAction::Stop(selector) => self.each(selector, occurrence, Self::stop)?,
+            ScenarioAction::Move(selector) => {
+                self.each(selector, occurrence, Self::change_address)?
+            }
+            ScenarioAction::Erase(selector) => self.each(selector, occurrence, Self::erase)?,
+            ScenarioAction::Sever(selector) => self.each(selector, occurrence, Self::sever)?,
+            ScenarioAction::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
+            ScenarioAction::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
+            ScenarioAction::Join { count, .. } if self.has_ca() => {
                 self.enrol(*count, self.state.world.now())
             }
-            Action::Join { count, contacts, through } => {
+            ScenarioAction::Join { count, contacts, through } => {
                 self.join(*count, *contacts, through, occurrence)
             }
-            Action::Twin(selector) => self.each(selector, occurrence, Self::twin)?,
-            Action::Attack { by, to, act } => {
+            ScenarioAction::Twin(selector) => self.each(selector, occurrence, Self::twin)?,
+            ScenarioAction::Attack { by, to, act } => {
                 let has_acted = self.script.act(&mut self.state.world, *by, to, act);
                 Vec::from_iter(has_acted.then_some(*by))
             }
-            Action::Heal {} => self.heal(),
-            Action::Pause { members, span } => {
+            ScenarioAction::Heal {} => self.heal(),
+            ScenarioAction::Pause { members, span } => {
                 let members = self.choose(members, occurrence, 0)?;
                 self.pause(members, *span)
             }
-            Action::Latency { .. } | Action::Loss { .. } | Action::Cut { .. } => {
+            ScenarioAction::Latency { .. }
+            | ScenarioAction::Loss { .. }
+            | ScenarioAction::Cut { .. } => {
                 return self.impair(action, occurrence);
             }
-            Action::Churn { members, .. } => self.begin_churn(members.as_ref(), occurrence)?,
-            Action::Skew { members, by_ms } => {
+            ScenarioAction::Churn { members, .. } => {
+                self.begin_churn(members.as_ref(), occurrence)?
+            }
+            ScenarioAction::Skew { members, by_ms } => {
                 let members = self.choose(members, occurrence, 0)?;
                 self.skew(members, *by_ms)
             }
-            Action::Partition { groups, oneway, span } => {
+            ScenarioAction::Partition { groups, oneway, span } => {
                 let groups = self.choose_disjoint(groups, occurrence)?;
                 if has_effect(action, &groups) {
                     let kind =
@@ -188,22 +196,22 @@ impl Runner<'_> {
                 }
                 return Ok(groups);
             }
-            Action::Certificate { members, valid, age } => {
+            ScenarioAction::Certificate { members, valid, age } => {
                 let members = self.choose(members, occurrence, 0)?;
                 for member in &members {
                     self.renew_certificate(*member, *valid, *age);
                 }
                 members
             }
-            Action::Revoke { members, .. } if self.has_ca() => {
+            ScenarioAction::Revoke { members, .. } if self.has_ca() => {
                 self.each(members, occurrence, Self::revoke)?
             }
-            Action::Revoke { members, to } => {
+            ScenarioAction::Revoke { members, to } => {
                 let members = self.choose(members, occurrence, 0)?;
                 let to = self.choose(to.as_ref().unwrap_or(&Selector::Count(1)), occurrence, 1)?;
                 self.publish_list(members, to, occurrence)?
             }
-            Action::Rotate(selector) => {
+            ScenarioAction::Rotate(selector) => {
                 let members = self.choose(selector, occurrence, 0)?;
                 self.is_rotated |= !members.is_empty();
                 self.publish_list(Vec::new(), members.clone(), occurrence)?;
@@ -214,7 +222,7 @@ impl Runner<'_> {
                 }
                 members
             }
-            Action::Send { members, to, bytes, count } => {
+            ScenarioAction::Send { members, to, bytes, count } => {
                 // Sending is not a disturbance, so both sides stay eligible for other actions.
                 let chooser = self.chooser.clone();
                 let mut members = self.choose(members, occurrence, 0)?;
@@ -227,7 +235,7 @@ impl Runner<'_> {
                 }
                 members
             }
-            Action::Publish { members, bytes } => {
+            ScenarioAction::Publish { members, bytes } => {
                 let members = self.choose_workers(members, occurrence)?;
                 let at = self.state.world.now();
                 let publication =
@@ -241,7 +249,7 @@ impl Runner<'_> {
                 }
                 members
             }
-            Action::Load(load) => {
+            ScenarioAction::Load(load) => {
                 let chooser = self.chooser.clone();
                 let mut members = self.choose(&load.members, occurrence, 0)?;
                 let to = load.to.as_ref().map(|to| self.choose(to, occurrence, 1)).transpose()?;
@@ -251,14 +259,14 @@ impl Runner<'_> {
                 self.state.world.start_load(&load.workload(), &members, to.as_deref());
                 members
             }
-            Action::Greet(selector) => {
+            ScenarioAction::Greet(selector) => {
                 let members = self.choose_workers(selector, occurrence)?;
                 self.state.world.greet_each_other(&members);
                 members
             }
-            Action::Ca(action) => return self.act_on_ca(action, occurrence),
-            Action::Disk(action) => self.act_on_disks(action, occurrence)?,
-            Action::Sleep(span) => {
+            ScenarioAction::Ca(action) => return self.act_on_ca(action, occurrence),
+            ScenarioAction::Disk(action) => self.act_on_disks(action, occurrence)?,
+            ScenarioAction::Sleep(span) => {
                 self.sleep(*span, self.state.world.now());
                 return Ok(Vec::new());
             }
@@ -421,7 +429,7 @@ impl Runner<'_> {
         world.start(member);
         if world.running_member(member).is_none() {
             let fact = &mut truth.facts[member];
-            fact.refused = Some(Refusal {
+            fact.refused = Some(FailedStart {
                 at: now,
                 has_expired: fact.expires.is_some_and(|at| at <= world.wall()),
                 is_skewed: world.clocks(member).wall != world.wall(),
@@ -487,7 +495,7 @@ impl Runner<'_> {
     fn join(
         &mut self,
         count: usize,
-        contacts: Contacts,
+        contacts: ContactPool,
         through: &[usize],
         occurrence: Occurrence,
     ) -> Vec<usize> {
@@ -499,14 +507,14 @@ impl Runner<'_> {
             let fact = &facts[*member];
             let runs = fact.is_running() && fact.left.is_none();
             match contacts {
-                Contacts::Correct => runs && fact.correct,
-                Contacts::All => runs,
-                Contacts::Liars => !fact.correct && (runs || members.contains(member)),
+                ContactPool::Correct => runs && fact.correct,
+                ContactPool::All => runs,
+                ContactPool::Liars => !fact.correct && (runs || members.contains(member)),
             }
         };
         let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
         let is_alone = !through.is_empty() && count == 1 && through == members;
-        if is_alone || (contacts == Contacts::Liars && pool.is_empty()) {
+        if is_alone || (contacts == ContactPool::Liars && pool.is_empty()) {
             return Vec::new();
         }
 
@@ -702,24 +710,26 @@ fn place(occurrence: Occurrence, group: usize) -> (usize, u64) {
 }
 
 /// Returns `true` if an action that affected these groups of members did anything.
-pub(super) fn has_effect(action: &Action, groups: &[Vec<usize>]) -> bool {
+pub(super) fn has_effect(action: &ScenarioAction, groups: &[Vec<usize>]) -> bool {
     match action {
         // The remaining members form a group too.
-        Action::Partition { .. } => groups.iter().any(|group| !group.is_empty()),
+        ScenarioAction::Partition { .. } => groups.iter().any(|group| !group.is_empty()),
         _ => groups.iter().all(|group| !group.is_empty()),
     }
 }
 
 /// Explains why an action affected none of its members.
-fn precondition(action: &Action) -> &'static str {
+fn precondition(action: &ScenarioAction) -> &'static str {
     match action {
-        Action::Restart(_) | Action::Move(_) | Action::Erase(_) => {
+        ScenarioAction::Restart(_) | ScenarioAction::Move(_) | ScenarioAction::Erase(_) => {
             "none of its members has stopped, crashed, or left at least 2 s earlier"
         }
-        Action::Heal {} => "there is no partition or cut",
-        Action::Join { contacts: Contacts::Liars, .. } => "no Byzantine member runs as a contact",
-        Action::Join { .. } => "a new member cannot be its own contact",
-        Action::Pause { .. } => "its members are stopped or already paused",
+        ScenarioAction::Heal {} => "there is no partition or cut",
+        ScenarioAction::Join { contacts: ContactPool::Liars, .. } => {
+            "no Byzantine member runs as a contact"
+        }
+        ScenarioAction::Join { .. } => "a new member cannot be its own contact",
+        ScenarioAction::Pause { .. } => "its members are stopped or already paused",
         _ => "none of its members is running",
     }
 }

@@ -5,7 +5,7 @@ use super::{Runner, Scheduled};
 use crate::{
     rng::{CounterRng, Decision, exponential_duration},
     run::timeline::Occurrence,
-    scenario::{Action, Error, Selector},
+    scenario::{Error, ScenarioAction, Selector},
 };
 use ifrit_core::Mono;
 
@@ -51,11 +51,11 @@ impl Runner<'_> {
         let mut is_down = false;
         if cycle.is_down {
             if self.restart(member, now) {
-                self.announce(&Action::Restart(selector), &[vec![member]]);
+                self.announce(&ScenarioAction::Restart(selector), &[vec![member]]);
             }
         } else if self.is_active(member) && self.crash(member, now) {
             is_down = true;
-            self.announce(&Action::Crash(selector), &[vec![member]]);
+            self.announce(&ScenarioAction::Crash(selector), &[vec![member]]);
         }
 
         self.schedule_churn(Cycle { is_down, nth: cycle.nth + 1, ..cycle });
@@ -63,7 +63,7 @@ impl Runner<'_> {
 
     fn schedule_churn(&mut self, cycle: Cycle) {
         let Cycle { occurrence, member, is_down, nth } = cycle;
-        let Action::Churn { uptime, downtime, span, .. } =
+        let ScenarioAction::Churn { uptime, downtime, span, .. } =
             self.scenario.at[occurrence.entry].action
         else {
             unreachable!("a cycle belongs to a `churn` entry");

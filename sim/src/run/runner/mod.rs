@@ -29,13 +29,13 @@ use crate::{
     numbers,
     rng::{CounterRng, Decision},
     scenario::{
-        Action, Adversary, Error, NO_STRATEGY, Scenario, Selector, Start, attack::SCRIPTED,
+        Adversary, Error, NO_STRATEGY, Scenario, ScenarioAction, Selector, Start, attack::SCRIPTED,
         preset_name,
     },
     world::{
         Observation, World,
         queue::Queue,
-        snapshot::{GroundTruth, Snapshot, Views},
+        snapshot::{GroundTruth, Views, WorldSnapshot},
     },
 };
 use core::time::Duration;
@@ -62,8 +62,8 @@ pub(super) struct RunState {
 }
 
 impl RunState {
-    fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot {
+    fn snapshot(&self) -> WorldSnapshot<'_> {
+        WorldSnapshot {
             world: &self.world,
             truth: &self.truth,
             views: &self.views,
@@ -331,7 +331,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    pub(crate) fn snapshot(&self) -> Snapshot<'_> {
+    pub(crate) fn snapshot(&self) -> WorldSnapshot<'_> {
         self.state.snapshot()
     }
 
@@ -341,7 +341,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Records an action that has had an effect, with the members of each of its selectors.
-    fn announce(&mut self, action: &Action, groups: &[Vec<usize>]) {
+    fn announce(&mut self, action: &ScenarioAction, groups: &[Vec<usize>]) {
         if action.is_fault() {
             self.state.truth.last_fault = self.state.world.now();
         }
@@ -352,7 +352,7 @@ impl<'a> Runner<'a> {
     fn take_crashed_adversaries(&mut self) {
         for (at, member) in self.state.world.take_crashed_adversaries() {
             self.crash(member, at);
-            self.announce(&Action::Crash(Selector::Ids(vec![member])), &[vec![member]]);
+            self.announce(&ScenarioAction::Crash(Selector::Ids(vec![member])), &[vec![member]]);
             self.refresh();
         }
     }
@@ -537,7 +537,7 @@ impl<'a> Runner<'a> {
     /// Runs `check` on every invariant and records the findings, up to the limit.
     fn check_invariants(
         &mut self,
-        mut check: impl FnMut(&mut dyn Invariant, &Snapshot<'_>, &mut Findings),
+        mut check: impl FnMut(&mut dyn Invariant, &WorldSnapshot<'_>, &mut Findings),
     ) {
         let snapshot = self.state.snapshot();
         let at = snapshot.now().since(self.origin);

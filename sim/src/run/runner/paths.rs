@@ -3,7 +3,7 @@
 use super::{DisturbanceKind, Runner, actions::has_effect};
 use crate::{
     run::timeline::Occurrence,
-    scenario::{Action, Error, PathKeys},
+    scenario::{Error, PathKeys, ScenarioAction},
     world::net::{Impairment, PathEffect, PathFault, Paths},
 };
 use core::time::Duration;
@@ -13,7 +13,7 @@ impl Runner<'_> {
     /// Begins latency, loss or a cut. Returns the groups of members that the action names.
     pub(super) fn impair(
         &mut self,
-        action: &Action,
+        action: &ScenarioAction,
         occurrence: Occurrence,
     ) -> Result<Vec<Vec<usize>>, Error> {
         let keys = action.paths().expect("the action selects packets");
@@ -37,15 +37,19 @@ impl Runner<'_> {
             |effect| (None, DisturbanceKind::Path(Arc::new(PathFault { paths, effect })));
 
         let (members, kind) = match *action {
-            Action::Loss { rate, burst: Some(burst), gap: Some(gap), .. } => {
+            ScenarioAction::Loss { rate, burst: Some(burst), gap: Some(gap), .. } => {
                 on_paths(PathEffect::Bursts { loss: rate, burst, gap })
             }
-            Action::Loss { rate, .. } if is_undirected => (own, DisturbanceKind::Loss(rate)),
-            Action::Loss { rate, .. } => {
+            ScenarioAction::Loss { rate, .. } if is_undirected => {
+                (own, DisturbanceKind::Loss(rate))
+            }
+            ScenarioAction::Loss { rate, .. } => {
                 on_paths(PathEffect::Steady(Impairment { loss: rate, delay: Duration::ZERO }))
             }
-            Action::Latency { add, .. } if is_undirected => (own, DisturbanceKind::Delay(add)),
-            Action::Latency { add, .. } => {
+            ScenarioAction::Latency { add, .. } if is_undirected => {
+                (own, DisturbanceKind::Delay(add))
+            }
+            ScenarioAction::Latency { add, .. } => {
                 on_paths(PathEffect::Steady(Impairment { loss: 0.0, delay: add }))
             }
             _ => on_paths(PathEffect::Cut),

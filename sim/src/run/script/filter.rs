@@ -1,7 +1,7 @@
 //! What a scripted attacker's core is allowed to send and receive.
 
 use crate::{
-    scenario::attack::Traffic,
+    scenario::attack::TrafficKind,
     wire::Bundle,
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
@@ -19,7 +19,7 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct Tap {
     /// The peers from which each kind of traffic is withheld.
-    pub(super) muted: BTreeMap<Traffic, BTreeSet<MemberId>>,
+    pub(super) muted: BTreeMap<TrafficKind, BTreeSet<MemberId>>,
     /// The last frame of each type that the core sent or received.
     pub(super) seen: BTreeMap<u8, (Lane, Vec<u8>)>,
 }
@@ -31,7 +31,7 @@ impl Tap {
         }
     }
 
-    fn mutes(&self, traffic: Traffic, to: &MemberId) -> bool {
+    fn mutes(&self, traffic: TrafficKind, to: &MemberId) -> bool {
         self.muted.get(&traffic).is_some_and(|muted| muted.contains(to))
     }
 }
@@ -51,10 +51,12 @@ impl Interceptor for CoreFilter {
         tap.observe(message);
 
         let kinds: &[_] = match message {
-            Message::Frame(Lane::Sync, _) => &[Traffic::Messages, Traffic::Frames, Traffic::Sync],
-            Message::Frame(..) => &[Traffic::Messages, Traffic::Frames],
-            Message::Datagram([DATAGRAM_PACKET, ..]) => &[Traffic::Answers],
-            Message::Datagram(_) => &[Traffic::Messages, Traffic::Pings],
+            Message::Frame(Lane::Sync, _) => {
+                &[TrafficKind::Messages, TrafficKind::Frames, TrafficKind::Sync]
+            }
+            Message::Frame(..) => &[TrafficKind::Messages, TrafficKind::Frames],
+            Message::Datagram([DATAGRAM_PACKET, ..]) => &[TrafficKind::Answers],
+            Message::Datagram(_) => &[TrafficKind::Messages, TrafficKind::Pings],
         };
 
         let hides =
@@ -74,7 +76,7 @@ impl Interceptor for CoreFilter {
 
     fn on_packet(&mut self, ctx: &mut AdversaryCtx<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
         let tap = self.tap.lock().expect("mutex is not poisoned");
-        let mut ignored = tap.muted.get(&Traffic::Answers).into_iter().flatten();
+        let mut ignored = tap.muted.get(&TrafficKind::Answers).into_iter().flatten();
         bytes.get(1) != Some(&BODY_PROBE)
             || !ignored.any(|id| ctx.sees(id).is_some_and(|member| member.addrs.contains(&from)))
     }

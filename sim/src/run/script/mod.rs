@@ -5,14 +5,14 @@ mod filter;
 use self::filter::{CoreFilter, Tap};
 use crate::{
     adversary::StrategyInput,
-    scenario::attack::{Accused, Act, Epoch, FrameKind, Traffic},
+    scenario::attack::{Accused, Act, Epoch, FrameKind, TrafficKind},
     wire::{self, Bundle},
     world::{Interceptor, World, interceptor::Effect},
 };
 use core::time::Duration;
 use ifrit_core::{
     Lane, MemberId, Wall,
-    internals::{DATAGRAM_PACKET, FRAME_VALUES_WANT, FRAME_WALK_RESPONSE, RELAYED_BURST},
+    internals::{DATAGRAM_PACKET, FRAME_SYNC_RESPONSE, FRAME_VALUES_WANT, RELAYED_BURST},
     records::{AccusationFields, Note},
 };
 use std::{
@@ -133,7 +133,7 @@ impl Script {
                 world.inject_frame(by, to, *lane, frame);
                 // The core's truthful responses would contradict the attacker's.
                 if *lane == Lane::Sync {
-                    self.tap(by).muted.entry(Traffic::Sync).or_default().insert(world.id(to));
+                    self.tap(by).muted.entry(TrafficKind::Sync).or_default().insert(world.id(to));
                 }
             }
         }
@@ -144,8 +144,8 @@ impl Script {
         self.taps[&attacker].lock().expect("mutex is not poisoned")
     }
 
-    fn withhold(&self, world: &mut World, by: usize, from: &[usize], traffic: Traffic) {
-        if traffic == Traffic::Packets {
+    fn withhold(&self, world: &mut World, by: usize, from: &[usize], traffic: TrafficKind) {
+        if traffic == TrafficKind::Packets {
             world.net.conditions.adversary_loss_ppm[by] =
                 if from.is_empty() { 0 } else { 1_000_000 };
         }
@@ -232,7 +232,7 @@ impl Script {
             FrameKind::Want => (Lane::Urgent, wire::want(&[id])),
             FrameKind::UpToDate => (Lane::Urgent, wire::up_to_date(&[id])),
             FrameKind::WantView => (Lane::Sync, wire::ask_root()),
-            FrameKind::NotNow => (Lane::Sync, vec![FRAME_WALK_RESPONSE, 0]),
+            FrameKind::NotNow => (Lane::Sync, vec![FRAME_SYNC_RESPONSE, 0]),
             FrameKind::Hello => (Lane::Urgent, wire::hello(wall)),
             FrameKind::Clock => (Lane::Urgent, wire::clock(wall / 2)),
             FrameKind::UnknownList => (Lane::Urgent, wire::holds(wall, [salt; 8])),

@@ -8,7 +8,7 @@ mod themes;
 use crate::{
     adversary::STRATEGIES,
     rng,
-    scenario::{Action, Scenario},
+    scenario::{Scenario, ScenarioAction},
 };
 use core::time::Duration;
 use ifrit_core::params::Params;
@@ -79,7 +79,7 @@ fn with_expectations(mut text: String) -> String {
     }
 
     // With the real CA, certificates expire at times that the conditions of accuracy know nothing of.
-    if meets_delta(&scenario) && scenario.ca.is_none() {
+    if meets_gossip_time(&scenario) && scenario.ca.is_none() {
         text += "false_removals = 0\n";
     }
 
@@ -127,14 +127,15 @@ fn mixed(seed: u64) -> String {
 }
 
 /// Returns `true` if messages arrive within Δ even when all added latencies apply simultaneously.
-fn meets_delta(scenario: &Scenario) -> bool {
+fn meets_gossip_time(scenario: &Scenario) -> bool {
     let added = scenario.at.iter().map(|at| match at.action {
-        Action::Latency { add, .. } => add,
+        ScenarioAction::Latency { add, .. } => add,
         _ => Duration::ZERO,
     });
 
-    let delta = Params::derive(&scenario.network().expect("scenario was validated")).delta;
-    scenario.links.latency.plus(added.sum()).delivers_within(delta, scenario.links.loss)
+    let gossip_time =
+        Params::derive(&scenario.network().expect("scenario was validated")).gossip_time;
+    scenario.links.latency.plus(added.sum()).delivers_within(gossip_time, scenario.links.loss)
 }
 
 fn links(rng: &mut ScenarioRng, text: &mut String) {

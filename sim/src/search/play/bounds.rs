@@ -55,8 +55,9 @@ impl Playout<'_> {
 
         // Crashed members that follow each other on a ring are detected one after the other.
         let crashed = self.roles.correct.iter().filter(|member| self.has_crashed(**member)).count();
-        let detection = params.detection * crashed.max(1) as u32 + params.delta * 4;
-        let spread = |hops: u32| detection + (params.ping_interval() + params.delta * 4) * hops;
+        let detection = params.detection * crashed.max(1) as u32 + params.gossip_time * 4;
+        let spread =
+            |hops: u32| detection + (params.ping_interval() + params.gossip_time * 4) * hops;
         let calm = now.since(self.disturbed());
         let has_values = self.plan.world[plan::VALUES] > 0;
 

@@ -9,7 +9,9 @@ use super::{
 use crate::world::quic::tls;
 use ifrit_ca::internals::{read_request, write_response};
 use ifrit_core::params::NetworkParams;
-use ifrit_driver::host::{Connection, File, Host, Lock, LockError, Metadata, Target, Untrusted};
+use ifrit_driver::host::{
+    Connection, File, Host, Lock, LockError, Metadata, ProbeTarget, Untrusted,
+};
 use rustls::{ServerConnection, crypto::CryptoProvider};
 use std::{
     io::{self, ErrorKind, Read, Write},
@@ -67,7 +69,7 @@ impl Host for VirtualHost {
         }))
     }
 
-    fn probe(&self, targets: &[Target], _: &NetworkParams) -> io::Result<bool> {
+    fn probe(&self, targets: &[ProbeTarget], _: &NetworkParams) -> io::Result<bool> {
         Ok(targets.iter().any(|target| self.shared.answers_ca(target.member, target.addr)))
     }
 

@@ -110,7 +110,7 @@ impl Loop {
 
             let cancel_after = self.load.cancel_after.unwrap_or(Duration::MAX);
             if let Some(result) = self.within(cancel_after, self.call(to)).await {
-                let to = listed.map(|member| (member.id, member.run));
+                let to = listed.map(|member| (member.id, member.generation));
                 let ended = machine.shared.now();
                 machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
             }

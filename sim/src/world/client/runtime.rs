@@ -3,7 +3,7 @@
 use super::machine::{Machine, Output, TimerKey, lock};
 use ifrit_core::{Action, Input, Notification, view::View};
 use ifrit_driver::{
-    driver::{Datagrams, ReadBuffer, Runtime, Socket},
+    driver::{PacketBatch, ReadBuffer, Runtime, Socket},
     host::Host,
     internals::NodeSlot,
 };
@@ -210,8 +210,8 @@ impl Socket for VirtualSocket {
         lock(&self.machine.state).read(self.addr.port(), into)
     }
 
-    fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
-        let Datagrams { to, bytes, segment, .. } = *datagrams;
+    fn try_send(&mut self, packets: &PacketBatch<'_>) -> io::Result<()> {
+        let PacketBatch { to, bytes, segment, .. } = *packets;
         for bytes in bytes.chunks(segment) {
             self.machine.output(Output::Send { from: self.addr, to, bytes: bytes.to_vec() });
         }

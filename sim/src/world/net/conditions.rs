@@ -93,14 +93,14 @@ impl Latency {
         self.mean() * 3 + ACK_DELAY
     }
 
-    /// Returns `true` if messages arrive within `delta` at the given loss rate. An accusation
+    /// Returns `true` if messages arrive within `gossip_time` at the given loss rate. An accusation
     /// reaches the accused by two paths, directly and by gossip, and the probability that both are
     /// late must not exceed ε = 0.001.
-    pub fn delivers_within(&self, delta: Duration, loss: f64) -> bool {
+    pub fn delivers_within(&self, gossip_time: Duration, loss: f64) -> bool {
         let both_late = |losses: u32| loss.powi(2 * (losses as i32 + 1));
         let losses = (0..LOSSES_MAX).find(|losses| both_late(*losses) <= 0.001);
         losses.is_some_and(|losses| {
-            self.probe_timeout() * (2u32.pow(losses) - 1) + self.maximum() <= delta
+            self.probe_timeout() * (2u32.pow(losses) - 1) + self.maximum() <= gossip_time
         })
     }
 }

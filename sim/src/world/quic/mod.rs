@@ -8,7 +8,7 @@ use super::steps::StepLog;
 use core::net::SocketAddr;
 use ifrit_core::{Action, Mono, Notification, Now, view::View};
 use ifrit_node::{
-    Event, Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save, internals::Tap,
+    Event, Node, NodeConfig, NodeError, NodeEvent, NodeInput, NodeOutput, Save, internals::Tap,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -202,37 +202,37 @@ impl QuicNode {
             }
 
             match self.node.poll(now) {
-                Output::Datagram { to, ecn, segment, bytes, .. } => {
+                NodeOutput::Packet { to, ecn, segment, bytes, .. } => {
                     let segment = segment.unwrap_or(bytes.len()).max(1);
                     let sent = self.sent.entry(to).or_default();
                     let first = *sent + 1;
                     *sent += bytes.len().div_ceil(segment) as u64;
                     return Step::Send { to, ecn, segment, bytes: bytes.to_vec(), first };
                 }
-                Output::Resolve { seed, name } => {
+                NodeOutput::Resolve { seed, name } => {
                     let addrs = Vec::from_iter(name.parse::<SocketAddr>().ok());
-                    self.node.handle(now, Input::Resolved { seed, addrs }).ok();
+                    self.node.handle(now, NodeInput::Resolved { seed, addrs }).ok();
                 }
-                Output::Persist { seq: Some(seq), what: Save::EpochCeiling(ceiling) } => {
+                NodeOutput::Persist { seq: Some(seq), what: Save::EpochCeiling(ceiling) } => {
                     return Step::Persist { seq, write: DiskWrite::EpochCeiling(ceiling) };
                 }
-                Output::Persist { seq: Some(seq), what: Save::Records(records) } => {
+                NodeOutput::Persist { seq: Some(seq), what: Save::Records(records) } => {
                     let write = DiskWrite::Records(Records::Bytes(records));
                     return Step::Persist { seq, write };
                 }
                 // The world supplies each incarnation with the most recently renewed certificate.
-                Output::Persist { .. } => {}
+                NodeOutput::Persist { .. } => {}
                 // The tap has the notification from which the event was made.
-                Output::Notify(NodeEvent::Event(_)) => {}
-                Output::Notify(NodeEvent::Message { from, body }) => {
+                NodeOutput::Notify(NodeEvent::Event(_)) => {}
+                NodeOutput::Notify(NodeEvent::Message { from, body }) => {
                     return Step::Notify(Notification::Message { from, bytes: body[..].into() });
                 }
-                Output::Notify(NodeEvent::Sent { to, token, result }) => {
+                NodeOutput::Notify(NodeEvent::Sent { to, token, result }) => {
                     return Step::Notify(Notification::Sent { to, token, result });
                 }
-                Output::Ca(_) => unreachable!("simulated nodes are configured without a CA"),
-                Output::Notify(event) => self.events.push(event),
-                Output::Wait { until, .. } => return Step::Wait { until },
+                NodeOutput::Ca(_) => unreachable!("simulated nodes are configured without a CA"),
+                NodeOutput::Notify(event) => self.events.push(event),
+                NodeOutput::Wait { until, .. } => return Step::Wait { until },
             }
         }
     }

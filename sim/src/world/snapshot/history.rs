@@ -135,7 +135,7 @@ impl Period {
 
 /// All conditions of a run so far.
 #[derive(Clone, Debug)]
-pub struct History {
+pub struct ConditionHistory {
     /// The periods with their start times, oldest first.
     periods: Vec<(Mono, Period)>,
     /// Per member, the last time at which its uplink was saturated.
@@ -145,7 +145,7 @@ pub struct History {
     round_trip_max: Duration,
 }
 
-impl History {
+impl ConditionHistory {
     /// Creates an empty history. The guarantees assume round trips of at most `round_trip_max`.
     pub(super) fn new(members: usize, round_trip_max: Duration) -> Self {
         Self {
@@ -207,7 +207,7 @@ mod tests {
     fn only_conditions_beyond_the_assumptions_excuse() {
         let ms = Duration::from_millis;
         let excuse = |change: fn(&mut Period), since| {
-            let mut history = History::new(3, ms(150));
+            let mut history = ConditionHistory::new(3, ms(150));
             let network = Impairment { loss: 0.1, delay: ms(5) };
             let members = vec![MemberConditions::default(); 3];
             let calm = Period { network, members, path_faults: Vec::new() };

@@ -6,9 +6,9 @@ pub(crate) mod ledger;
 mod truth;
 mod views;
 
-pub use history::{Excuse, History};
+pub use history::{ConditionHistory, Excuse};
 pub(crate) use history::{MemberConditions, Period};
-pub use truth::{GroundTruth, MemberFacts, Publication, Refusal, Removal};
+pub use truth::{FailedStart, GroundTruth, MemberFacts, Publication, RemovalKind};
 pub use views::Views;
 
 use super::World;
@@ -16,7 +16,7 @@ use ifrit_core::{Mono, params::Params};
 
 /// The state of a run at a point in time.
 #[derive(Debug)]
-pub struct Snapshot<'a> {
+pub struct WorldSnapshot<'a> {
     /// The simulated world.
     pub world: &'a World,
     /// The ground truth about the members.
@@ -27,7 +27,7 @@ pub struct Snapshot<'a> {
     pub params: &'a Params,
 }
 
-impl Snapshot<'_> {
+impl WorldSnapshot<'_> {
     /// Returns the current world time.
     pub fn now(&self) -> Mono {
         self.world.now()

@@ -1,7 +1,7 @@
 //! The ground truth about members, independent of any view: which are correct, running, reachable
 //! or disturbed.
 
-use super::{Excuse, History, ledger::Ledger};
+use super::{ConditionHistory, Excuse, ledger::Ledger};
 use core::time::Duration;
 use ifrit_core::{Mono, Wall, params::Params};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ pub struct MemberFacts {
     /// Time at which the member's process last started.
     pub started: Option<Mono>,
     /// The member's last failure to start.
-    pub refused: Option<Refusal>,
+    pub refused: Option<FailedStart>,
     /// Time at which the member first joined after that start. `Mono(0)` in a converged world.
     pub joined: Option<Mono>,
     /// The member's first epoch since its last start, or 0 if it has never restarted.
@@ -94,7 +94,7 @@ impl Publication {
 
 /// A start after which the process exited at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct FailedStart {
     /// Time of the start.
     pub at: Mono,
     /// Whether the member's certificate had expired by then.
@@ -105,7 +105,7 @@ pub struct Refusal {
 
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Removal {
+pub enum RemovalKind {
     /// The observer or the subject is Byzantine or gone, or the note is from an earlier
     /// incarnation.
     Legitimate,
@@ -125,7 +125,7 @@ pub struct GroundTruth {
     /// Time before a removal in which its test ran, allowing for a repeated volley (R11).
     test_window: Duration,
     /// The network conditions and long pauses so far.
-    pub history: History,
+    pub history: ConditionHistory,
     /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if
     /// there is none.
     pub last_disturbance: Mono,
@@ -184,8 +184,8 @@ impl GroundTruth {
         Self {
             facts,
             grace: params.detection,
-            test_window: params.test_duration() + params.volley_duration(),
-            history: History::new(members, params.ping_timeout),
+            test_window: params.check_duration() + params.train_duration(),
+            history: ConditionHistory::new(members, params.ping_timeout),
             last_disturbance,
             last_fault: now,
             severed: None,
@@ -221,7 +221,7 @@ impl GroundTruth {
     }
 
     /// Returns `true` if ever since `since`, `member` has been correct, running and joined, and able
-    /// to [talk](History::could_talk) to a flawless peer.
+    /// to [talk](ConditionHistory::could_talk) to a flawless peer.
     pub fn is_steady(&self, member: usize, since: Mono) -> bool {
         let fact = &self.facts[member];
         fact.is_present()
@@ -236,18 +236,18 @@ impl GroundTruth {
     }
 
     /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
-    pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> Removal {
+    pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> RemovalKind {
         let observer_facts = &self.facts[observer];
         let subject_facts = &self.facts[subject];
         if epoch < subject_facts.first_epoch
             || !observer_facts.is_present()
             || !subject_facts.is_present()
         {
-            return Removal::Legitimate;
+            return RemovalKind::Legitimate;
         }
 
         let excuse = self.excuse(observer, subject, now);
-        excuse.map_or(Removal::False, Removal::Excused)
+        excuse.map_or(RemovalKind::False, RemovalKind::Excused)
     }
 
     /// Returns an assumption of accuracy that would not have held during a test of `subject` that

@@ -7,7 +7,7 @@ use ifrit_core::Notification;
 use ifrit_sim::{
     Expected, Listener, Options,
     scenario::{Adversary, Scenario},
-    world::{Observation, Snapshot},
+    world::{Observation, WorldSnapshot},
 };
 
 const SCENARIO: &str = r#"
@@ -37,11 +37,11 @@ impl Listener for Record {
         self.attackers = attackers.to_vec();
     }
 
-    fn on_notice(&mut self, _: &Snapshot<'_>, what: &Observation) {
+    fn on_notice(&mut self, _: &WorldSnapshot<'_>, what: &Observation) {
         self.accused += usize::from(matches!(what.notice, Notification::Accused { .. }));
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &Expected) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &Expected) {
         let correct = (0..snapshot.world.len()).filter(|member| !self.attackers.contains(member));
         self.views.push(correct.map(|member| snapshot.views.count(member)).collect());
     }

@@ -3,10 +3,10 @@
 use ifrit_node::Summary;
 use ifrit_sim::{
     CrashDetection, Detection, Expectation, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
-    RecordCounts, Traffic, Transitions, Verdict, ViewSizes, Violation,
+    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
     trace::{
-        Band, Edge, Explanation, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring,
-        Sample, Seconds, Spread, SubjectState, TRACE, Trace,
+        Band, Edge, ExplainedFailure, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal,
+        Ring, Sample, Seconds, Spread, SubjectState, TRACE, Trace,
     },
 };
 
@@ -42,7 +42,7 @@ pub(crate) fn trace() -> Trace {
             })
             .collect(),
         members: (0..10).map(summary).collect(),
-        explanations: vec![Explanation {
+        explanations: vec![ExplainedFailure {
             witness: outcome().violations.remove(0),
             knowledge: Some(Summary {
                 conclusion: "member 7 has been down for 0 ms: it answered none of the probes from member 1 after \
@@ -71,7 +71,7 @@ fn header() -> Header {
         members: 10,
         rings: 5,
         tolerance: 2,
-        delta_s: 0.6,
+        gossip_time_s: 0.6,
         detection_s: 8.0,
         until_s: 60.0,
     }
@@ -216,7 +216,7 @@ fn outcome() -> Outcome {
         overflowed: Vec::new(),
         saturated: vec![8],
         records: RecordCounts { accusations: 1, accused: 52, rebuttals: 50, notes: 51 },
-        traffic: Traffic {
+        traffic: TrafficStats {
             by_kind: [("pings".into(), 112.4), ("transport".into(), 500.0)].into(),
             bytes_per_member_per_s: Rates { mean: 612.4, p99: 900.0, max: 20_000.0 },
         },

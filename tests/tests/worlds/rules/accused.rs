@@ -65,7 +65,7 @@ fn r4_accusation_reaches_accused_via_third_party() {
         let since = world.now();
         let bundle = Bundle::of(world.id(victim)).accusation(&accusation);
         world.send_records(attacker, third_party, &[bundle]);
-        world.run_for(world.params().delta / 4);
+        world.run_for(world.params().gossip_time / 4);
 
         let notified = world.observations_since(since).iter().any(|seen| {
             seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. })
@@ -89,7 +89,7 @@ fn r4_member_accused_on_t_rings_stays_live_and_monitored() {
 
     // The monitors on the remaining rings still detect a crash.
     world.crash(victim);
-    let bound = world.params().detection + world.params().delta * 4;
+    let bound = world.params().detection + world.params().gossip_time * 4;
     assert!(world.run_until_condition(bound, |world| world.all_see(victim, State::Down)).is_some());
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin
 /// for the final pushes.
 fn await_detection(world: &mut World, gone: &[usize]) {
-    let bound = world.params().detection + world.params().delta * 4;
+    let bound = world.params().detection + world.params().gossip_time * 4;
     let detected = world.run_until_condition(bound, |world| {
         gone.iter().all(|subject| world.all_see(*subject, State::Down))
     });
@@ -361,12 +361,15 @@ fn r23_silent_member_does_not_slow_neighbours() {
         let took = world.run_until_condition(s(20), |world| {
             (0..20).all(|node| node == 7 || knows(world, node))
         });
-        (took.unwrap(), world.params().delta)
+        (took.unwrap(), world.params().gossip_time)
     };
 
-    let (took, delta) = spread(true);
+    let (took, gossip_time) = spread(true);
     let (without, _) = spread(false);
-    assert!(took <= delta.max(without), "took {took:?}, but {without:?} without the silent member");
+    assert!(
+        took <= gossip_time.max(without),
+        "took {took:?}, but {without:?} without the silent member"
+    );
 }
 
 /// A member's accusations are ignored while its lease or certificate is about to expire. That

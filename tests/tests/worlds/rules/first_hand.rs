@@ -2,7 +2,7 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Command, MemberId, Mono, Notification, Unreported, internals::VOLLEY, view::State,
+    Command, MemberId, Mono, Notification, Unreported, internals::TRAIN_ROUNDS, view::State,
 };
 use ifrit_sim::{
     Setup, World,
@@ -237,11 +237,11 @@ fn reflected(members: usize, has_audits: bool) -> u64 {
 
     // Each observer runs one test per interval, and the one at the start.
     let tests = elapsed.div_duration_f64(interval) + 1.0;
-    let mut probes = tests * (2 * VOLLEY) as f64;
+    let mut probes = tests * (2 * TRAIN_ROUNDS) as f64;
     if has_audits {
         // An alarm adds one check per rest: a probe, a test and a search.
-        let checks = elapsed.div_duration_f64(world.params().alarm_rest(members, true)) + 1.0;
-        probes += checks * (1 + 4 * VOLLEY) as f64;
+        let checks = elapsed.div_duration_f64(world.params().alarm_cooldown(members, true)) + 1.0;
+        probes += checks * (1 + 4 * TRAIN_ROUNDS) as f64;
     }
 
     let limit = probes as u64 * (members * PROBE_LEN) as u64;
@@ -313,7 +313,7 @@ fn r10_loop_that_ignores_packets_is_told() {
 fn r12_restarted_member_stays_up_although_its_new_note_is_withheld() {
     let mut world = converged(12, 7, 1);
     let (observer, victim) = (1, 0);
-    let run = world.sees(observer, victim).unwrap().run;
+    let generation = world.sees(observer, victim).unwrap().generation;
 
     world.corrupt(victim, Box::new(NoGossip));
     world.restart(victim);
@@ -321,7 +321,11 @@ fn r12_restarted_member_stays_up_although_its_new_note_is_withheld() {
     accuse(&mut world, victim);
     world.run_for(world.params().detection);
 
-    assert_eq!(world.sees(observer, victim).unwrap().run, run, "gossip should have failed");
+    assert_eq!(
+        world.sees(observer, victim).unwrap().generation,
+        generation,
+        "gossip should have failed"
+    );
     assert!(!reported_down(&world).contains(&victim));
 }
 

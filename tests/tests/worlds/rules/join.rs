@@ -3,7 +3,7 @@
 use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
-    internals::{FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE, Prefix, WalkRequest},
+    internals::{FRAME_SYNC_REQUEST, FRAME_SYNC_RESPONSE, Prefix, SyncRequest},
     params::NetworkSpec,
     view::{Counters, State},
 };
@@ -195,8 +195,8 @@ impl Interceptor for GreedyRequester {
 
         let everything = want(&self.wanted);
         // A made-up digest differs from that of any view.
-        let walk = WalkRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
-        let walk_frame = [&[FRAME_WALK_REQUEST][..], &walk.encode()].concat();
+        let walk = SyncRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
+        let walk_frame = [&[FRAME_SYNC_REQUEST][..], &walk.encode()].concat();
 
         for to in self.targets.iter().copied() {
             if ctx.peers.contains(&to) {
@@ -251,7 +251,7 @@ struct Redirector {
 impl Interceptor for Redirector {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         if let Message::Frame(_, frame) = message
-            && frame.first() == Some(&FRAME_WALK_RESPONSE)
+            && frame.first() == Some(&FRAME_SYNC_RESPONSE)
         {
             ctx.send_frame(to, self.lane, redirect(&self.named, 7));
         }
@@ -461,7 +461,7 @@ fn r9_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
             world.restart_with_disk(member, disk);
         }
 
-        let limit = world.member(member).view().params().delta * 4 + s(1);
+        let limit = world.member(member).view().params().gossip_time * 4 + s(1);
         let joined = world.run_until_condition(limit, |world| world.member(member).view().joined());
         assert!(joined.is_some(), "seed {seed}, contacts from disk: {by_disk}");
     }
@@ -553,7 +553,7 @@ fn r9_contact_counts_only_after_sending_announced_records() {
     world.corrupt(3, Box::new(Withholder));
     world.set_seeds(12, vec![3]);
     world.start(12);
-    world.run_for(world.params().delta * 20);
+    world.run_for(world.params().gossip_time * 20);
     assert!(!world.member(12).view().joined(), "joined with {:?}", world.live_view(12));
 
     world.set_seeds(12, vec![3, 5]);
@@ -594,7 +594,7 @@ fn same_seed_gives_identical_run() {
 #[derive(Debug)]
 struct Bursts {
     to: MemberId,
-    delta: Duration,
+    gossip_time: Duration,
     sent: u8,
 }
 
@@ -604,32 +604,32 @@ impl Interceptor for Bursts {
         ctx.send_frame(self.to, Lane::Records, announce(&[MemberId([self.sent; 32])], 1));
 
         let pause = if self.sent == 0 {
-            self.delta / 8 + Duration::from_millis(1)
+            self.gossip_time / 8 + Duration::from_millis(1)
         } else {
-            self.delta / 16
+            self.gossip_time / 16
         };
         ctx.wake_at(ctx.now.mono + pause);
     }
 }
 
 #[test]
-fn r9_announcement_bursts_delay_join_by_at_most_four_delta() {
+fn r9_announcement_bursts_delay_join_by_at_most_four_gossip_time() {
     for seed in 1..6 {
         let members = 40;
         let newcomer = members;
         let mut world =
             World::converged(Setup { newcomers: 1, ..Setup::new(members, seed).rings(5) });
-        let delta = world.params().delta;
-        world.corrupt(0, Box::new(Bursts { to: world.id(newcomer), delta, sent: 0 }));
+        let gossip_time = world.params().gossip_time;
+        world.corrupt(0, Box::new(Bursts { to: world.id(newcomer), gossip_time, sent: 0 }));
 
         // The other contacts respond after the first burst has begun.
         for contact in 1..10 {
-            world.pause(contact, delta / 4);
+            world.pause(contact, gossip_time / 4);
         }
 
         world.set_seeds(newcomer, (0..10).collect());
         world.start(newcomer);
-        world.run_for(delta * 5);
+        world.run_for(gossip_time * 5);
         assert!(world.member(newcomer).view().joined(), "seed {seed}");
     }
 }
@@ -655,7 +655,7 @@ fn r9_made_up_announcements_do_not_delay_a_restart() {
         world.run_for(s(1) / 500);
     }
 
-    assert!(announced > 0 && world.now().since(began) < world.params().delta, "{announced}");
+    assert!(announced > 0 && world.now().since(began) < world.params().gossip_time, "{announced}");
 }
 
 /// Returns the counters of a newcomer among ten live members, long after `end` has stopped 30 others.

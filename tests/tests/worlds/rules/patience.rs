@@ -63,7 +63,7 @@ fn r5_crash_is_detected_soon_after_patience() {
         world.run_for(s(12)); // Let every monitor measure round-trip times.
 
         // A test ends with a second volley, which follows the first by the patience (R11).
-        let bound = MS * (patience + margin) + world.params().volley_duration();
+        let bound = MS * (patience + margin) + world.params().train_duration();
         assert_eq!(crash_and_count_reports(&mut world, 7, bound), 59, "{patience} ms");
     }
 }
@@ -93,7 +93,7 @@ fn r18_patience_change_propagates_quickly_without_removals() {
         let others_know =
             |world: &World| (0..30).all(|node| [victim, 9].contains(&node) || knows(world, node));
         let took = world.run_until_condition(s(5), others_know).unwrap();
-        assert!(took <= world.params().delta, "{took:?}");
+        assert!(took <= world.params().gossip_time, "{took:?}");
 
         world.start(9); // Member 9 knows only the previous root.
         world.run_for(s(30));
@@ -105,7 +105,7 @@ fn r18_patience_change_propagates_quickly_without_removals() {
         // A crash is now detected according to the new patience.
         let early_reports = crash_and_count_reports(&mut world, 7, MS * (after * 9 / 10));
         assert_eq!(early_reports, 0, "crash was reported too early");
-        world.run_for(MS * (after / 10 + 900) + world.params().volley_duration());
+        world.run_for(MS * (after / 10 + 900) + world.params().train_duration());
         let has_noticed = |node: usize| node == 7 || !world.sees_live(node, 7);
         assert!((0..30).all(has_noticed), "{before} to {after} ms");
     }

@@ -5,7 +5,7 @@ use ifrit_core::{
     Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused,
     RngSeed,
     crypto::hash,
-    internals::{FRAME_LIST_VERSIONS, FRAME_REVOCATIONS, FRAME_WALK_REQUEST, REVOKED_MAX},
+    internals::{FRAME_LIST_VERSIONS, FRAME_REVOCATIONS, FRAME_SYNC_REQUEST, REVOKED_MAX},
     records::Revocations,
     view::State,
 };
@@ -53,7 +53,7 @@ fn r18_revocation_removes_only_its_target_immediately() {
         let list = list(&world, 5, &[2]);
         submit(&mut world, 0, &list);
         let took = world.run_until_condition(s(5), |world| is_revoked(world, 2)).unwrap();
-        assert!(took <= world.params().delta, "{took:?} for {members}");
+        assert!(took <= world.params().gossip_time, "{took:?} for {members}");
         assert_eq!(
             world.sees(2, 2).unwrap().state,
             State::Revoked,
@@ -193,7 +193,7 @@ fn r18_revocation_reaches_offline_and_partitioned_members() {
         .filter(|message| message.frame && message.from != 2 && message.to == 9);
     let first = frames
         .map(|message| message.bytes[0])
-        .find(|tag| [FRAME_LIST_VERSIONS, FRAME_WALK_REQUEST].contains(tag));
+        .find(|tag| [FRAME_LIST_VERSIONS, FRAME_SYNC_REQUEST].contains(tag));
     assert_eq!(
         first,
         Some(FRAME_LIST_VERSIONS),
@@ -512,7 +512,7 @@ fn r18_serving_revocation_lists_is_rate_limited() {
     // The member may send the list once per Δ, on top of its ordinary traffic.
     let bytes = world.sent(4) - before;
     let list_len = list.signed().bytes().len() as u64;
-    let deltas = 60_000 / world.params().delta.as_millis() as u64 + 1;
+    let deltas = 60_000 / world.params().gossip_time.as_millis() as u64 + 1;
     assert!(
         bytes < list_len * deltas + 60 * 4_000,
         "{bytes} B in a minute, for lists of {list_len} B"

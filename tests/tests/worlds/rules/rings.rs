@@ -403,7 +403,7 @@ fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     let mut fields = None;
     world.note(relay, 0, |note| fields = Some(note.clone()));
     let epoch = world.wall().0 - params.lease.as_millis() as u64 - 2000;
-    let fields = NoteFields { id: world.id(expiring), epoch, run: None, ..fields.unwrap() };
+    let fields = NoteFields { id: world.id(expiring), epoch, generation: None, ..fields.unwrap() };
     let note = world.pki().note(&world.scalar(expiring), fields);
     let records = Bundle::of(note.id()).certificate(world.certificate(expiring)).note(&note);
     for attacker in &attackers {

@@ -74,7 +74,7 @@ fn r18_root_rotation_propagates_quickly_without_disruption() {
     submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
     let all_trust = |world: &World| (0..40).all(|node| trusts(world, node, &next));
     let took = world.run_until_condition(s(5), all_trust).unwrap();
-    assert!(took <= world.params().delta, "{took:?}");
+    assert!(took <= world.params().gossip_time, "{took:?}");
 
     for node in 0..40 {
         assert_eq!(

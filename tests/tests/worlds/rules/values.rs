@@ -4,8 +4,8 @@ use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue, VALUES_MAX,
     internals::{
-        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_WALK_RESPONSE, VALUES_BURST,
-        VALUES_CHANGE, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE, VALUES_WITHDRAWABLE_MAX,
+        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_SYNC_RESPONSE, VALUES_BURST,
+        VALUES_CHANGE, VALUES_RATE, VALUES_SYNC_BURST, VALUES_SYNC_RATE, VALUES_WITHDRAWABLE_MAX,
     },
     records::{Note, NoteFields},
     view::State,
@@ -207,7 +207,7 @@ impl Interceptor for Publisher {
         }
 
         // The core sees no value frames, so it relays no values.
-        !(FRAME_VALUES_ANNOUNCE..=FRAME_VALUES_WALK_RESPONSE).contains(&frame[0])
+        !(FRAME_VALUES_ANNOUNCE..=FRAME_VALUES_SYNC_RESPONSE).contains(&frame[0])
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
@@ -339,7 +339,7 @@ fn r29_traffic_from_value_churn_stays_within_bound() {
     let attacker_count = attackers.len() as u64;
     let sets = u64::from(VALUES_RATE) * seconds
         + attacker_count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
-    let syncs = VALUES_WALK_RATE * seconds + VALUES_BURST + VALUES_WALK_BURST * members as u64;
+    let syncs = VALUES_SYNC_RATE * seconds + VALUES_BURST + VALUES_SYNC_BURST * members as u64;
     // Each attacker announces five sets per second to its neighbours, at 36 bytes each.
     let announced = attacker_count * seconds * 5 * 36;
 

@@ -121,6 +121,6 @@ fn r21_will_flood_stays_within_verification_budget() {
 
     // A real crash is still detected.
     world.crash(3);
-    let bound = world.params().detection + world.params().delta * 4;
+    let bound = world.params().detection + world.params().gossip_time * 4;
     assert!(world.run_until_condition(bound, |world| world.all_see(3, State::Down)).is_some());
 }

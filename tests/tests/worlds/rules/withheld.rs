@@ -170,7 +170,7 @@ impl Chain {
 fn r4_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let (members, crashed) = (70, 18);
     let mut world = converged(members, 23, 1);
-    let delta = world.params().delta;
+    let gossip_time = world.params().gossip_time;
     let chain =
         Chain::find(&world, members - crashed).expect("a suitable chain of attackers exists");
     let Link { ring, accuser: second, accused: first } = chain.links[0];
@@ -190,12 +190,12 @@ fn r4_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let correct = world.correct();
     let of_silent = world.accuse(second, chain.silent, ring);
     chain.send_accusation(&mut world, of_silent, &correct);
-    world.run_for(delta * 8);
+    world.run_for(gossip_time * 8);
 
     let since = world.now();
     let bystanders: Vec<usize> = correct.iter().copied().filter(|node| *node != victim).collect();
     chain.send_link(&mut world, 0, &correct);
-    world.run_for(delta * 9 / 5);
+    world.run_for(gossip_time * 9 / 5);
 
     // A pong from a Down member stops the victim's timers, and an accusation from a closer accuser
     // restarts them.
@@ -209,7 +209,7 @@ fn r4_victim_rebuts_if_peers_see_skipped_member_down_first() {
     for _ in 0..12 {
         chain.send_link(&mut world, 1, &bystanders);
         chain.send_link(&mut world, 2, &bystanders);
-        world.run_for(delta / 2);
+        world.run_for(gossip_time / 2);
     }
 
     let is_skippable = world.member(bystanders[1]).view().is_skippable(&world.id(second));

@@ -3,7 +3,7 @@
 use super::runs::outcome;
 use ifrit_sim::{
     Options, Outcome, run,
-    scenario::{Action, Scenario, Selector},
+    scenario::{Scenario, ScenarioAction, Selector},
     world::Excuse,
 };
 use std::time::Duration;
@@ -118,9 +118,9 @@ fn fault_trace_becomes_timeline_entries() {
     assert_eq!(
         entries,
         [
-            (ms(1_000), Action::Crash(member(0))),
-            (ms(1_500), Action::Crash(member(1))),
-            (ms(10_000), Action::Restart(member(1))),
+            (ms(1_000), ScenarioAction::Crash(member(0))),
+            (ms(1_500), ScenarioAction::Crash(member(1))),
+            (ms(10_000), ScenarioAction::Restart(member(1))),
         ]
     );
     assert_eq!(run(&scenario, 1, Options::default()).unwrap().view.min, 3);

@@ -5,7 +5,7 @@ use ifrit_core::{
     params::{NetworkParams, Preset},
 };
 use ifrit_sim::{
-    scenario::{Action, Scenario, Selector},
+    scenario::{Scenario, ScenarioAction, Selector},
     world::Stack,
 };
 
@@ -21,27 +21,35 @@ const FEATURES: &[Feature] = &[
     ("one Byzantine member", |scenario| attackers(scenario) == 1),
     ("several Byzantine members", |scenario| attackers(scenario) > 1),
     ("two regions", |scenario| {
-        has(scenario, |action| matches!(action, Action::Latency { members: Some(_), .. }))
+        has(scenario, |action| matches!(action, ScenarioAction::Latency { members: Some(_), .. }))
     }),
     ("preset wan", |scenario| scenario.preset == Preset::Wan),
     ("CPU limit", |scenario| scenario.cpu.is_some()),
     ("pause just within the patience", has_long_pause),
-    ("partition", |scenario| has(scenario, |action| matches!(action, Action::Partition { .. }))),
+    ("partition", |scenario| {
+        has(scenario, |action| matches!(action, ScenarioAction::Partition { .. }))
+    }),
     ("more dead than live", has_more_dead),
-    ("wills", |scenario| has(scenario, |action| matches!(action, Action::Kill(_)))),
-    ("revocation", |scenario| has(scenario, |action| matches!(action, Action::Revoke { .. }))),
-    ("root rotation", |scenario| has(scenario, |action| matches!(action, Action::Rotate(_)))),
+    ("wills", |scenario| has(scenario, |action| matches!(action, ScenarioAction::Kill(_)))),
+    ("revocation", |scenario| {
+        has(scenario, |action| matches!(action, ScenarioAction::Revoke { .. }))
+    }),
+    ("root rotation", |scenario| {
+        has(scenario, |action| matches!(action, ScenarioAction::Rotate(_)))
+    }),
     ("at most 3 rings", |scenario| network(scenario).rings <= 3),
     ("35 rings", |scenario| network(scenario).rings == 35),
-    ("clock skew", |scenario| has(scenario, |action| matches!(action, Action::Skew { .. }))),
+    ("clock skew", |scenario| {
+        has(scenario, |action| matches!(action, ScenarioAction::Skew { .. }))
+    }),
     ("short lease and certificates", |scenario| scenario.network_params.lease.is_some()),
-    ("twins", |scenario| has(scenario, |action| matches!(action, Action::Twin(_)))),
+    ("twins", |scenario| has(scenario, |action| matches!(action, ScenarioAction::Twin(_)))),
     ("recovery", |scenario| scenario.greet_on_up),
-    ("cuts", |scenario| has(scenario, |action| matches!(action, Action::Cut { .. }))),
+    ("cuts", |scenario| has(scenario, |action| matches!(action, ScenarioAction::Cut { .. }))),
     ("QUIC and TLS", |scenario| scenario.stack == Stack::Node),
 ];
 
-fn has(scenario: &Scenario, predicate: impl Fn(&Action) -> bool) -> bool {
+fn has(scenario: &Scenario, predicate: impl Fn(&ScenarioAction) -> bool) -> bool {
     scenario.at.iter().any(|at| predicate(&at.action))
 }
 
@@ -61,7 +69,7 @@ fn has_long_pause(scenario: &Scenario) -> bool {
     let patience = network(scenario).patience();
     has(
         scenario,
-        |action| matches!(action, Action::Pause { span, .. } if (patience * 9 / 10..=patience).contains(span)),
+        |action| matches!(action, ScenarioAction::Pause { span, .. } if (patience * 9 / 10..=patience).contains(span)),
     )
 }
 
@@ -69,8 +77,10 @@ fn has_more_dead(scenario: &Scenario) -> bool {
     let (mut all, mut dead) = (scenario.members, 0);
     for at in &scenario.at {
         match &at.action {
-            Action::Join { count, .. } => all += count,
-            Action::Crash(selector) | Action::Kill(selector) => dead += count(selector, scenario),
+            ScenarioAction::Join { count, .. } => all += count,
+            ScenarioAction::Crash(selector) | ScenarioAction::Kill(selector) => {
+                dead += count(selector, scenario)
+            }
             _ => {}
         }
     }

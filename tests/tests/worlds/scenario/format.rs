@@ -1,6 +1,6 @@
 //! Errors in scenario files include the file, line and key, and suggest a correction.
 
-use ifrit_sim::scenario::{Action, Scenario, Selector};
+use ifrit_sim::scenario::{Scenario, ScenarioAction, Selector};
 
 const HEAD: &str = "format = 1\nname = \"x\"\nmembers = 10\nuntil = \"60s\"\n";
 
@@ -149,7 +149,7 @@ fn members_flag_overrides_file() {
     let scenario = Scenario::parse("x.toml", &text, Some(4)).unwrap();
     assert_eq!(scenario.members, 4);
     assert_eq!(scenario.network_spec().members, 1000, "the expected size is the CA's default");
-    assert_eq!(scenario.at[0].action, Action::Crash(Selector::Fraction(0.5)));
+    assert_eq!(scenario.at[0].action, ScenarioAction::Crash(Selector::Fraction(0.5)));
     let too_many = "[[at]]\nt = \"1s\"\ndo = { crash = { count = 5 } }";
     assert!(Scenario::parse("x.toml", &format!("{HEAD}{too_many}"), Some(4)).is_err());
 }
@@ -163,7 +163,7 @@ fn settings_replace_and_add_values() {
 
     let scenario = read(&["links.loss=0.1", "until=10m", "at.0.do.crash={ ids = [3] }"]).unwrap();
     assert_eq!((scenario.links.loss, scenario.until.as_secs()), (0.1, 600));
-    assert_eq!(scenario.at[0].action, Action::Crash(Selector::Ids(vec![3])));
+    assert_eq!(scenario.at[0].action, ScenarioAction::Crash(Selector::Ids(vec![3])));
 
     for (setting, reason) in [
         ("links.los=0.1", "unknown key; did you mean `loss`?"),

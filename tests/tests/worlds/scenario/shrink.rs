@@ -1,6 +1,6 @@
 //! Shrinking of failing scenarios.
 
-use ifrit_sim::scenario::{Action, Failures, Scenario, Selector, shrink};
+use ifrit_sim::scenario::{Failures, Scenario, ScenarioAction, Selector, shrink};
 use std::time::Duration;
 
 const TEXT: &str = r#"
@@ -37,8 +37,10 @@ fn failures(names: &[&str]) -> Failures {
 /// A synthetic failure that requires a crash of two members, a false accuser, five members, and
 /// 12 s of run time after the crash.
 fn fails(scenario: &Scenario) -> Failures {
-    let crash =
-        scenario.at.iter().find(|at| matches!(at.action, Action::Crash(Selector::Count(2..))));
+    let crash = scenario
+        .at
+        .iter()
+        .find(|at| matches!(at.action, ScenarioAction::Crash(Selector::Count(2..))));
     let liar = scenario.adversary.iter().any(|entry| entry.strategy == "false-accuser");
     match crash {
         Some(crash)
@@ -66,7 +68,7 @@ fn shrinking_removes_everything_irrelevant_to_failure() {
         small.to_toml()
     );
     assert_eq!(small.adversary[0].members, Selector::Count(1));
-    assert!(matches!(small.at[0].action, Action::Crash(Selector::Count(2))));
+    assert!(matches!(small.at[0].action, ScenarioAction::Crash(Selector::Count(2))));
     assert_eq!((small.links.loss, small.network_params.rings), (0.0, None), "the network is kept");
     assert!(small.until < Duration::from_secs(16), "{:?}", small.until);
     assert_eq!(fails(small), failures(&["some-invariant"]));

@@ -1,7 +1,7 @@
 //! Strategies that exhaust CPU time, links and memory.
 
 use super::{assert_crash_detected, count_notifications, run_attack, s, stats, sum};
-use ifrit_core::{Notification, view::Load};
+use ifrit_core::{Notification, view::ResourceUsage};
 
 #[test]
 fn flooder() {
@@ -40,7 +40,10 @@ fn slow_acker() {
         world.run_for(s(1));
         for node in world.correct() {
             let buffered = world.member(node).view().load().lane;
-            assert!(buffered <= Load::MAX.lane, "member {node} buffers {buffered} bytes on a lane");
+            assert!(
+                buffered <= ResourceUsage::MAX.lane,
+                "member {node} buffers {buffered} bytes on a lane"
+            );
         }
     }
     let dropped = |node| world.member(node).counters().dropped;

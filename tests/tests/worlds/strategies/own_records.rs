@@ -69,7 +69,7 @@ fn epoch_pumper() {
         assert!(pumped > 5000, "{pumped}");
         // R24: each member forwards at most one of the attacker's notes per Δ/4, with a burst of
         // four.
-        let bound = 4 + s(6).as_nanos() / (world.params().delta / 4).as_nanos();
+        let bound = 4 + s(6).as_nanos() / (world.params().gossip_time / 4).as_nanos();
         let new_records = sum(&world, |counters| counters.new_records);
         assert!(
             u128::from(new_records) < (bound + 4) * 14 * 2 + 14 * 40,

@@ -4,7 +4,7 @@ use super::{
     ATTACKERS, assert_crash_detected, assert_unharmed, converged, corrupt, run_attack, s, stats,
     sum,
 };
-use ifrit_core::internals::VOLLEY;
+use ifrit_core::internals::TRAIN_ROUNDS;
 use ifrit_sim::World;
 use std::net::SocketAddr;
 
@@ -22,7 +22,7 @@ fn selective_answerer() {
     assert!(world.run_until_condition(s(10), agree).is_some(), "{}", world.explain());
     assert_crash_detected(&mut world, 2);
 
-    let last = format!("share = 1\nsilence = \"600ms\"\nignore = {}", VOLLEY - 1);
+    let last = format!("share = 1\nsilence = \"600ms\"\nignore = {}", TRAIN_ROUNDS - 1);
     let mut world = run_attack("selective-answerer", &last, s(15));
     assert_eq!(listed_by(&world), world.correct().len(), "one answer should pass a test");
     assert_crash_detected(&mut world, 2);
@@ -57,10 +57,10 @@ fn probe_reflector() {
         (9000..9008).map(|port| world.journal().packet_bytes_to(SocketAddr::new(host, port))).sum();
     // Each member tests each attacker, with two volleys to four addresses.
     let tests = 1.0 + s(30).div_duration_f64(world.params().ping_interval());
-    let tested = tests * (world.len() * 2 * VOLLEY) as f64;
+    let tested = tests * (world.len() * 2 * TRAIN_ROUNDS) as f64;
     // Its monitors take turns, each with a ping, a volley and a few retries.
     let turns = s(30).div_duration_f64(world.params().ping_period);
-    let monitored = turns * (1 + VOLLEY + 3) as f64;
+    let monitored = turns * (1 + TRAIN_ROUNDS + 3) as f64;
     let probes = (tested + monitored) * (attackers.len() * 4) as f64;
     let limit = probes as u64 * ifrit_sim::wire::PROBE_LEN as u64;
     assert!((1..=limit).contains(&bytes), "{bytes} bytes; the limit is {limit}");
@@ -72,7 +72,7 @@ fn false_alarmer() {
     assert!(stats(&world).sent > 3_000);
 
     // Each member checks each other once per rest, and audits one.
-    let rests = 1.0 + s(30).div_duration_f64(world.params().alarm_rest(world.len(), true));
+    let rests = 1.0 + s(30).div_duration_f64(world.params().alarm_cooldown(world.len(), true));
     let checks = (world.len() * world.len()) as f64 * rests;
     let answers = sum(&world, |counters| counters.answer_batches);
     assert!((100..checks as u64).contains(&answers), "{answers} answers");

@@ -4,13 +4,13 @@
 use super::{net::*, *};
 use std::cell::Cell;
 
-fn run_of(author: u8, run: u64) -> RunId {
-    RunId { author: id(author), run, topic: [0; 8] }
+fn run_of(author: u8, generation: u64) -> SeriesId {
+    SeriesId { author: id(author), generation, topic: [0; 8] }
 }
 
-fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
-    RelayFrame::Range {
-        run_id,
+fn range(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
+    BroadcastFrame::Range {
+        series_id,
         first: numbers.start,
         next: numbers.end,
         tip: Default::default(),
@@ -18,14 +18,14 @@ fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
     }
 }
 
-fn signed_message(run_id: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
-    BroadcastMessage::new(&network(), run_id, sequence, Wall(0), ("", text), |body| {
-        sign(run_id.author, body)
+fn signed_message(series_id: SeriesId, sequence: u64, text: &[u8]) -> BroadcastMessage {
+    BroadcastMessage::new(&network(), series_id, sequence, Wall(0), ("", text), |body| {
+        sign(series_id.author, body)
     })
 }
 
-fn body(message: &BroadcastMessage) -> RelayFrame {
-    RelayFrame::Body(0, message.signed().bytes().to_vec())
+fn body(message: &BroadcastMessage) -> BroadcastFrame {
+    BroadcastFrame::Body(0, message.signed().bytes().to_vec())
 }
 
 /// Creates a member with the given neighbours, which send nothing unless the test injects it.
@@ -41,9 +41,9 @@ fn with_neighbours(neighbours: Range<u8>) -> BroadcastState {
 fn state_is_bounded_when_peer_never_reads_requests() {
     let mut state = with_neighbours(1..2);
     for n in 0..10_000u64 {
-        let run_id = run_of(10 + (n % 50) as u8, 1);
+        let series_id = run_of(10 + (n % 50) as u8, 1);
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
-            state.receive(Mono(MS), id(1), range(run_id, numbers), &Known(u8::MAX));
+            state.receive(Mono(MS), id(1), range(series_id, numbers), &Known(u8::MAX));
         }
     }
     let (entries, _) = state.load();
@@ -69,18 +69,18 @@ fn unfulfilled_offers_do_not_consume_author_quota() {
 fn attackers_cannot_exhaust_request_capacity() {
     let mut state = with_neighbours(1..30);
     for attacker in 1..20 {
-        for run in 1..=3 {
+        for generation in 1..=3 {
             state.receive(
                 Mono(MS),
                 id(attacker),
-                range(run_of(attacker, run), 0..1000),
+                range(run_of(attacker, generation), 0..1000),
                 &Known(u8::MAX),
             );
         }
     }
     for correct in 20..30 {
-        let run_id = run_of(40 + correct, 1);
-        state.receive(Mono(MS), id(correct), range(run_id, 0..3), &Known(u8::MAX));
+        let series_id = run_of(40 + correct, 1);
+        state.receive(Mono(MS), id(correct), range(series_id, 0..3), &Known(u8::MAX));
         assert!(
             state.next_pull(Mono(MS), &id(correct)).is_some(),
             "member {correct} should be sent a request immediately"
@@ -91,19 +91,19 @@ fn attackers_cannot_exhaust_request_capacity() {
 /// The run's first 500 broadcasts are no longer available, as is typical for a late joiner.
 #[test]
 fn gap_is_skipped_despite_false_offers() {
-    let run_id = run_of(7, 1);
+    let series_id = run_of(7, 1);
     let claims: [fn(u64) -> Range<u64>; 3] =
         [|next| next + 2..next + 2, |next| next + 1..next + 2, |next| next..600];
     for claim in claims {
         let mut net = Net::new(3);
         let correct = &mut net.ends.get_mut(&0).expect("member should exist").state;
-        correct.open(Mono(MS), run_id);
-        correct.store.skip(Mono(MS), run_id, 500, Stamp::at(Mono(MS)));
+        correct.open(Mono(MS), series_id);
+        correct.store.skip(Mono(MS), series_id, 500, Stamp::at(Mono(MS)));
         for n in 500..510 {
             correct.store.append(
                 Mono(MS),
                 Stamp::at(Mono(MS)),
-                signed_message(run_id, n, &n.to_string().into_bytes()),
+                signed_message(series_id, n, &n.to_string().into_bytes()),
             );
         }
         net.link(0, 1);
@@ -117,8 +117,8 @@ fn gap_is_skipped_despite_false_offers() {
             );
             let known = net.shared.known;
             let state = &mut net.ends.get_mut(&1).expect("member should exist").state;
-            let next = state.store.next(run_id).expect("run should not have ended");
-            state.receive(net.now, id(2), range(run_id, claim(next)), &known);
+            let next = state.store.next(series_id).expect("run should not have ended");
+            state.receive(net.now, id(2), range(series_id, claim(next)), &known);
             // The attacker stays trusted by serving its own broadcasts.
             state.receive(
                 net.now,
@@ -142,10 +142,14 @@ fn gap_is_skipped_despite_false_offers() {
 
 #[test]
 fn reconnecting_does_not_reset_upload_quota() {
-    let (mut state, run_id) = (with_neighbours(1..2), run_of(0, 1));
-    state.open(Mono(MS), run_id);
+    let (mut state, series_id) = (with_neighbours(1..2), run_of(0, 1));
+    state.open(Mono(MS), series_id);
     for n in 0..60 {
-        state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(run_id, n, &[7; 60_000]));
+        state.store.append(
+            Mono(MS),
+            Stamp::at(Mono(MS)),
+            signed_message(series_id, n, &[7; 60_000]),
+        );
     }
     let mut uploaded = 0;
     for _ in 0..300 {
@@ -154,7 +158,7 @@ fn reconnecting_does_not_reset_upload_quota() {
         state.receive(
             Mono(MS),
             id(1),
-            RelayFrame::Pull { run_id, first: 0, next: 60 },
+            BroadcastFrame::Pull { series_id, first: 0, next: 60 },
             &Known(u8::MAX),
         );
         let content = std::iter::from_fn(|| state.next_content(Mono(MS), &id(1)));
@@ -191,11 +195,11 @@ impl Validator for CountingValidator {
 
 #[test]
 fn repeated_equivocation_costs_two_signature_checks() {
-    let (mut state, run_id, validator) =
+    let (mut state, series_id, validator) =
         (with_neighbours(1..2), run_of(1, 1), CountingValidator(Cell::new(0)));
-    state.receive(Mono(MS), id(1), range(run_id, 0..1), &validator);
+    state.receive(Mono(MS), id(1), range(series_id, 0..1), &validator);
     for n in 0..100 {
-        state.receive(Mono(MS), id(1), body(&signed_message(run_id, 0, &[n])), &validator);
+        state.receive(Mono(MS), id(1), body(&signed_message(series_id, 0, &[n])), &validator);
     }
     assert_eq!(validator.0.get(), 2);
     let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
@@ -207,10 +211,10 @@ fn repeated_equivocation_costs_two_signature_checks() {
 
 #[test]
 fn relay_is_not_penalised_when_author_leaves_view() {
-    let (mut state, run_id) = (with_neighbours(1..2), run_of(9, 1));
-    state.receive(Mono(MS), id(1), range(run_id, 0..2), &Known(u8::MAX));
+    let (mut state, series_id) = (with_neighbours(1..2), run_of(9, 1));
+    state.receive(Mono(MS), id(1), range(series_id, 0..2), &Known(u8::MAX));
     // The lease on the author's note has expired locally since the request.
-    state.receive(Mono(MS), id(1), body(&signed_message(run_id, 0, b"0")), &Known(9));
+    state.receive(Mono(MS), id(1), body(&signed_message(series_id, 0, b"0")), &Known(9));
     assert_eq!(state.next_event(), None);
     assert!(state.peers[&id(1)].ignored_until.is_none());
 }
@@ -243,12 +247,12 @@ impl Validator for ClockedValidator {
 /// that then returns, or after the receiver has restarted.
 #[test]
 fn expired_broadcasts_cannot_be_replayed() {
-    let (run_id, mut now) = (run_of(9, 1), Mono(MS));
+    let (series_id, mut now) = (run_of(9, 1), Mono(MS));
     let replay = |state: &mut BroadcastState, now: Mono| {
         let validator = ClockedValidator { known: Known(u8::MAX), now };
-        state.receive(now, id(1), range(run_id, 0..2), &validator);
+        state.receive(now, id(1), range(series_id, 0..2), &validator);
         for n in 0..2 {
-            state.receive(now, id(1), body(&signed_message(run_id, n, b"body")), &validator);
+            state.receive(now, id(1), body(&signed_message(series_id, n, b"body")), &validator);
         }
         std::iter::from_fn(|| state.next_event()).collect::<Vec<_>>()
     };
@@ -258,24 +262,29 @@ fn expired_broadcasts_cannot_be_replayed() {
         now = now + Duration::from_secs(10);
         state.wake(now, &ClockedValidator { known: Known(9), now });
     }
-    assert_eq!(state.store.next(run_id), Some(0), "author's state should have been pruned");
+    assert_eq!(state.store.next(series_id), Some(0), "author's state should have been pruned");
     assert_eq!(replay(&mut state, now), []);
     assert_eq!(replay(&mut with_neighbours(1..2), now), []);
 }
 
 #[test]
 fn briefly_unknown_author_is_not_pruned() {
-    let (run_id, mut now) = (run_of(9, 1), Mono(MS));
+    let (series_id, mut now) = (run_of(9, 1), Mono(MS));
     let mut state = with_neighbours(1..2);
     let validator = |known, now| ClockedValidator { known: Known(known), now };
-    state.receive(now, id(1), range(run_id, 0..1), &validator(u8::MAX, now));
-    state.receive(now, id(1), body(&signed_message(run_id, 0, b"body")), &validator(u8::MAX, now));
+    state.receive(now, id(1), range(series_id, 0..1), &validator(u8::MAX, now));
+    state.receive(
+        now,
+        id(1),
+        body(&signed_message(series_id, 0, b"body")),
+        &validator(u8::MAX, now),
+    );
     let past_retention = BROADCAST_RETENTION + Duration::from_secs(20);
     while now < Mono(MS) + past_retention {
         now = now + Duration::from_secs(10);
         state.wake(now, &validator(9, now));
     }
-    assert_eq!((state.store.bytes(), state.store.next(run_id)), (0, Some(1)));
+    assert_eq!((state.store.bytes(), state.store.next(series_id)), (0, Some(1)));
 }
 
 /// A tenth of the members are Byzantine: they send nothing, withhold bodies or corrupt them.
@@ -316,19 +325,19 @@ fn delivery_succeeds_with_ten_percent_byzantine_members() {
 
 #[test]
 fn unknown_tip_is_answered_with_announcement() {
-    let (mut state, run_id) = (with_neighbours(1..2), run_of(0, 1));
-    state.open(Mono(MS), run_id);
-    state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(run_id, 0, b"0"));
-    let tip = store::tip(state.store.get(run_id, 0).expect("message should be stored"));
+    let (mut state, series_id) = (with_neighbours(1..2), run_of(0, 1));
+    state.open(Mono(MS), series_id);
+    state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(series_id, 0, b"0"));
+    let tip = store::tip(state.store.get(series_id, 0).expect("message should be stored"));
     while state.next_content(Mono(MS), &id(1)).is_some() {}
-    state.receive(Mono(MS), id(1), RelayFrame::Unknown(vec![[9; 8], tip]), &Known(u8::MAX));
-    let announcement = RelayFrame::Range { run_id, first: 0, next: 1, tip, is_start: false };
-    assert_eq!(state.next_content(Mono(MS), &id(1)), Some(RelayFrame::AskAge));
+    state.receive(Mono(MS), id(1), BroadcastFrame::Unknown(vec![[9; 8], tip]), &Known(u8::MAX));
+    let announcement = BroadcastFrame::Range { series_id, first: 0, next: 1, tip, is_start: false };
+    assert_eq!(state.next_content(Mono(MS), &id(1)), Some(BroadcastFrame::AskAge));
     assert_eq!(state.next_content(Mono(MS), &id(1)), Some(announcement));
     assert_eq!(state.next_content(Mono(MS), &id(1)), None);
     // On receiving tips, the member queries only those it does not recognise.
-    state.receive(Mono(MS), id(1), RelayFrame::Tips(vec![[9; 8], tip]), &Known(u8::MAX));
-    assert_eq!(state.next_pull(Mono(MS), &id(1)), Some(RelayFrame::Unknown(vec![[9; 8]])));
+    state.receive(Mono(MS), id(1), BroadcastFrame::Tips(vec![[9; 8], tip]), &Known(u8::MAX));
+    assert_eq!(state.next_pull(Mono(MS), &id(1)), Some(BroadcastFrame::Unknown(vec![[9; 8]])));
     assert_eq!(state.next_pull(Mono(MS), &id(1)), None);
 }
 
@@ -337,23 +346,27 @@ fn late_body_does_not_reopen_evicted_run() {
     let mut state = with_neighbours(1..2);
     let mut receive = |frame| state.receive(Mono(MS), id(1), frame, &Known(u8::MAX));
     // The relay withholds the second broadcast of run 1 until later runs have evicted that run.
-    for run in 1..=BROADCAST_RUNS_MAX as u64 + 1 {
-        receive(range(run_of(9, run), 0..if run == 1 { 2 } else { 1 }));
-        receive(body(&signed_message(run_of(9, run), 0, b"first")));
+    for generation in 1..=BROADCAST_SERIES_MAX as u64 + 1 {
+        receive(range(run_of(9, generation), 0..if generation == 1 { 2 } else { 1 }));
+        receive(body(&signed_message(run_of(9, generation), 0, b"first")));
     }
     receive(body(&signed_message(run_of(9, 1), 1, b"late")));
     let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
-    assert_eq!(events.len(), BROADCAST_RUNS_MAX + 1, "{:?}", events.last());
+    assert_eq!(events.len(), BROADCAST_SERIES_MAX + 1, "{:?}", events.last());
     assert!(events.iter().all(|event| matches!(event, BroadcastEvent::Delivered(_))));
 }
 
-fn start(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
+fn start(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
     let (first, next) = (numbers.start, numbers.end);
-    RelayFrame::Range { run_id, first, next, tip: Default::default(), is_start: true }
+    BroadcastFrame::Range { series_id, first, next, tip: Default::default(), is_start: true }
 }
 
 /// Feeds frames to a member, each from the neighbour with the given number.
-fn feed(state: &mut BroadcastState, now: Mono, frames: impl IntoIterator<Item = (u8, RelayFrame)>) {
+fn feed(
+    state: &mut BroadcastState,
+    now: Mono,
+    frames: impl IntoIterator<Item = (u8, BroadcastFrame)>,
+) {
     for (from, frame) in frames {
         state.receive(now, id(from), frame, &ClockedValidator { known: Known(u8::MAX), now });
     }
@@ -361,34 +374,35 @@ fn feed(state: &mut BroadcastState, now: Mono, frames: impl IntoIterator<Item = 
 
 #[test]
 fn short_offers_do_not_throttle_a_longer_one() {
-    let (mut state, run_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
-    feed(&mut state, now, [(1, range(run_id, 0..1)), (2, range(run_id, 0..1000))]);
+    let (mut state, series_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    feed(&mut state, now, [(1, range(series_id, 0..1)), (2, range(series_id, 0..1000))]);
     for n in 0..2 {
-        let next = body(&signed_message(run_id, n, b"drip"));
-        feed(&mut state, now, [(1, range(run_id, 0..n + 2)), (1, next)]);
+        let next = body(&signed_message(series_id, n, b"drip"));
+        feed(&mut state, now, [(1, range(series_id, 0..n + 2)), (1, next)]);
     }
-    let pull = RelayFrame::Pull { run_id, first: 2, next: 1000 };
+    let pull = BroadcastFrame::Pull { series_id, first: 2, next: 1000 };
     assert_eq!(state.next_pull(now, &id(2)), Some(pull));
 }
 
 #[test]
 fn expired_bodies_do_not_delay_another_offer() {
-    let (mut state, run_id) = (with_neighbours(1..3), run_of(9, 1));
+    let (mut state, series_id) = (with_neighbours(1..3), run_of(9, 1));
     let now = Mono(MS) + 10 * BROADCAST_RETENTION;
-    let expired = body(&signed_message(run_id, 0, b"expired"));
-    let offers = [(1, start(run_id, 0..1)), (2, start(run_id, 50..60)), (1, start(run_id, 0..60))];
+    let expired = body(&signed_message(series_id, 0, b"expired"));
+    let offers =
+        [(1, start(series_id, 0..1)), (2, start(series_id, 50..60)), (1, start(series_id, 0..60))];
     feed(&mut state, now, offers.into_iter().chain([(1, expired)]));
-    let pull = RelayFrame::Pull { run_id, first: 50, next: 60 };
+    let pull = BroadcastFrame::Pull { series_id, first: 50, next: 60 };
     assert_eq!(state.next_pull(now, &id(2)), Some(pull));
 }
 
 #[test]
 fn late_offer_is_not_skipped_as_history() {
-    let (mut state, run_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
-    let last = body(&signed_message(run_id, 99, b"last"));
-    feed(&mut state, now, [(1, start(run_id, 99..100)), (1, last)]);
-    let now = now + network().delta();
-    feed(&mut state, now, [(2, start(run_id, 5..100))]);
+    let (mut state, series_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    let last = body(&signed_message(series_id, 99, b"last"));
+    feed(&mut state, now, [(1, start(series_id, 99..100)), (1, last)]);
+    let now = now + network().gossip_time();
+    feed(&mut state, now, [(2, start(series_id, 5..100))]);
     assert_eq!(state.next_event(), None);
     state.wake(now + LONG, &Known(u8::MAX));
     let event = state.next_event();
@@ -397,13 +411,13 @@ fn late_offer_is_not_skipped_as_history() {
 
 #[test]
 fn full_buffer_does_not_block_another_author() {
-    let (mut state, run_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
     state.buffered_bytes = BROADCAST_WAITING_BYTES;
     for (from, n) in [(1, 7), (2, 5)] {
-        let message = body(&signed_message(run_id, n, b"body"));
-        feed(&mut state, now, [(from, start(run_id, n..n + 1)), (from, message)]);
+        let message = body(&signed_message(series_id, n, b"body"));
+        feed(&mut state, now, [(from, start(series_id, n..n + 1)), (from, message)]);
     }
-    assert_eq!(Vec::from_iter(state.fetches[&run_id].buffered.keys()), [&5]);
+    assert_eq!(Vec::from_iter(state.fetches[&series_id].buffered.keys()), [&5]);
 }
 
 #[test]
@@ -439,7 +453,7 @@ fn waiting_in_the_buffer_does_not_make_a_broadcast_younger() {
     net.run(LONG);
     add_newcomer(&mut net, 8, &[1]);
     net.publish(0, b"flush");
-    net.run(network().delta() / 2);
+    net.run(network().gossip_time() / 2);
     add_newcomer(&mut net, 9, &[8]);
     net.run(LONG);
     assert_eq!((net.bodies(8, 0).len(), net.received(9, 0)), (1, Vec::new()));

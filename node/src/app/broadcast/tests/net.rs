@@ -38,8 +38,8 @@ impl Validator for Known {
 
     fn verifies(&self, message: &BroadcastMessage) -> bool {
         let signed = message.signed();
-        self.knows(&message.run_id().author)
-            && signed.signature() == sign(message.run_id().author, signed.body())
+        self.knows(&message.series_id().author)
+            && signed.signature() == sign(message.series_id().author, signed.body())
     }
 
     fn is_untimely(&self, _: &BroadcastMessage) -> bool {
@@ -96,7 +96,7 @@ pub(super) struct End {
     pub(super) state: BroadcastState,
     pub(super) behaviour: Behaviour,
     pub(super) events: Vec<BroadcastEvent>,
-    pub(super) run: u64,
+    pub(super) generation: u64,
     /// Time of the next round of pings.
     ping_at: Mono,
 }
@@ -188,7 +188,7 @@ impl Host for End {
                 continue;
             }
             for frame in frames.into_iter().filter_map(|frame| self.behaviour.apply(frame)) {
-                topology.bodies += u64::from(matches!(frame, RelayFrame::Body(..)));
+                topology.bodies += u64::from(matches!(frame, BroadcastFrame::Body(..)));
                 sent.push((addr(to), frame.encode()));
             }
         }
@@ -203,27 +203,33 @@ impl Host for End {
 
 impl Behaviour {
     /// Returns the frame, if any, that a member with this behaviour sends in place of `frame`.
-    fn apply(self, frame: RelayFrame) -> Option<RelayFrame> {
+    fn apply(self, frame: BroadcastFrame) -> Option<BroadcastFrame> {
         match (self, frame) {
-            (Self::Silent | Self::Corrupting, RelayFrame::Range { run_id, tip, .. }) => {
-                Some(RelayFrame::Range { run_id, first: 0, next: 1 << 40, tip, is_start: false })
+            (Self::Silent | Self::Corrupting, BroadcastFrame::Range { series_id, tip, .. }) => {
+                Some(BroadcastFrame::Range {
+                    series_id,
+                    first: 0,
+                    next: 1 << 40,
+                    tip,
+                    is_start: false,
+                })
             }
-            (Self::Silent, RelayFrame::Body(..)) | (Self::Mute, _) => None,
-            (Self::Corrupting, RelayFrame::Body(age, mut bytes)) => {
+            (Self::Silent, BroadcastFrame::Body(..)) | (Self::Mute, _) => None,
+            (Self::Corrupting, BroadcastFrame::Body(age, mut bytes)) => {
                 *bytes.last_mut()? ^= 1;
-                Some(RelayFrame::Body(age, bytes))
+                Some(BroadcastFrame::Body(age, bytes))
             }
-            (Self::Backdating, RelayFrame::Range { run_id, next, tip, .. }) => {
-                Some(RelayFrame::Range {
-                    run_id,
+            (Self::Backdating, BroadcastFrame::Range { series_id, next, tip, .. }) => {
+                Some(BroadcastFrame::Range {
+                    series_id,
                     first: next.saturating_sub(1),
                     next,
                     tip,
                     is_start: true,
                 })
             }
-            (Self::Backdating, RelayFrame::Body(_, bytes)) => {
-                Some(RelayFrame::Body(3_600_000, bytes))
+            (Self::Backdating, BroadcastFrame::Body(_, bytes)) => {
+                Some(BroadcastFrame::Body(3_600_000, bytes))
             }
             (_, frame) => Some(frame),
         }
@@ -285,7 +291,7 @@ impl Net {
 
     pub(super) fn start(&mut self, n: u8) {
         let state = BroadcastState::new(network(), id(n), BROADCAST_STORED_BYTES);
-        let run = self.ends.get(&n).map_or(1, |end| end.run + 1);
+        let generation = self.ends.get(&n).map_or(1, |end| end.generation + 1);
         self.delays.remove(&n);
         self.ends.insert(
             n,
@@ -294,7 +300,7 @@ impl Net {
                 state,
                 behaviour: Behaviour::Correct,
                 events: Vec::new(),
-                run,
+                generation,
                 ping_at: self.now,
             },
         );
@@ -348,8 +354,13 @@ impl Net {
     pub(super) fn publish(&mut self, n: u8, bytes: &[u8]) -> u64 {
         let (now, validator) = (clocks(self.now), self.shared.validator(n));
         let end = self.end(n);
-        let sequence =
-            end.state.publish(now, end.run, ("", bytes), |body| sign(id(n), body), &validator);
+        let sequence = end.state.publish(
+            now,
+            end.generation,
+            ("", bytes),
+            |body| sign(id(n), body),
+            &validator,
+        );
         self.settle();
         sequence.expect("broadcast should be within the rate limit")
     }
@@ -357,10 +368,10 @@ impl Net {
     /// Returns the bodies and missed ranges that member `n` has received from `author`.
     pub(super) fn received(&self, n: u8, author: u8) -> Vec<Result<Vec<u8>, Range<u64>>> {
         let from_author = |event: &BroadcastEvent| match event {
-            BroadcastEvent::Delivered(message) if message.run_id().author == id(author) => {
+            BroadcastEvent::Delivered(message) if message.series_id().author == id(author) => {
                 Some(Ok(message.bytes().to_vec()))
             }
-            BroadcastEvent::Missed { run_id, numbers, .. } if run_id.author == id(author) => {
+            BroadcastEvent::Missed { series_id, numbers, .. } if series_id.author == id(author) => {
                 Some(Err(numbers.clone()))
             }
             _ => None,
@@ -376,22 +387,22 @@ impl Net {
     /// gaps.
     pub(super) fn check(&self) {
         for (n, end) in &self.ends {
-            let mut next: BTreeMap<RunId, u64> = BTreeMap::new();
+            let mut next: BTreeMap<SeriesId, u64> = BTreeMap::new();
             for event in &end.events {
                 match event {
                     BroadcastEvent::Delivered(message) => {
-                        let expected = next.entry(message.run_id()).or_default();
+                        let expected = next.entry(message.series_id()).or_default();
                         assert_eq!(
                             message.sequence(),
                             *expected,
                             "member {n}: {:?}",
-                            message.run_id()
+                            message.series_id()
                         );
                         *expected += 1;
                     }
-                    BroadcastEvent::Missed { run_id, numbers, .. } => {
-                        let expected = next.entry(*run_id).or_default();
-                        assert_eq!(numbers.start, *expected, "member {n}: {run_id:?}");
+                    BroadcastEvent::Missed { series_id, numbers, .. } => {
+                        let expected = next.entry(*series_id).or_default();
+                        assert_eq!(numbers.start, *expected, "member {n}: {series_id:?}");
                         assert!(numbers.end > numbers.start);
                         *expected = numbers.end;
                     }

@@ -1,6 +1,6 @@
 //! Progress on standard error: a bar in a terminal, and an occasional line elsewhere.
 
-use ifrit_sim::{Expected, Listener, world::Snapshot};
+use ifrit_sim::{Expected, Listener, world::WorldSnapshot};
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use std::{cell::Cell, time::Duration};
 
@@ -63,7 +63,7 @@ impl Drop for Progress {
 
 /// Counts the virtual seconds of a run.
 impl Listener for Progress {
-    fn on_second(&mut self, _: &Snapshot<'_>, _: &Expected) {
+    fn on_second(&mut self, _: &WorldSnapshot<'_>, _: &Expected) {
         self.inc();
     }
 }

@@ -168,7 +168,7 @@ impl Draft {
     fn crash_selected(&mut self, at_s: u64, selector: &str) {
         self.at(at_s, &format!("{{ crash = {selector} }}"));
         let params = Params::derive(&self.network());
-        self.until_s = at_s + (params.detection + params.delta * 4).as_secs() + 3;
+        self.until_s = at_s + (params.detection + params.gossip_time * 4).as_secs() + 3;
     }
 
     /// Sets the clocks of a few members ahead or behind, by less than the max clock skew.
@@ -263,8 +263,8 @@ fn pauses(draft: &mut Draft) {
         format_args!("params = {{ notes = {notes}, ask = false, every = \"{every}\" }}"),
     );
 
-    let delta_ms = Params::derive(&draft.network()).delta.as_millis() as u64;
-    let at_ms = 5000 + draft.rng.below(delta_ms * 2);
+    let gossip_time_ms = Params::derive(&draft.network()).gossip_time.as_millis() as u64;
+    let at_ms = 5000 + draft.rng.below(gossip_time_ms * 2);
     draft.pause(at_ms);
     draft.until_s = 40;
 }

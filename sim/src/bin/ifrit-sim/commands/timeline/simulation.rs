@@ -9,9 +9,9 @@ use ifrit_core::{MemberId, Mono, view::View};
 use ifrit_node::Event;
 use ifrit_sim::{
     Expected, Listener, Violation,
-    scenario::{Action, Adversary, Scenario},
+    scenario::{Adversary, Scenario, ScenarioAction},
     trace,
-    world::{CoreStep, Observation, Snapshot},
+    world::{CoreStep, Observation, WorldSnapshot},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -111,13 +111,13 @@ impl SimulationTimeline {
 
     /// Returns `true` if the timeline shows what `member` sees. An attacker's core runs too, but is
     /// shown only on request.
-    fn shows(&self, snapshot: &Snapshot<'_>, member: usize) -> bool {
+    fn shows(&self, snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
         self.observer.map_or(snapshot.truth.facts[member].correct, |observer| observer == member)
     }
 
     fn add(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         at: Mono,
         observer: Option<usize>,
         mut entry: Entry,
@@ -134,7 +134,7 @@ impl SimulationTimeline {
     }
 
     /// Prints the adversaries that have started by `elapsed`.
-    fn add_adversaries(&mut self, snapshot: &Snapshot<'_>, elapsed: Duration) {
+    fn add_adversaries(&mut self, snapshot: &WorldSnapshot<'_>, elapsed: Duration) {
         let due = self.adversaries.partition_point(|(from, _)| *from <= elapsed);
         for (from, message) in Vec::from_iter(self.adversaries.drain(..due)) {
             self.print(snapshot, from, None, Entry::Fault { kind: "adversary", message });
@@ -143,7 +143,7 @@ impl SimulationTimeline {
 
     fn print(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         elapsed: Duration,
         observer: Option<usize>,
         entry: Entry,
@@ -172,7 +172,7 @@ impl SimulationTimeline {
     /// Lets the narrator of `observer` produce events from its view, and prints them.
     fn narrate(
         &mut self,
-        snapshot: &Snapshot<'_>,
+        snapshot: &WorldSnapshot<'_>,
         observer: usize,
         events: impl FnOnce(&mut Narrator, &View<'_>, Mono) -> Vec<Event>,
     ) {
@@ -195,7 +195,7 @@ impl SimulationTimeline {
     }
 
     /// Prints the state of the selected member in each view, once.
-    fn end(&mut self, snapshot: &Snapshot<'_>) {
+    fn end(&mut self, snapshot: &WorldSnapshot<'_>) {
         if self.has_ended {
             return;
         }
@@ -224,7 +224,7 @@ impl Listener for SimulationTimeline {
             .insert(place, (adversary.from, trace::adversary_label(adversary, members)));
     }
 
-    fn on_start(&mut self, snapshot: &Snapshot<'_>) {
+    fn on_start(&mut self, snapshot: &WorldSnapshot<'_>) {
         let world = snapshot.world;
         let ids: Vec<MemberId> = (0..world.len()).map(|member| world.id(member)).collect();
         self.origin = snapshot.now();
@@ -242,29 +242,36 @@ impl Listener for SimulationTimeline {
         }
     }
 
-    fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, groups: &[Vec<usize>]) {
+    fn on_action(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        action: &ScenarioAction,
+        groups: &[Vec<usize>],
+    ) {
         let members = groups.concat();
-        if let Action::Restart(_) = action {
+        if let ScenarioAction::Restart(_) = action {
             self.narrators.retain(|observer, _| !members.contains(observer));
         }
 
         let is_selected = |member: &usize| [self.member, self.observer].contains(&Some(*member));
         if self.member.is_none() || members.is_empty() || members.iter().any(is_selected) {
             let mut message = trace::label(snapshot, action, groups);
-            if let Some(span) = action.span().filter(|_| !matches!(action, Action::Pause { .. })) {
+            if let Some(span) =
+                action.span().filter(|_| !matches!(action, ScenarioAction::Pause { .. }))
+            {
                 message += &format!(", for up to {}", humantime::format_duration(span));
             }
             self.add(snapshot, snapshot.now(), None, Entry::Fault { kind: action.name(), message });
         }
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation) {
+    fn on_notice(&mut self, snapshot: &WorldSnapshot<'_>, observation: &Observation) {
         self.narrate(snapshot, observation.observer, |narrator, view, now| {
             Vec::from_iter(narrator.record(&observation.notice, view, now))
         });
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &Expected) {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &Expected) {
         let elapsed = snapshot.now().since(self.origin);
         self.add_adversaries(snapshot, elapsed);
 
@@ -277,7 +284,7 @@ impl Listener for SimulationTimeline {
     }
 
     /// Prints the first violation of each invariant. Whether an expectation is met is not known yet.
-    fn on_witness(&mut self, snapshot: &Snapshot<'_>, witness: &Violation) {
+    fn on_witness(&mut self, snapshot: &WorldSnapshot<'_>, witness: &Violation) {
         if !witness.invariant.starts_with("expect.") {
             let entry = Entry::Violation {
                 check: witness.invariant.clone(),
@@ -291,7 +298,7 @@ impl Listener for SimulationTimeline {
         self.has_steps.then(|| self.period.clone())
     }
 
-    fn on_step(&mut self, snapshot: &Snapshot<'_>, step: &CoreStep) {
+    fn on_step(&mut self, snapshot: &WorldSnapshot<'_>, step: &CoreStep) {
         if !self.shows(snapshot, step.member) {
             return;
         }

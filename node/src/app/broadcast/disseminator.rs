@@ -4,7 +4,7 @@
 //! and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two
 //! relay streams, and none until there is something to announce.
 
-use super::{BroadcastEvent, BroadcastState, FrameReader, RelayFrame, Validator, untimely};
+use super::{BroadcastEvent, BroadcastFrame, BroadcastState, FrameReader, Validator, untimely};
 use crate::{
     app::{
         api::BroadcastError,
@@ -40,25 +40,25 @@ struct Draining {
 
 /// One direction of a relay stream.
 #[derive(Debug, Default)]
-struct RelayStream {
+struct BroadcastStream {
     stream: Option<StreamKey>,
     reader: FrameReader,
     /// A frame that waits for the stream to be opened.
-    unsent: Option<RelayFrame>,
+    unsent: Option<BroadcastFrame>,
 }
 
 #[derive(Debug)]
 struct Neighbour {
     link: LinkKey,
     /// Locally opened stream, which carries outgoing announcements and broadcasts.
-    local: RelayStream,
+    local: BroadcastStream,
     /// Stream opened by the neighbour, which carries outgoing requests.
-    remote: RelayStream,
+    remote: BroadcastStream,
 }
 
 /// The broadcast state machine and the streams that carry its frames.
 #[derive(Debug)]
-pub(crate) struct Relay {
+pub(crate) struct Disseminator {
     pub(crate) broadcasts: BroadcastState,
     neighbours: BTreeMap<MemberId, Neighbour>,
     /// Neighbours whose stream failed, with the earliest time at which to open a new one.
@@ -70,10 +70,10 @@ pub(crate) struct Relay {
     refresh_at: Mono,
     draining: Option<Draining>,
     signer: AppSigner,
-    delta: Duration,
+    gossip_time: Duration,
 }
 
-impl Relay {
+impl Disseminator {
     pub(crate) fn new(signer: AppSigner, capacity: usize) -> Self {
         Self {
             broadcasts: BroadcastState::new(*signer.network(), signer.me(), capacity),
@@ -83,7 +83,7 @@ impl Relay {
             ring_neighbours: BTreeSet::new(),
             refresh_at: Mono::default(),
             draining: None,
-            delta: signer.network().delta(),
+            gossip_time: signer.network().gossip_time(),
             signer,
         }
     }
@@ -103,7 +103,7 @@ impl Validator for ViewValidator<'_> {
 
     fn verifies(&self, message: &BroadcastMessage) -> bool {
         self.view
-            .key(&message.run_id().author)
+            .key(&message.series_id().author)
             .is_some_and(|key| message.signed().verify(&RingVerifier, &key))
     }
 
@@ -116,7 +116,7 @@ impl Validator for ViewValidator<'_> {
     }
 }
 
-impl Relay {
+impl Disseminator {
     /// Returns the number of bytes stored for relaying.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.broadcasts.stored_bytes()
@@ -126,7 +126,7 @@ impl Relay {
         self.broadcasts.capacity()
     }
 
-    /// Returns the time at which [`Relay::wake`] must next be called.
+    /// Returns the time at which [`Disseminator::wake`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let confirm_at = self.draining.as_ref().map(|draining| draining.confirm_at);
         self.broadcasts.deadline().into_iter().chain(confirm_at).min()
@@ -162,11 +162,11 @@ impl Relay {
         }
 
         // The epoch of the next note identifies the run: no earlier or later run uses it (R19).
-        let run = io.view.epoch().saturating_add(1);
+        let generation = io.view.epoch().saturating_add(1);
         let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);
         let published =
-            self.broadcasts.publish(io.now, run, (topic.as_str(), bytes), sign, &validator);
+            self.broadcasts.publish(io.now, generation, (topic.as_str(), bytes), sign, &validator);
 
         self.flush(io);
         published
@@ -195,7 +195,7 @@ impl Relay {
 
     /// Refreshes the set of ring neighbours and starts relaying to those that have a link.
     pub(crate) fn refresh_neighbours(&mut self, io: &Io<'_>) {
-        self.refresh_at = io.now.mono + self.delta;
+        self.refresh_at = io.now.mono + self.gossip_time;
         self.backoff.retain(|_, until| *until > io.now.mono);
         self.banned.retain(|_, until| *until > io.now.mono);
 
@@ -221,8 +221,11 @@ impl Relay {
             return;
         }
 
-        let neighbour =
-            Neighbour { link, local: RelayStream::default(), remote: RelayStream::default() };
+        let neighbour = Neighbour {
+            link,
+            local: BroadcastStream::default(),
+            remote: BroadcastStream::default(),
+        };
         self.neighbours.insert(id, neighbour);
         self.broadcasts.add_peer(id);
     }
@@ -242,7 +245,7 @@ impl Relay {
         // Every new stream triggers a full set of announcements, so a neighbour must wait for half
         // of the local backoff before reopening a stream.
         let remaining_backoff = self.backoff.get(&from).map(|until| until.since(io.now.mono));
-        if remaining_backoff.is_some_and(|left| left > self.delta / 2) {
+        if remaining_backoff.is_some_and(|left| left > self.gossip_time / 2) {
             return None;
         }
 
@@ -256,14 +259,14 @@ impl Relay {
         self.add_neighbour(from, io);
         if is_second {
             // Treat a second stream as a failure of the first.
-            self.backoff.insert(from, io.now.mono + self.delta);
+            self.backoff.insert(from, io.now.mono + self.gossip_time);
         }
 
         let neighbour =
             self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
         neighbour.remote.stream = Some(key);
         io.streams.mark_readable(key);
-        Some(Owner::Relay(from))
+        Some(Owner::Broadcast(from))
     }
 
     /// Reads and handles incoming frames. Returns the work done, in bytes.
@@ -289,7 +292,7 @@ impl Relay {
         while let Some(stream) = self.stream(&from, key) {
             match stream.reader.next() {
                 Ok(Some(frame)) => {
-                    checks += usize::from(matches!(frame, RelayFrame::Body(..)));
+                    checks += usize::from(matches!(frame, BroadcastFrame::Body(..)));
                     self.broadcasts.receive(io.now.mono, from, frame, &self.validator(io));
                 }
                 Ok(None) => break,
@@ -316,7 +319,11 @@ impl Relay {
 
         let content = || broadcasts.next_content(now, &to);
         let content_result = write(local, io, content, |io| {
-            io.open_stream(to, &Header::of(Flow::of_type(stream_type::RELAY)), Owner::Relay(to))
+            io.open_stream(
+                to,
+                &Header::of(Flow::of_type(stream_type::BROADCAST)),
+                Owner::Broadcast(to),
+            )
         });
 
         // Requests refer to announcements on the neighbour's stream, so there are none until that
@@ -344,7 +351,7 @@ impl Relay {
     /// new one.
     fn disconnect(&mut self, id: MemberId, io: &mut Io<'_>) {
         self.remove_neighbour(id, io);
-        self.backoff.insert(id, io.now.mono + self.delta);
+        self.backoff.insert(id, io.now.mono + self.gossip_time);
     }
 
     /// Abandons both streams of a neighbour and discards the announcements received from it.
@@ -370,7 +377,7 @@ impl Relay {
         self.flush(io);
     }
 
-    fn stream(&mut self, id: &MemberId, key: StreamKey) -> Option<&mut RelayStream> {
+    fn stream(&mut self, id: &MemberId, key: StreamKey) -> Option<&mut BroadcastStream> {
         let Neighbour { local, remote, .. } = self.neighbours.get_mut(id)?;
         [local, remote].into_iter().find(|stream| stream.stream == Some(key))
     }
@@ -384,33 +391,33 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
     let event = match event {
         BroadcastEvent::Delivered(message) => {
             io.counters.broadcasts_in += 1;
-            let run_id = message.run_id();
+            let series_id = message.series_id();
             let sequence = message.sequence();
-            tracing::trace!(author = %run_id.author, sequence, "delivering broadcast");
+            tracing::trace!(author = %series_id.author, sequence, "delivering broadcast");
 
             let body = Bytes::copy_from_slice(message.bytes());
             NodeEvent::Broadcast(Broadcast::Message {
-                author: run_id.author,
-                run: run_id.run,
+                author: series_id.author,
+                generation: series_id.generation,
                 sequence,
                 timestamp: message.at(),
                 topic: Topic::new(message.topic()).unwrap_or_default(),
                 body,
             })
         }
-        BroadcastEvent::Missed { run_id, topic, numbers } => {
+        BroadcastEvent::Missed { series_id, topic, numbers } => {
             NodeEvent::Broadcast(Broadcast::Missed {
-                author: run_id.author,
-                run: run_id.run,
+                author: series_id.author,
+                generation: series_id.generation,
                 topic: Topic::new(&topic).unwrap_or_default(),
                 from: numbers.start,
                 to: numbers.end,
             })
         }
-        BroadcastEvent::Equivocation { run_id, ours, theirs } => {
+        BroadcastEvent::Equivocation { series_id, ours, theirs } => {
             NodeEvent::Broadcast(Broadcast::Equivocation {
-                author: run_id.author,
-                run: run_id.run,
+                author: series_id.author,
+                generation: series_id.generation,
                 one: Bytes::copy_from_slice(ours.bytes()),
                 other: Bytes::copy_from_slice(theirs.bytes()),
             })
@@ -427,9 +434,9 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
 
 /// Writes frames until none remain or the stream blocks. An error is fatal to the stream.
 fn write<'a>(
-    to: &mut RelayStream,
+    to: &mut BroadcastStream,
     io: &mut Io<'a>,
-    mut next: impl FnMut() -> Option<RelayFrame>,
+    mut next: impl FnMut() -> Option<BroadcastFrame>,
     open: impl FnOnce(&mut Io<'a>) -> Option<StreamKey>,
 ) -> Result<(), Reset> {
     let mut open = Some(open);
@@ -451,7 +458,7 @@ fn write<'a>(
 
         let bytes = frame.encode();
         io.counters.broadcast_bytes_out += bytes.len() as u64;
-        io.transport.stream(key).send(&Flow::of_type(stream_type::RELAY), bytes.into())?;
+        io.transport.stream(key).send(&Flow::of_type(stream_type::BROADCAST), bytes.into())?;
     }
 }
 

@@ -20,44 +20,45 @@ impl Protocol {
             return false;
         }
 
-        self.link_checks.end(&peer);
+        self.keep_alives.end(&peer);
         self.serve_waiters(peer);
         true
     }
 
     /// Starts to check the link to `peer`, if there is one.
-    pub(super) fn check_link(&mut self, peer: MemberId, now: Mono) {
+    pub(super) fn start_keep_alive(&mut self, peer: MemberId, now: Mono) {
         if !self.links.contains(&peer) {
             return;
         }
 
-        let has_started = self.link_checks.start(peer, self.membership.params(), now);
+        let has_started = self.keep_alives.start(peer, self.membership.params(), now);
         if has_started {
             self.send_datagram(peer, Kind::Ping, 0);
         }
     }
 
     pub(super) fn is_link_stale(&self, peer: &MemberId) -> bool {
-        self.links.is_stale(peer, self.membership.slow_delta(), self.now.mono)
+        self.links.is_stale(peer, self.membership.slow_gossip_time(), self.now.mono)
     }
 
     /// Checks the links that have been silent for long, or owe the response to a message.
-    pub(super) fn check_silent_links(&mut self, now: Mono) {
-        let delta = self.membership.slow_delta();
+    pub(super) fn keep_silent_links_alive(&mut self, now: Mono) {
+        let gossip_time = self.membership.slow_gossip_time();
         let needs_check = |peer: &MemberId| {
             self.links.needs_keep_alive(peer, now)
-                || (self.links.is_half_stale(peer, delta, now) && self.messages.has_pending(peer))
+                || (self.links.is_half_stale(peer, gossip_time, now)
+                    && self.messages.has_pending(peer))
         };
 
         let silent: Vec<MemberId> = self.links.peers().copied().filter(needs_check).collect();
         for peer in silent {
-            self.check_link(peer, now);
+            self.start_keep_alive(peer, now);
         }
     }
 
     /// Sends the pings that are due, and closes the links that have failed their check.
-    pub(super) fn poll_link_checks(&mut self, now: Mono) {
-        let due = self.link_checks.poll(self.membership.params(), now);
+    pub(super) fn poll_keep_alives(&mut self, now: Mono) {
+        let due = self.keep_alives.poll(self.membership.params(), now);
         for peer in due.to_ping {
             self.send_datagram(peer, Kind::Ping, 0);
         }
@@ -86,15 +87,15 @@ impl Protocol {
         } else if let Notification::Died { member, .. } = notification {
             // An owner that is still alive needs the link to receive its will and rebut it (R21).
             self.messages.outgoing().fail_in_flight(*member, &mut self.out);
-            self.check_link(*member, self.now.mono);
+            self.start_keep_alive(*member, self.now.mono);
         }
     }
 
     /// Ends the link that a member's new note has made useless.
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();
-        planted!(OldRunLinkKept => return);
-        if self.links.run(&member).is_some_and(|run| run < note.run()) {
+        planted!(OldGenerationLinkKept => return);
+        if self.links.generation(&member).is_some_and(|generation| generation < note.generation()) {
             self.disconnect(member, DisconnectReason::Outdated);
         }
     }

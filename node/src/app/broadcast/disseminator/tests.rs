@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::transport::tests::world::{End, RTT, World, id};
-use ifrit_core::records::RunId;
+use ifrit_core::records::SeriesId;
 
 /// Creates members arranged in a ring, each linked to the next.
 fn ring(members: u8) -> World {
@@ -20,10 +20,10 @@ fn ring(members: u8) -> World {
 }
 
 /// Opens a relay stream to member 1, bypassing the local relay.
-fn open_relay(end: &mut End) -> Option<StreamKey> {
+fn open_broadcast_stream(end: &mut End) -> Option<StreamKey> {
     let key = end.transport.open_stream(&id(1))?;
-    end.transport.stream(key).write(&[stream_type::RELAY]).ok()?;
-    end.app.streams.insert(key, Owner::Relay(id(1)));
+    end.transport.stream(key).write(&[stream_type::BROADCAST]).ok()?;
+    end.app.streams.insert(key, Owner::Broadcast(id(1)));
     Some(key)
 }
 
@@ -82,11 +82,11 @@ fn next_run_skips_own_broadcasts_that_were_sent_while_draining() {
     world.run(Duration::from_secs(5));
 
     let now = world.at();
-    let relay = &world.end(1).app.parts.relay;
-    let mut next_run = Relay::new(relay.signer.clone(), relay.capacity()).broadcasts;
+    let relay = &world.end(1).app.parts.disseminator;
+    let mut next_run = Disseminator::new(relay.signer.clone(), relay.capacity()).broadcasts;
     next_run.restore(now, &relay.delivered(), false);
 
-    let skipped = next_run.store.positions().map(|at| (at.run_id.author, at.next));
+    let skipped = next_run.store.positions().map(|at| (at.series_id.author, at.next));
     assert_eq!(Vec::from_iter(skipped), [(id(1), 2)]);
 }
 
@@ -143,8 +143,8 @@ fn malformed_frames_do_not_disrupt_link_or_delivery() {
     run_until_delivered(&mut world, 1, 1);
     // Member 2 sends malformed frames to member 1 on a relay stream.
     let end = world.end(2);
-    let key = end.app.parts.relay.neighbours[&id(1)].local.stream;
-    let key = key.or_else(|| open_relay(end));
+    let key = end.app.parts.disseminator.neighbours[&id(1)].local.stream;
+    let key = key.or_else(|| open_broadcast_stream(end));
     let junk = [&[2][..], &[0xff; 300]].concat();
     end.transport
         .stream(key.expect("stream should be open"))
@@ -175,12 +175,12 @@ fn refused_stream_is_retried_until_peer_is_neighbour() {
 #[test]
 fn neighbours_reconnect_after_staggered_disconnects() {
     let mut world = ring(2);
-    let delta = world.end(1).app.parts.relay.delta;
+    let gossip_time = world.end(1).app.parts.disseminator.gossip_time;
     for n in [1, 2] {
         let now = world.at();
         let end = world.end(n);
-        end.session(now).with(|parts, io| parts.relay.disconnect(id(3 - n), io));
-        world.run(delta / 2);
+        end.session(now).with(|parts, io| parts.disseminator.disconnect(id(3 - n), io));
+        world.run(gossip_time / 2);
     }
     for n in [1, 2] {
         publish(&mut world, n, &0u64.to_be_bytes());
@@ -195,19 +195,19 @@ fn neighbours_reconnect_after_staggered_disconnects() {
 }
 
 #[test]
-fn stream_churn_triggers_at_most_two_resyncs_per_delta() {
+fn stream_churn_triggers_at_most_two_resyncs_per_gossip_time() {
     let mut world = ring(2);
     publish(&mut world, 1, &0u64.to_be_bytes());
     run_until_delivered(&mut world, 1, 1);
-    let (delta, before) = (world.end(1).app.parts.relay.delta, world.now);
+    let (gossip_time, before) = (world.end(1).app.parts.disseminator.gossip_time, world.now);
     let mut opened = 0;
-    while world.now.since(before) < delta {
+    while world.now.since(before) < gossip_time {
         let end = world.end(2);
-        let key = open_relay(end);
+        let key = open_broadcast_stream(end);
         if let Some(key) = key {
             opened += 1;
             // The stream may have been refused already.
-            end.transport.stream(key).write(&RelayFrame::Again.encode()).ok();
+            end.transport.stream(key).write(&BroadcastFrame::Again.encode()).ok();
             world.settle();
             world.run(RTT);
             let end = world.end(2);
@@ -229,32 +229,37 @@ fn pull_of_unavailable_broadcasts_gets_single_response() {
     let at = world.at();
     let (now, end) = (at.mono, world.end(1));
     let validator = ViewValidator { view: &end.view, now: at, network: *end.app.signer.network() };
-    let broadcasts = &mut end.app.parts.relay.broadcasts;
+    let broadcasts = &mut end.app.parts.disseminator.broadcasts;
     let mut responses = Vec::new();
     for author in [1, 9] {
-        let run_id = RunId { author: id(author), run: 8, topic: [0; 8] };
-        broadcasts.receive(now, id(2), RelayFrame::Pull { run_id, first: 5, next: 65 }, &validator);
+        let series_id = SeriesId { author: id(author), generation: 8, topic: [0; 8] };
+        broadcasts.receive(
+            now,
+            id(2),
+            BroadcastFrame::Pull { series_id, first: 5, next: 65 },
+            &validator,
+        );
         responses.extend(std::iter::from_fn(|| broadcasts.next_content(now, &id(2))));
     }
-    let is_range = |frame: &RelayFrame| matches!(frame, RelayFrame::Range { .. });
+    let is_range = |frame: &BroadcastFrame| matches!(frame, BroadcastFrame::Range { .. });
     assert!(responses.len() == 2 && responses.iter().all(is_range), "{responses:?}");
 }
 
 /// The neighbour never drops a stream itself, and opens a new one as soon as member 1 closes an
 /// earlier one.
 #[test]
-fn extra_streams_trigger_at_most_two_resyncs_per_delta() {
+fn extra_streams_trigger_at_most_two_resyncs_per_gossip_time() {
     let mut world = ring(2);
     publish(&mut world, 1, &0u64.to_be_bytes());
     run_until_delivered(&mut world, 1, 1);
-    let (delta, before) = (world.end(1).app.parts.relay.delta, world.now);
+    let (gossip_time, before) = (world.end(1).app.parts.disseminator.gossip_time, world.now);
     let (mut opened, mut open) = (0, Vec::new());
-    while world.now.since(before) < delta {
+    while world.now.since(before) < gossip_time {
         let links = &mut world.end(2).transport;
         if let Some(key) = links.open_stream(&id(1)) {
             opened += 1;
             open.push(key);
-            let hello = [&[stream_type::RELAY][..], &RelayFrame::Again.encode()].concat();
+            let hello = [&[stream_type::BROADCAST][..], &BroadcastFrame::Again.encode()].concat();
             assert_eq!(links.stream(key).write(&hello), Ok(hello.len()));
         }
         // Each stream that member 1 closes frees up stream credit.
@@ -275,7 +280,7 @@ fn stream_credit_does_not_trigger_neighbour_refresh() {
     let mut world = ring(2);
     let now = world.at();
     let end = world.end(1);
-    end.app.parts.relay.refresh_at = Mono::NEVER;
+    end.app.parts.disseminator.refresh_at = Mono::NEVER;
     end.session(now).on_link_event(&crate::transport::LinkEvent::Available { member: id(2) });
-    assert_eq!(end.app.parts.relay.refresh_at, Mono::NEVER);
+    assert_eq!(end.app.parts.disseminator.refresh_at, Mono::NEVER);
 }

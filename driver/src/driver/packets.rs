@@ -1,4 +1,4 @@
-//! Batches of datagrams that are sent or received together.
+//! Batches of packets that are sent or received together.
 
 use quinn_udp::RecvMeta;
 use std::{
@@ -11,20 +11,20 @@ const COALESCED_BYTES_MAX: usize = 64 * 1024;
 /// Number of reads per system call. Untouched pages of the buffer consume no memory.
 const READS_PER_SYSCALL: usize = 8;
 
-/// A batch of datagrams for a single destination.
+/// A batch of packets for a single destination.
 #[derive(Clone, Copy, Debug)]
-pub struct Datagrams<'a> {
+pub struct PacketBatch<'a> {
     /// The destination.
     pub to: SocketAddr,
     /// The local address to send from, or `None` to let the OS choose.
     pub local: Option<IpAddr>,
-    /// The concatenated datagrams.
+    /// The concatenated packets.
     pub bytes: &'a [u8],
-    /// The length of each datagram. The last datagram may be shorter.
+    /// The length of each packet. The last packet may be shorter.
     pub segment: usize,
 }
 
-/// Buffer for a batch of received datagrams.
+/// Buffer for a batch of received packets.
 #[derive(Debug)]
 pub struct ReadBuffer {
     /// Storage, divided into [`READS_PER_SYSCALL`] equal parts.
@@ -51,21 +51,21 @@ impl ReadBuffer {
         }
     }
 
-    /// Appends a datagram sent by `from` to the local address `local`. Returns `true` if the buffer
-    /// can hold another datagram. Intended for sockets that are not backed by the OS;
+    /// Appends a packet sent by `from` to the local address `local`. Returns `true` if the buffer
+    /// can hold another packet. Intended for sockets that are not backed by the OS;
     /// [`Udp`](super::Udp) reads without copying.
     ///
     /// # Panics
     /// Panics if the buffer is full.
-    pub fn push(&mut self, from: SocketAddr, local: Option<IpAddr>, datagram: &[u8]) -> bool {
+    pub fn push(&mut self, from: SocketAddr, local: Option<IpAddr>, packet: &[u8]) -> bool {
         let part = &mut self.buffer[self.filled * COALESCED_BYTES_MAX..];
         let meta = &mut self.meta[self.filled];
 
-        part[..datagram.len()].copy_from_slice(datagram);
+        part[..packet.len()].copy_from_slice(packet);
         meta.addr = from;
         meta.dst_ip = local;
-        meta.len = datagram.len();
-        meta.stride = datagram.len();
+        meta.len = packet.len();
+        meta.stride = packet.len();
 
         self.filled += 1;
         self.filled < READS_PER_SYSCALL
@@ -96,7 +96,7 @@ impl ReadBuffer {
         self.part == self.filled
     }
 
-    /// Returns the source address, local address and payload of the next datagram.
+    /// Returns the source address, local address and payload of the next packet.
     pub(super) fn next(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.is_empty() {
             return None;

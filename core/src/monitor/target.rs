@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     MemberId, Mono, Now,
-    limits::{DETECTION_SLOWDOWN_MAX, VOLLEY},
+    limits::{DETECTION_SLOWDOWN_MAX, TRAIN_ROUNDS},
     params::{PATIENCE_MAX, Params},
     records::{mask::Mask, note::Note},
 };
@@ -171,20 +171,20 @@ impl Target {
 
         // A handshake can take as long as a pause, and so can the start of a member that has never responded.
         let is_quick = self.can_probe && self.is_measured();
-        let delay = if is_quick { delay } else { params.test_duration() };
+        let delay = if is_quick { delay } else { params.check_duration() };
         let accuse_at = silence.since + params.stretch(delay);
 
         // The volley, or else the last ping, times out just when the accusation is due.
         let last_ping_at = accuse_at - self.timeout(params);
-        let volley: Duration = (1..VOLLEY).map(|round| self.spacing(round, params)).sum();
-        let volley_at = last_ping_at - volley;
+        let train: Duration = (1..TRAIN_ROUNDS).map(|round| self.spacing(round, params)).sum();
+        let train_at = last_ping_at - train;
 
         match self.stage {
-            Stage::Waiting if !silence.is_probed && volley_at <= now.mono => {
+            Stage::Waiting if !silence.is_probed && train_at <= now.mono => {
                 return self.send_round(1, params, now.mono);
             }
             Stage::Waiting => return self.send_ping(params, now.mono),
-            Stage::Probing(sent) if sent < VOLLEY => {
+            Stage::Probing(sent) if sent < TRAIN_ROUNDS => {
                 return self.send_round(sent + 1, params, now.mono);
             }
             Stage::Probing(_) => silence.is_probed = true,
@@ -203,7 +203,7 @@ impl Target {
 
         mark!(R1Delayed);
         let retry_at = now.mono + now.mono.since(silence.since).min(retry_max);
-        self.deadline = retry_at.min(if silence.is_probed { last_ping_at } else { volley_at });
+        self.deadline = retry_at.min(if silence.is_probed { last_ping_at } else { train_at });
         Due::Nothing
     }
 
@@ -246,7 +246,8 @@ impl Target {
 
         // A monitor that wakes late catches up. Otherwise, each round would add its lateness to the volley.
         let due = if round == 1 { now } else { self.deadline };
-        self.deadline = if round < VOLLEY { due + spacing } else { now + self.timeout(params) };
+        self.deadline =
+            if round < TRAIN_ROUNDS { due + spacing } else { now + self.timeout(params) };
         Due::Round(round)
     }
 

@@ -10,18 +10,18 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 /// The checks that are in progress.
 #[derive(Debug, Default)]
-pub(crate) struct LinkChecks {
+pub(crate) struct KeepAlives {
     schedules: BTreeMap<MemberId, Schedule>,
 }
 
 /// The work that is due.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct DueChecks {
+pub(crate) struct DueKeepAlives {
     pub(crate) to_ping: Vec<MemberId>,
     pub(crate) failed: Vec<MemberId>,
 }
 
-impl LinkChecks {
+impl KeepAlives {
     /// Starts a check, unless one is in progress. If this returns `true`, send the first ping.
     pub(crate) fn start(&mut self, peer: MemberId, params: &Params, now: Mono) -> bool {
         if self.schedules.contains_key(&peer) {
@@ -29,8 +29,8 @@ impl LinkChecks {
         }
 
         // One ping nearly always suffices, so the volleys wait for its timeout.
-        let first_volley = now + params.ping_timeout * params.slowdown;
-        self.schedules.insert(peer, Schedule::new(first_volley));
+        let first_train = now + params.ping_timeout * params.slowdown;
+        self.schedules.insert(peer, Schedule::new(first_train));
         true
     }
 
@@ -39,8 +39,8 @@ impl LinkChecks {
         self.schedules.remove(peer);
     }
 
-    pub(crate) fn poll(&mut self, params: &Params, now: Mono) -> DueChecks {
-        let mut due = DueChecks::default();
+    pub(crate) fn poll(&mut self, params: &Params, now: Mono) -> DueKeepAlives {
+        let mut due = DueKeepAlives::default();
         self.schedules.retain(|peer, schedule| {
             let step = schedule.poll(params, now);
             match step {
@@ -62,14 +62,14 @@ impl LinkChecks {
 mod tests {
     use super::*;
     use crate::{
-        limits::VOLLEY,
+        limits::TRAIN_ROUNDS,
         membership::fixture::{RINGS, id, network},
     };
 
     #[test]
-    fn r35_check_fails_only_after_two_volleys_and_the_patience() {
+    fn r35_check_fails_only_after_two_trains_and_the_patience() {
         let params = Params::derive(&network(RINGS));
-        let mut checks = LinkChecks::default();
+        let mut checks = KeepAlives::default();
         assert!(checks.start(id(1), &params, Mono(0)));
         assert!(!checks.start(id(1), &params, Mono(0)), "one check per link");
 
@@ -83,7 +83,7 @@ mod tests {
             }
         };
 
-        assert_eq!(pings, 2 * VOLLEY);
+        assert_eq!(pings, 2 * TRAIN_ROUNDS);
         assert!(failed_at > Mono(0) + params.patience + params.ping_timeout);
         assert_eq!(checks.next(), None);
     }

@@ -1,6 +1,6 @@
 //! Statistics on monitored members, for the protocol and for operators.
 
-use super::{Detector, Target};
+use super::{Monitor, Target};
 use crate::{MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
 use core::time::Duration;
 
@@ -104,7 +104,7 @@ pub struct Monitored {
     pub recent: RecentPings,
 }
 
-impl Detector {
+impl Monitor {
     /// Returns the total number of missed pings, without retries.
     pub(crate) fn missed(&self) -> u64 {
         self.missed

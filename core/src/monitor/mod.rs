@@ -51,7 +51,7 @@ use target::{Due, Target};
 /// The next step to take for a monitored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Send a ping or, without a link, a probe. [`Detector::on_ping`] must follow.
+    /// Send a ping or, without a link, a probe. [`Monitor::on_ping`] must follow.
     Ping(MemberId),
     /// Send a round of the volley: one probe on each route.
     Probe(MemberId),
@@ -61,7 +61,7 @@ pub(crate) enum Step {
 
 /// The failure detector.
 #[derive(Debug)]
-pub(crate) struct Detector {
+pub(crate) struct Monitor {
     me: MemberId,
     targets: IdMap<Target>,
     /// Targets, ordered by their next deadline.
@@ -92,7 +92,7 @@ pub(crate) struct Detector {
     has_distant_member: bool,
 }
 
-impl Detector {
+impl Monitor {
     pub(crate) fn new(me: MemberId, is_reachable: bool, now: Mono) -> Self {
         Self {
             me,
@@ -249,9 +249,9 @@ impl Detector {
     /// Immediately pings a few other members, least recently pinged first. Limited to once per Δ,
     /// unless none of them responds.
     fn ping_witnesses(&mut self, params: &Params, now: Mono) {
-        let has_recent_witness = self
-            .last_witness_ping
-            .is_some_and(|at| now < at + params.stretch(params.delta) && self.last_response > at);
+        let has_recent_witness = self.last_witness_ping.is_some_and(|at| {
+            now < at + params.stretch(params.gossip_time) && self.last_response > at
+        });
         if has_recent_witness {
             return;
         }

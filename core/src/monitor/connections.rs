@@ -1,12 +1,12 @@
 //! Maintains links to ring neighbours (R1, R24).
 
-use super::Detector;
+use super::Monitor;
 use crate::{
     MemberId, Mono,
-    detector::join_burst::JoinBurst,
     limits::BULK,
     links::{Dialer, Outbox},
     membership::Membership,
+    monitor::join_burst::JoinBurst,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -40,7 +40,7 @@ impl Schedule {
     }
 }
 
-impl Detector {
+impl Monitor {
     /// Marks the dial schedule as stale after the links have changed.
     pub(crate) fn on_links_changed(&mut self) {
         self.schedule.is_stale = true;
@@ -108,13 +108,13 @@ impl Detector {
             return;
         }
 
-        let burst_ends = burst.ends(members.slow_delta());
+        let burst_ends = burst.ends(members.slow_gossip_time());
         if burst.is_bulk(BULK) && burst_ends > now {
             // The slowdown may fall before then.
-            self.schedule.next = burst_ends.min(now + members.delta());
+            self.schedule.next = burst_ends.min(now + members.gossip_time());
             return;
         }
-        self.schedule.next = now + members.delta();
+        self.schedule.next = now + members.gossip_time();
 
         // Start with the ids above the local id. Otherwise, members that start together would all
         // dial the lowest ids first.
@@ -128,7 +128,7 @@ impl Detector {
 
             // Two members can be each other's successors on different rings. The lower id then dials first.
             if member < self.me && self.schedule.is_reachable && self.follows(&member, members) {
-                dialer.let_peer_dial(member, now + params.stretch(params.delta));
+                dialer.let_peer_dial(member, now + params.stretch(params.gossip_time));
             }
             dialer.maintain(member, members, out, now);
         }

@@ -1,0 +1,126 @@
+//! Failure detector tests that run without a network.
+
+use super::*;
+use crate::{
+    limits::TRAIN_ROUNDS,
+    membership::fixture::{RINGS, id, network, now, world},
+};
+
+/// A monitor whose members all acknowledge its pings at once, except one.
+struct Fixture {
+    monitor: Monitor,
+    members: Membership,
+    ms: u64,
+    suspect: MemberId,
+    is_silent: bool,
+    can_probe: bool,
+    /// The token of the last ping to the suspect.
+    token: u64,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let members = world(&network(RINGS));
+        let mut monitor = Monitor::new(id(0), true, Mono(0));
+        monitor.on_changes(&Touched::all(), &members, now(0));
+        let suspect = *monitor.targets.keys().next().unwrap();
+
+        let mut fixture =
+            Self { monitor, members, ms: 0, suspect, is_silent: false, can_probe: true, token: 0 };
+        fixture.run_until(|fixture, _| fixture.ms > 60_000);
+        assert_eq!(fixture.monitor.missed(), 0);
+        fixture.is_silent = true;
+        fixture
+    }
+
+    /// Returns the steps for the suspect and their times, up to the point at which `is_done`.
+    fn run_until(&mut self, is_done: impl Fn(&Self, &[(u64, Step)]) -> bool) -> Vec<(u64, Step)> {
+        let mut steps = Vec::new();
+        while !is_done(self, &steps) {
+            let mono = self.monitor.next().unwrap();
+            self.ms = mono.0 / 1_000_000;
+            let now = Now { mono, ..now(self.ms) };
+
+            let params = self.members.params();
+            while let Some(step) = self.monitor.poll(params, now) {
+                let (Step::Ping(member) | Step::Probe(member) | Step::Accuse(member)) = step;
+                let is_ping = step == Step::Ping(member);
+                let token = is_ping.then(|| self.monitor.on_ping(&member, self.can_probe, mono));
+
+                if member == self.suspect && self.is_silent {
+                    self.token = token.unwrap_or(self.token);
+                    steps.push((self.ms, step));
+                } else {
+                    assert!(is_ping, "unexpected {step:?} for a responsive member");
+                    assert!(self.monitor.on_acked(&member, Duration::ZERO, now, params));
+                }
+            }
+        }
+        steps
+    }
+
+    /// Returns the time from the first unanswered ping to the accusation, and the numbers of pings and rounds.
+    fn accuse(&mut self) -> (Duration, usize, usize) {
+        let steps = self.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Accuse(_)))));
+        let count = |kind| steps.iter().filter(|(_, step)| *step == kind).count();
+        let time = Duration::from_millis(self.ms - steps[0].0);
+        (time, count(Step::Ping(self.suspect)), count(Step::Probe(self.suspect)))
+    }
+}
+
+#[test]
+fn r1_missed_ping_starts_one_train() {
+    let mut fixture = Fixture::new();
+    let (time, pings, rounds) = fixture.accuse();
+    assert_eq!((pings, rounds), (1, TRAIN_ROUNDS));
+    assert_eq!(time.as_millis(), fixture.members.params().quick_accusation_time().as_millis());
+
+    let (_, pings, rounds) = fixture.accuse();
+    assert_eq!((pings, rounds), (1, 0), "the member has been silent since that volley");
+}
+
+#[test]
+fn r1_answer_ends_the_train_and_the_next_miss_starts_another() {
+    let mut fixture = Fixture::new();
+    fixture.run_until(|_, steps| steps.len() == TRAIN_ROUNDS);
+    let params = fixture.members.params();
+    fixture.monitor.on_response(&fixture.suspect, now(fixture.ms), params);
+
+    let (_, pings, rounds) = fixture.accuse();
+    assert_eq!((pings, rounds), (1, TRAIN_ROUNDS));
+}
+
+#[test]
+fn r1_overload_defers_the_train() {
+    let mut fixture = Fixture::new();
+    let params = *fixture.members.params();
+    for _ in 0..2 {
+        fixture.monitor.on_rebuttal(&params, now(fixture.ms).mono);
+    }
+
+    let steps = fixture.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Probe(_)))));
+    assert!(fixture.ms - steps[0].0 > 1_700 && steps.len() < 10, "{steps:?}");
+}
+
+#[test]
+fn r1_monitor_that_cannot_probe_waits_for_a_whole_test() {
+    let mut fixture = Fixture::new();
+    fixture.can_probe = false;
+    let params = *fixture.members.params();
+
+    let (time, ..) = fixture.accuse();
+    let earliest = params.check_duration();
+    assert!((earliest..earliest + params.ping_timeout).contains(&time), "{time:?}");
+}
+
+#[test]
+fn r1_withheld_pong_does_not_prove_liveness() {
+    for (delay, is_alive) in [(1_000, true), (5_000, false)] {
+        let mut fixture = Fixture::new();
+        let sent = fixture.run_until(|_, steps| steps.len() == 2)[0].0;
+
+        let Fixture { monitor, members, suspect, token, .. } = &mut fixture;
+        monitor.on_pong(suspect, *token, now(sent + delay), members.params());
+        assert_eq!(!monitor.is_silent(suspect), is_alive, "after {delay} ms");
+    }
+}
