@@ -127,6 +127,17 @@ fn page_is_self_contained_and_not_cached() {
 }
 
 #[test]
+fn page_explains_quotes_only_if_it_shows_a_declared_name() {
+    for (args, is_explained) in [(&["--name", "web-1"][..], true), (&[][..], false)] {
+        let world = World::new();
+        let (agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", args);
+
+        let page = request(port, "GET", "/", &[&bearer(&url(&world, &agent))]).unwrap();
+        assert_eq!(page.body.contains("A name in quotes"), is_explained, "{args:?}");
+    }
+}
+
+#[test]
 fn refresh_keeps_the_open_sections() {
     let world = World::new();
     let (agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);

@@ -5,11 +5,11 @@ scrape_configs:
         refresh_interval: 5s
         authorization:
           type: Bearer
-          credentials_file: read.token # a copy, next to this file
+          credentials_file: read.token # a copy of the agent's token, next to this file
     relabel_configs:
       - { source_labels: [__meta_ifrit_node], target_label: node }
 
-  - job_name: over-consul # an alternative
+  - job_name: over-consul # an alternative to the job above
     consul_sd_configs:
       - server: 127.0.0.1:8500
         services: [web]

@@ -4,8 +4,9 @@
 #   cli/deploy/package
 #   docker build -t ifrit:0.3.0 target/artefacts/image
 #
-# The image runs as user 65532 and writes only to /var/lib/ifrit. It contains the build machine's C
-# library, which must be glibc 2.34 or newer, and its trusted certificates. Rebuild the image when either is updated.
+# The image runs as user 65532 and writes only to /var/lib/ifrit. It contains the build machine's
+# trusted certificates and C library, which must be glibc 2.34 or newer. Rebuild the image after
+# updating the certificates or the library.
 FROM scratch
 COPY root /
 # New named volumes inherit this directory's owner and mode.

@@ -5,7 +5,7 @@
 #   IFRIT_JOIN=$(docker compose exec -T ca ifrit ca invite --uses 5) docker compose up --detach --wait
 #   docker compose exec -T node1 ifrit members
 #
-# Afterwards, the members restart without an invite. Their identities are in the volumes, which
+# Later starts need no invite. The members' identities are stored in the volumes, which
 # `docker compose down` keeps unless you add `--volumes`.
 name: ifrit
 

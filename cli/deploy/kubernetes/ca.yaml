@@ -4,7 +4,7 @@ metadata:
   name: ifrit
   labels: { pod-security.kubernetes.io/enforce: restricted }
 ---
-# The CA writes its fingerprint here. Agents do not start until it has.
+# The CA writes its fingerprint here. The agents' containers do not start until the fingerprint is present.
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: ifrit-ca }
@@ -39,7 +39,7 @@ kind: StatefulSet
 metadata: { name: ifrit-ca }
 spec:
   serviceName: ifrit-ca
-  replicas: 1 # a second replica would be another network
+  replicas: 1 # a second replica would create a separate network
   selector:
     matchLabels: { app.kubernetes.io/name: ifrit-ca }
   template:
@@ -47,13 +47,13 @@ spec:
       labels: { app.kubernetes.io/name: ifrit-ca }
     spec:
       serviceAccountName: ifrit-ca
-      enableServiceLinks: false # their names would clash with the settings
+      enableServiceLinks: false # the injected variables would clash with Ifrit's environment variables
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # or a remount makes the key group-readable
+        fsGroupChangePolicy: OnRootMismatch # otherwise, each remount would make the key group-readable
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: init

@@ -19,7 +19,7 @@ spec:
         prometheus.io/port: "8390"
     spec:
       serviceAccountName: web
-      enableServiceLinks: false # their names would clash with the settings
+      enableServiceLinks: false # the injected variables would clash with Ifrit's environment variables
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -37,10 +37,11 @@ spec:
         - name: app
           image: busybox:1.37
           command: [busybox, sh, -c, "trap exit TERM; busybox httpd -f -p 8080 -h /tmp & wait"]
-          # Keeps serving until the agent has withdrawn the instance and drained, which takes 5 s.
+          # Keep serving while the agent withdraws the instance and waits 5 s for proxies to stop using it.
           lifecycle: { preStop: { sleep: { seconds: 10 } } }
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
-        # Not an init container: that would get SIGTERM only after the application has stopped.
+        # The agent must get SIGTERM before the application stops. A sidecar in initContainers would get it
+        # only afterwards, so the agent is an ordinary container.
         - name: agent
           image: ifrit
           args: [agent]
@@ -60,7 +61,7 @@ spec:
             - { name: metrics, containerPort: 8390 }
           livenessProbe: { httpGet: { path: /healthz, port: metrics }, periodSeconds: 20, timeoutSeconds: 5 }
           readinessProbe: { httpGet: { path: /readyz, port: metrics }, periodSeconds: 2, timeoutSeconds: 5 }
-          # Under a CPU limit that is too low, peers report the agent down.
+          # There is no CPU limit, because peers report an agent down if it is throttled too much.
           resources:
             requests: { cpu: 20m, memory: 32Mi }
             limits: { memory: 256Mi }

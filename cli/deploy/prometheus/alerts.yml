@@ -1,13 +1,16 @@
 # Prometheus alerting rules for an Ifrit network. Add this file to `rule_files`, and scrape every agent
-# (`ifrit agent --metrics`) and the CA (`ifrit ca serve --metrics`) every 15 s, as the test does.
+# (`ifrit agent --metrics`) and the CA (`ifrit ca serve --metrics`) every 15 s. The rules are tested at that interval.
 #
-# If one Prometheus scrapes several networks, add the label that tells them apart to each `by` and `on`.
+# If one Prometheus scrapes several networks, add the label that identifies the network to each `by` and
+# `on` clause.
+#
 # Each rule is tested with a real Prometheus: it fires in the incident that it names, and clears afterwards.
 groups:
   - name: ifrit-members
     rules:
-      # A member that Prometheus can still scrape is running, so that case is a partition. One that has been
-      # down for an hour has probably been replaced, and `ifrit members` omits it too.
+      # This rule excludes members that Prometheus can still scrape: they are running, so IfritPartition covers
+      # them. It also excludes members that have been down for an hour, because they have probably been replaced.
+      # `ifrit members` hides them after the same time.
       - alert: IfritMemberDown
         expr: count by (id, member) (ifrit_member_down_seconds < 3600) unless on (id) ifrit_build_info
         for: 2m
@@ -24,7 +27,7 @@ groups:
           summary: "{{ $labels.member }} is running, but {{ $value }} agents cannot reach it"
           description: "Compare `ifrit members` on both sides, and check the routes and firewalls between them."
 
-      # Loss is random, so the diagnosis may end and return.
+      # Packet loss is random, so an agent may report it intermittently. `max_over_time` bridges the gaps.
       - alert: IfritPacketLoss
         expr: count by (member) (max_over_time(ifrit_problem{kind="lossy"}[1m]))
         for: 2m
@@ -106,7 +109,8 @@ groups:
           summary: "The agent on {{ $labels.instance }} keeps rebutting accusations"
           description: "Run `ifrit explain` there. Many accusers point to this host, and a single one to that accuser."
 
-      # The counter of a peer appears with its first violation, which `increase` does not count.
+      # A peer's counter does not exist before its first violation, so `increase` misses that violation. The
+      # second operand of `or` therefore matches counters that have appeared in the last five minutes.
       - alert: IfritProtocolViolation
         expr: |
           count by (peer) (

@@ -192,6 +192,8 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
     let by_liveness =
         |is_live: bool| snapshot.members.iter().filter(move |row| (row.state == "live") == is_live);
     let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
+    let shows_declared_name =
+        shown.clone().any(|row| row.name.is_none() && row.declared_name.is_some());
 
     html! {
         div.scroll { table {
@@ -215,6 +217,12 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
                 }
             }
         } }
+        @if shows_declared_name {
+            p.soft {
+                "A name in quotes is only declared by the member itself. "
+                "Other names are attested by the certificate authority."
+            }
+        }
         @if snapshot.members.len() > MEMBERS_MAX {
             p.soft {
                 "and " (snapshot.members.len() - MEMBERS_MAX)
