@@ -191,6 +191,7 @@ mod intake;
 mod limits;
 mod links;
 mod liveness;
+mod local;
 mod membership;
 mod merkle;
 mod messages;

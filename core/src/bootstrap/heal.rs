@@ -5,26 +5,58 @@
 //! however many members have crashed for good. Each round also covers one other ring, because a
 //! predecessor on the first may be Byzantine.
 
-use crate::{MemberId, Mono, Rng, limits::HEAL_BATCH_MAX, membership::Membership};
+use super::Bootstrap;
+use crate::{MemberId, Mono, Rng, limits::HEAL_BATCH_MAX, links::Links, membership::Membership};
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
+impl Bootstrap {
+    /// Returns the skippable members to contact, if a round of healing is due.
+    pub(crate) fn poll_heal(
+        &mut self,
+        members: &Membership,
+        links: &Links,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> Vec<MemberId> {
+        let lost = |rng: &mut _| {
+            let mut lost = lost_successors(&self.me, members, rng);
+            lost.extend(links.peers().filter(|peer| members.is_timed_out(peer)));
+            lost
+        };
+        self.heal.poll(lost, members.params().heal_period, rng, now)
+    }
+
+    /// Like [`Bootstrap::poll_heal`], but for any members of the saved view, because no contact has responded.
+    pub(crate) fn poll_saved_view(
+        &mut self,
+        members: &Membership,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> Vec<MemberId> {
+        let others =
+            |_: &mut _| members.iter().map(|(id, _)| *id).filter(|id| *id != self.me).collect();
+        self.heal.poll(others, members.params().heal_period, rng, now)
+    }
+
+    pub(crate) fn next_heal(&self) -> Mono {
+        self.heal.next_round
+    }
+}
+
+/// Paces the rounds of healing.
 #[derive(Debug)]
-pub(crate) struct Heal {
+pub(super) struct Heal {
     next_round: Mono,
 }
 
 impl Heal {
-    pub(crate) fn new(first_round: Mono) -> Self {
+    pub(super) fn new(first_round: Mono) -> Self {
         Self { next_round: first_round }
     }
 
-    pub(crate) fn next_round(&self) -> Mono {
-        self.next_round
-    }
-
     /// Starts a round if one is due, and returns the members to contact in it.
-    pub(crate) fn poll(
+    fn poll(
         &mut self,
         lost: impl FnOnce(&mut Rng) -> BTreeSet<MemberId>,
         period: Duration,
@@ -46,11 +78,7 @@ impl Heal {
 
 /// Returns the skippable members for which `me` is responsible in one round. Those that have left are
 /// omitted, because they look for the others when they return.
-pub(crate) fn lost_successors(
-    me: &MemberId,
-    members: &Membership,
-    rng: &mut Rng,
-) -> BTreeSet<MemberId> {
+fn lost_successors(me: &MemberId, members: &Membership, rng: &mut Rng) -> BTreeSet<MemberId> {
     let other_ring = rng.below(members.params().rings.into()) as u8;
     [0, other_ring]
         .into_iter()

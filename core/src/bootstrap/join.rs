@@ -14,7 +14,7 @@ use crate::{
     MemberId, Mono, Rng,
     dissemination::{Requests, Sync},
     intake::Inboxes,
-    links::{KEEP_GOSSIP_TIMES, LinkTable},
+    links::{KEEP_GOSSIP_TIMES, Links},
     membership::Membership,
     monitor::join_burst::BURST_GOSSIP_TIMES_MAX,
 };
@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub(crate) struct Exchange<'a> {
     pub(crate) members: &'a Membership,
-    pub(crate) links: &'a LinkTable,
+    pub(crate) links: &'a Links,
     pub(crate) sync: &'a Sync,
     pub(crate) requests: &'a Requests,
     pub(crate) inboxes: &'a Inboxes,
@@ -203,12 +203,12 @@ impl Bootstrap {
     }
 
     /// Returns the contacts that have a link.
-    pub(crate) fn linked_contacts(&self, links: &LinkTable) -> Vec<MemberId> {
+    pub(crate) fn linked_contacts(&self, links: &Links) -> Vec<MemberId> {
         links.peers().filter(|id| self.is_contact(id)).copied().collect()
     }
 
     /// Returns `true` if a sync with any linked contact is still outstanding.
-    pub(crate) fn waits_for_contacts(&self, links: &LinkTable) -> bool {
+    pub(crate) fn waits_for_contacts(&self, links: &Links) -> bool {
         links.peers().any(|id| self.is_contact(id) && !self.synced.contains(id))
     }
 

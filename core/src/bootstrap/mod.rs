@@ -9,14 +9,13 @@ mod join;
 mod referred;
 mod seeds;
 
-pub(crate) use heal::{Heal, lost_successors};
 pub(crate) use join::{ContactStep, Exchange, Phase};
 
 use crate::{
     MemberId, Mono, Rng,
     api::{action::Action, config},
     limits::SEED_DIALERS,
-    links::{Dialer, LinkTable, Outbox},
+    links::{Dialer, Links, Outbox},
     membership::{
         Ix, Membership,
         shared::{Restored, ViewSnapshot},
@@ -25,6 +24,7 @@ use crate::{
     types::id::IdPrefix,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
+use heal::Heal;
 use referred::Referred;
 use seeds::{Backoff, Seeds};
 
@@ -57,6 +57,7 @@ pub(crate) struct Bootstrap {
     /// Whether the previous run left a network that had other members.
     has_left_peers: bool,
     phase: Phase,
+    heal: Heal,
     /// Whether the view was synced with enough contacts, by this run or by the one that saved it.
     is_confirmed: bool,
     /// Number of other members, if known from the CA, the operator or a previous run.
@@ -105,7 +106,7 @@ impl Pool {
 }
 
 impl Bootstrap {
-    pub(crate) fn new(me: MemberId, seeds: config::Seeds, contacts: usize, now: Mono) -> Self {
+    pub(crate) fn new(me: MemberId, seeds: config::Seeds, members: &Membership, now: Mono) -> Self {
         Self {
             me,
             seeds: Seeds::new(seeds, now),
@@ -121,9 +122,11 @@ impl Bootstrap {
             first_linked: None,
             has_left_peers: false,
             phase: Phase::Syncing,
+            // The contacts get a head start, because they are a random sample (R9).
+            heal: Heal::new(now + members.gossip_time() * 2),
             is_confirmed: false,
             others: seeds.others,
-            contacts,
+            contacts: members.params().contacts,
             next: Some(now),
         }
     }
@@ -296,7 +299,7 @@ impl Bootstrap {
     pub(crate) fn on_seed_down(
         &mut self,
         seed: u16,
-        links: &LinkTable,
+        links: &Links,
         members: &Membership,
         rng: &mut Rng,
         now: Mono,

@@ -20,8 +20,184 @@ mod uploads;
 pub(crate) use announcements::Announcements;
 pub(crate) use push::Push;
 pub(crate) use reconciler::{Reconcile, Reconciler};
-pub(crate) use referrals::Referrals;
 pub(crate) use requests::{Requester, Requests};
 pub(crate) use revocations::ListExchange;
 pub(crate) use sync::{Sync, SyncStep};
 pub(crate) use uploads::{Busy, Uploads};
+
+use crate::{
+    MemberId, Mono, Rng,
+    api::input::Lane,
+    links::Outbox,
+    membership::{Ix, Membership},
+    merkle::walk::SyncResponse,
+    monitor::Monitor,
+    wire::Frame,
+};
+use alloc::vec::Vec;
+use handshake::Handshakes;
+use referrals::Referrals;
+
+/// What the local member has told its peers, and has asked of them.
+#[derive(Debug)]
+pub(crate) struct Dissemination {
+    me: MemberId,
+    handshakes: Handshakes,
+    announcements: Announcements,
+    reconciler: Reconciler,
+    referrals: Referrals,
+    lists: ListExchange,
+}
+
+impl Dissemination {
+    pub(crate) fn new(me: MemberId) -> Self {
+        Self {
+            me,
+            handshakes: Handshakes::new(),
+            announcements: Announcements::default(),
+            reconciler: Reconciler::default(),
+            referrals: Referrals::default(),
+            lists: ListExchange::default(),
+        }
+    }
+
+    pub(crate) fn handshakes(&self) -> &Handshakes {
+        &self.handshakes
+    }
+
+    pub(crate) fn handshakes_mut(&mut self) -> &mut Handshakes {
+        &mut self.handshakes
+    }
+
+    pub(crate) fn announcements(&self) -> &Announcements {
+        &self.announcements
+    }
+
+    pub(crate) fn announcements_mut(&mut self) -> &mut Announcements {
+        &mut self.announcements
+    }
+
+    pub(crate) fn reconciler(&self) -> &Reconciler {
+        &self.reconciler
+    }
+
+    pub(crate) fn reconciler_mut(&mut self) -> &mut Reconciler {
+        &mut self.reconciler
+    }
+
+    pub(crate) fn lists(&self) -> &ListExchange {
+        &self.lists
+    }
+
+    pub(crate) fn lists_mut(&mut self) -> &mut ListExchange {
+        &mut self.lists
+    }
+
+    /// Borrows what it takes to push records.
+    pub(crate) fn push<'a>(
+        &'a mut self,
+        members: &'a Membership,
+        monitor: &'a Monitor,
+        out: &'a mut Outbox,
+        rng: &'a mut Rng,
+    ) -> Push<'a> {
+        Push { me: self.me, members, monitor, out, rng, announcements: &mut self.announcements }
+    }
+
+    /// Borrows what it takes to sync views and to request records. A newcomer has no `monitor`.
+    pub(crate) fn reconcile<'a>(
+        &'a mut self,
+        members: &'a mut Membership,
+        monitor: Option<&'a Monitor>,
+        out: &'a mut Outbox,
+        rng: &'a mut Rng,
+        now: Mono,
+    ) -> Reconcile<'a> {
+        let Self { me, reconciler, lists, .. } = self;
+        Reconcile { state: reconciler, me: *me, members, monitor, lists, out, rng, now }
+    }
+
+    pub(crate) fn on_link_up(&mut self, peer: MemberId, now: Mono) {
+        self.handshakes.on_link_up(peer);
+        self.reconciler.sync_mut().on_link_up(peer, now);
+    }
+
+    /// Sends the first frames on a new link.
+    pub(crate) fn greet(
+        &mut self,
+        peer: MemberId,
+        my_ix: Ix,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
+        self.handshakes.send_hello(peer, members, out);
+        self.lists.advertise(peer, members, out);
+        self.handshakes.send_records(peer, my_ix, members, out, now);
+    }
+
+    pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
+        self.reconciler.on_link_down(peer);
+        self.handshakes.on_link_down(peer);
+        self.lists.on_link_down(peer);
+        self.referrals.on_link_down(peer);
+    }
+
+    /// Names other members to a peer that should gossip with its own neighbours instead (R9).
+    pub(crate) fn refer(
+        &mut self,
+        peer: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
+        self.referrals.refer(peer, members, out, now);
+    }
+
+    /// Tells a peer to try again later. Unless it `is_settled`, it may be joining, and is also referred to other
+    /// members with which it can sync (R9).
+    pub(crate) fn reply_busy(
+        &mut self,
+        peer: MemberId,
+        is_settled: bool,
+        members: &Membership,
+        out: &mut Outbox,
+        rng: &mut Rng,
+        now: Mono,
+    ) {
+        let busy = Frame::SyncResponse(SyncResponse { nodes: Vec::new() });
+        out.send(peer, Lane::Sync, busy.encode());
+
+        if !is_settled {
+            self.referrals.refer_to_suppliers(peer, &self.me, members, out, rng, now);
+        }
+    }
+
+    /// Returns `true` if a peer owes no records, and either `is_silent` or has had time to follow a referral.
+    pub(crate) fn has_served(
+        &self,
+        peer: &MemberId,
+        is_silent: bool,
+        members: &Membership,
+        now: Mono,
+    ) -> bool {
+        let referred_by = now - members.slow_gossip_time() / 8;
+        !self.reconciler.requests().has_in_flight(peer)
+            && (is_silent || self.referrals.was_referred(peer, referred_by))
+    }
+
+    /// Sends the announcements that are due.
+    pub(crate) fn announce(
+        &mut self,
+        members: &Membership,
+        monitor: &Monitor,
+        out: &mut Outbox,
+        rng: &mut Rng,
+        now: Mono,
+    ) {
+        if self.announcements.is_due(now) {
+            let to = self.push(members, monitor, out, rng).random_neighbours(None);
+            self.announcements.send(to, members, out, now);
+        }
+    }
+}

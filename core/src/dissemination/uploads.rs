@@ -4,7 +4,7 @@ use crate::{
     MemberId, Mono, Now,
     api::input::Lane,
     limits::RING_STEP_WORK,
-    links::{LinkTable, Outbox, Purpose, WorkBudget},
+    links::{Links, Outbox, Purpose},
     membership::{Ix, Membership},
     merkle::{Prefix, walk::SyncRequest},
     wire::Frame,
@@ -20,8 +20,7 @@ pub(crate) struct Uploads<'a> {
     /// Time at which the local member joined.
     pub(crate) joined: Option<Mono>,
     pub(crate) members: &'a mut Membership,
-    pub(crate) links: &'a LinkTable,
-    pub(crate) work: &'a mut WorkBudget,
+    pub(crate) links: &'a mut Links,
     pub(crate) out: &'a mut Outbox,
     pub(crate) now: Now,
 }
@@ -73,7 +72,7 @@ impl Uploads<'_> {
         // over skippable members.
         let skipped = members.len().div_ceil(members.non_skippable().max(1));
         let steps = u64::from(members.params().rings) * skipped as u64;
-        self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
+        self.links.charge(peer, steps * RING_STEP_WORK, now);
 
         planted!(SupplyAll => return self.out.quota().supply(peer, now));
         let is_newcomer =

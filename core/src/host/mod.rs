@@ -1,7 +1,139 @@
 //! What a member needs from its own machine: a correct clock, CPU time, a disk and a complete event loop.
 
-pub(crate) mod clock_check;
-pub(crate) mod persistence;
-pub(crate) mod reseed;
-pub(crate) mod slowdown;
-pub(crate) mod unreported;
+mod clock_vote;
+mod persistence;
+mod reseed;
+mod slowdown;
+mod unreported;
+
+pub(crate) use clock_vote::{ClockVote, Voters};
+
+use crate::{
+    Mono, Now, Rng,
+    api::{action::Notification, input::Input},
+    crypto::Signer,
+    limits::STALL_REPORT_MIN,
+    links::Outbox,
+    membership::Membership,
+    params::{NetworkParams, Params},
+};
+use core::time::Duration;
+use persistence::Persistence;
+use reseed::Reseed;
+use slowdown::Slowdown;
+use unreported::Outcomes;
+
+/// What the member knows about its own machine and event loop.
+#[derive(Debug)]
+pub(crate) struct Host {
+    clock: ClockVote,
+    slowdown: Slowdown,
+    persistence: Persistence,
+    outcomes: Outcomes,
+    reseed: Reseed,
+    /// Whether the event loop has performed its first save or wait. A member may be created long before that.
+    is_started: bool,
+}
+
+impl Host {
+    pub(crate) fn new(now: Mono) -> Self {
+        Self {
+            clock: ClockVote::default(),
+            slowdown: Slowdown::default(),
+            persistence: Persistence::new(now),
+            outcomes: Outcomes::default(),
+            reseed: Reseed::new(now),
+            is_started: false,
+        }
+    }
+
+    pub(crate) fn clock(&self) -> &ClockVote {
+        &self.clock
+    }
+
+    pub(crate) fn clock_mut(&mut self) -> &mut ClockVote {
+        &mut self.clock
+    }
+
+    pub(crate) fn persistence(&self) -> &Persistence {
+        &self.persistence
+    }
+
+    pub(crate) fn persistence_mut(&mut self) -> &mut Persistence {
+        &mut self.persistence
+    }
+
+    pub(crate) fn outcomes(&self) -> &Outcomes {
+        &self.outcomes
+    }
+
+    pub(crate) fn outcomes_mut(&mut self) -> &mut Outcomes {
+        &mut self.outcomes
+    }
+
+    /// Records what an input shows about the event loop.
+    pub(crate) fn on_input(&mut self, input: &Input<'_>) {
+        self.outcomes.on_input(input);
+        self.is_started |= matches!(input, Input::Wake | Input::Persisted { .. });
+    }
+
+    /// Reseeds `rng` if that is due (R10). Returns `true` if it has, which takes a signature.
+    pub(crate) fn reseed(
+        &mut self,
+        rng: &mut Rng,
+        network: &NetworkParams,
+        signer: &mut dyn Signer,
+        now: Mono,
+    ) -> bool {
+        self.reseed.poll(rng, network, signer, now)
+    }
+
+    /// Returns how late `now` is for a deadline, not counting the time before the `previous` input.
+    pub(crate) fn lateness(&self, deadline: Option<Mono>, previous: Now, now: Now) -> Duration {
+        let deadline = deadline.filter(|_| self.is_started);
+        now.mono.since(deadline.unwrap_or(now.mono).max(previous.mono))
+    }
+
+    /// Reports a stall if the event loop has missed its `deadline` by much.
+    pub(crate) fn report_stall(
+        &self,
+        deadline: Option<Mono>,
+        previous: Now,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let late = self.lateness(deadline, previous, now);
+        if late >= STALL_REPORT_MIN {
+            out.notify(Notification::Stalled { late_ms: late.as_millis() as u64 });
+        }
+    }
+
+    /// Updates the slowdown with the time for which the event loop has just waited, as shown by a late timer or by
+    /// the run queue (R25). Returns `true` if the slowdown has changed.
+    pub(crate) fn update_slowdown(
+        &mut self,
+        lateness: Duration,
+        run_queue_delay: Duration,
+        members: &mut Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) -> bool {
+        // Timers can be coarse on an idle machine too.
+        let Params { hop, ping_timeout_min, .. } = *members.params();
+        let overdue = (lateness + hop).saturating_sub(ping_timeout_min);
+        self.slowdown.on_wait(overdue.max(run_queue_delay), hop, now);
+
+        let slowdown = self.slowdown.factor(hop, now);
+        if self.slowdown.poll_warning(slowdown, now) {
+            out.notify(Notification::Overloaded { slowdown });
+        }
+        members.set_slowdown(slowdown)
+    }
+
+    /// Reports the kinds of action to which the event loop has failed to respond.
+    pub(crate) fn report_overdue(&mut self, out: &mut Outbox, now: Mono) {
+        while let Some(kind) = self.outcomes.take_overdue(now) {
+            out.notify(Notification::Unreported(kind));
+        }
+    }
+}

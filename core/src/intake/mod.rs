@@ -12,11 +12,11 @@
 mod inbox;
 mod note_floods;
 mod note_limiter;
+mod queues;
 pub(crate) mod trust;
 
 pub(crate) use inbox::{Inboxes, PendingBundle, Sender, is_too_large};
-pub(crate) use note_floods::NoteFloods;
-pub(crate) use note_limiter::NoteLimiter;
+pub(crate) use queues::Intake;
 
 use crate::{
     MemberId, Now, Wall,
@@ -25,7 +25,7 @@ use crate::{
     crypto::PublicKey,
     intake::trust::Trust,
     limits::CERTIFICATE_MAX,
-    links::LinkTable,
+    links::Links,
     membership::{AccusationCheck, Ix, Membership},
     rebuttal::LocalNote,
     records::{
@@ -37,7 +37,7 @@ use crate::{
 };
 use alloc::sync::Arc;
 use core::cmp::Ordering;
-use note_limiter::{NotQueued, Precedence};
+use note_limiter::{NotQueued, NoteLimiter, Precedence};
 
 /// Reason why a record was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,16 +70,16 @@ pub(crate) struct NewNote {
 
 /// Validates received records.
 #[derive(Debug)]
-pub(crate) struct Intake<'a> {
-    pub(crate) members: &'a Membership,
-    pub(crate) links: &'a LinkTable,
-    pub(crate) trust: &'a mut Trust,
-    pub(crate) notes: &'a mut NoteLimiter,
-    pub(crate) counts: &'a mut AccusationCounts,
-    pub(crate) now: Now,
+pub(crate) struct Validator<'a> {
+    members: &'a Membership,
+    links: &'a Links,
+    trust: &'a mut Trust,
+    notes: &'a mut NoteLimiter,
+    counts: &'a mut AccusationCounts,
+    now: Now,
 }
 
-impl Intake<'_> {
+impl Validator<'_> {
     // ---- certificates ----
 
     /// Returns the effective certificate for `id` after receiving `der`: the stored one, or a new

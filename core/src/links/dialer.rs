@@ -12,6 +12,7 @@
 use super::Outbox;
 use crate::{
     MemberId, Mono,
+    api::action::Notification,
     api::{
         action::{Action, DisconnectReason},
         link_error::LinkError,
@@ -40,6 +41,8 @@ pub(crate) struct Dialer {
     /// The deadline of each member that has a round, or is waiting for one.
     timers: BTreeSet<(Mono, MemberId)>,
     events: VecDeque<DialEvent>,
+    /// The members whose [`Input::NeedLink`](crate::Input::NeedLink) has no outcome yet.
+    needed: BTreeSet<MemberId>,
     has_packets: bool,
     /// Whether the local member is leaving, in which case it no longer dials.
     is_stopped: bool,
@@ -104,8 +107,32 @@ impl Dialer {
             proven: IdMap::default(),
             timers: BTreeSet::new(),
             events: VecDeque::new(),
+            needed: BTreeSet::new(),
             has_packets,
             is_stopped: false,
+        }
+    }
+
+    // ---- the event loop's requests ----
+
+    /// Remembers that the event loop waits for a link, until [`Dialer::report_link`].
+    pub(crate) fn on_need_link(&mut self, member: MemberId) {
+        self.needed.insert(member);
+    }
+
+    pub(crate) fn is_needed(&self, member: &MemberId) -> bool {
+        self.needed.contains(member)
+    }
+
+    /// Tells the event loop whether it has a link, if it waits for one.
+    pub(crate) fn report_link(
+        &mut self,
+        member: MemberId,
+        result: Result<(), LinkError>,
+        out: &mut Outbox,
+    ) {
+        if self.needed.remove(&member) {
+            out.notify(Notification::Link { member, result });
         }
     }
 

@@ -8,10 +8,11 @@ mod work;
 pub(crate) use dialer::{DialEvent, Dialer};
 pub(crate) use outbox::{Outbox, Stall, Tally};
 pub(crate) use quota::{Purpose, UploadQuota};
-pub(crate) use work::{MessageBudget, WorkBudget, frame_cost};
+pub(crate) use work::frame_cost;
 
 use crate::{
     MemberId, Mono, Now, Wall,
+    api::input::Lane,
     certificate::Certificate,
     limits::NON_NEIGHBOUR_LINKS_MAX,
     membership::Membership,
@@ -20,6 +21,7 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
+use work::{MessageBudget, WorkBudget};
 
 /// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
 pub(crate) const KEEP_GOSSIP_TIMES: u32 = 16;
@@ -32,10 +34,13 @@ const KEEP_ALIVE: Duration = Duration::from_secs(36);
 /// new application traffic (R35). This is shorter than the recovery bound.
 const STALE_GOSSIP_TIMES: u32 = 8;
 
-/// Connected members and the state of their links.
+/// Connected members, the state of their links, and the work that they have caused.
 #[derive(Debug, Default)]
-pub(crate) struct LinkTable {
+pub(crate) struct Links {
     links: IdMap<LinkState>,
+    /// The budgets outlive the links, so that reconnecting does not clear a debt (R23).
+    work: WorkBudget,
+    message_work: MessageBudget,
 }
 
 #[derive(Debug)]
@@ -69,7 +74,7 @@ impl LinkState {
     }
 }
 
-impl LinkTable {
+impl Links {
     pub(crate) fn open(
         &mut self,
         member: MemberId,
@@ -119,6 +124,41 @@ impl LinkTable {
     /// Returns the certificate that the peer presented in the handshake, or its renewal.
     pub(crate) fn certificate(&self, member: &MemberId) -> Option<&Arc<Certificate>> {
         self.links.get(member).map(|link| &link.certificate)
+    }
+
+    /// Charges a peer for work on the protocol's behalf (R23).
+    pub(crate) fn charge(&mut self, peer: MemberId, work: u64, now: Mono) {
+        self.work.charge(peer, work, self.links.len(), now);
+    }
+
+    /// Charges a peer for the frame of an application message.
+    pub(crate) fn charge_message(&mut self, peer: MemberId, frame: &[u8], now: Mono) {
+        self.message_work.charge(peer, frame, self.links.len(), now);
+    }
+
+    /// Returns `true` if the peer has caused so much work that `lane` must not be read for now.
+    pub(crate) fn is_throttled(&self, peer: &MemberId, lane: Lane, now: Mono) -> bool {
+        if lane == Lane::App {
+            self.message_work.is_exhausted(peer, self.links.len(), now)
+        } else {
+            self.work.is_exhausted(peer, self.links.len(), now)
+        }
+    }
+
+    /// Returns the work that all peers have caused since the start.
+    pub(crate) fn work_done(&self) -> u64 {
+        self.work.total() + self.message_work.total()
+    }
+
+    /// Drops the budgets that have refilled.
+    pub(crate) fn sweep(&mut self, now: Mono) {
+        self.work.sweep(self.links.len(), now);
+        self.message_work.sweep(self.links.len(), now);
+    }
+
+    /// Checks that the outbox accepts frames for every link.
+    pub(crate) fn assert_invariants(&self, out: &Outbox) {
+        debug_assert!(self.peers().all(|peer| out.is_connected(peer)), "a link has no send queue");
     }
 
     /// Records a frame from the peer.

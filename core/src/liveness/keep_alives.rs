@@ -53,6 +53,10 @@ impl KeepAlives {
         due
     }
 
+    pub(super) fn peers(&self) -> impl Iterator<Item = &MemberId> {
+        self.schedules.keys()
+    }
+
     pub(crate) fn next(&self) -> Option<Mono> {
         self.schedules.values().map(Schedule::next).min()
     }

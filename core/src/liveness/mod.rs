@@ -19,30 +19,35 @@ mod keep_alives;
 mod lap;
 pub(crate) mod packet;
 mod prober;
+mod probes;
 mod relays;
 mod responder;
 mod route;
 mod schedule;
 mod subject;
 
-pub(crate) use direct::DirectProbes;
-pub(crate) use forwarder::{Forwarder, Requester};
-pub(crate) use keep_alives::KeepAlives;
-pub(crate) use responder::Responder;
-pub(crate) use route::{Route, path_to};
+pub(crate) use probes::Probes;
+pub(crate) use route::Route;
 pub(crate) use subject::Verdict;
 
 use crate::{
     MemberId, Mono, Now, Rng, Wall,
-    api::action::{Action, Notification},
+    api::{
+        action::{Action, Notification},
+        input::Lane,
+    },
     codes::DATAGRAM_PACKET,
     intake::trust::Trust,
-    limits::{BULK, CHECKS_PER_SECOND, INDIRECT_AUDITS_MAX, JUST_STARTED},
+    limits::{ALARM_MAX, BULK, CHECKS_PER_SECOND, INDIRECT_AUDITS_MAX, JUST_STARTED},
     links::{Dialer, Outbox},
     membership::{Ix, Membership},
     params::{NetworkParams, Params},
     records::note::Note,
-    util::rate_limit::{RateLimit, TokenBucket},
+    util::{
+        id_map::IdSet,
+        rate_limit::{RateLimit, TokenBucket},
+    },
+    wire::Frame,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -112,6 +117,10 @@ pub(crate) struct Liveness {
     /// The checks that have reached their search, in order of arrival. The first few run.
     indirect_audits: BTreeSet<(Mono, MemberId)>,
     lap: Lap,
+    /// `true` except in simulations that test the rings alone.
+    has_audits: bool,
+    /// Whether the application is told about other members, which it is from the join onwards.
+    has_view: bool,
     shared: Shared,
 }
 
@@ -190,7 +199,7 @@ impl Shared {
 }
 
 impl Liveness {
-    pub(crate) fn new(audit_period: Duration, rng: &mut Rng, now: Now) -> Self {
+    pub(crate) fn new(audit_period: Duration, has_view: bool, rng: &mut Rng, now: Now) -> Self {
         let shared = Shared {
             started: now,
             not_live: BTreeSet::new(),
@@ -207,8 +216,44 @@ impl Liveness {
             removed: BTreeMap::new(),
             indirect_audits: BTreeSet::new(),
             lap: Lap::new(audit_period, rng, now.mono),
+            has_audits: true,
+            has_view,
             shared,
         }
+    }
+
+    pub(crate) fn has_view(&self) -> bool {
+        self.has_view
+    }
+
+    /// Returns `true` if there is a view that audits can correct.
+    pub(crate) fn has_audits(&self) -> bool {
+        self.has_audits && self.has_view
+    }
+
+    pub(crate) fn disable_audits(&mut self) {
+        self.has_audits = false;
+    }
+
+    /// Checks that the indices agree with the subjects from which they are derived.
+    pub(crate) fn assert_invariants(&self) {
+        let subjects = self.subjects.iter();
+        let timers = subjects.clone().filter_map(|(id, subject)| Some((subject.next()?, *id)));
+        let queued =
+            subjects.clone().filter_map(|(id, subject)| Some((subject.indirect_queued_at()?, *id)));
+        let not_live = subjects.filter(|(_, subject)| !subject.is_live()).map(|(id, _)| *id);
+
+        debug_assert_eq!(self.timers, timers.collect(), "a timer disagrees with its subject");
+        debug_assert_eq!(
+            self.indirect_audits,
+            queued.collect(),
+            "the queue disagrees with an audit"
+        );
+        debug_assert_eq!(
+            self.shared.not_live,
+            not_live.collect(),
+            "the view disagrees with a verdict"
+        );
     }
 
     /// Returns the verdict on a known member and its time, or `None` if it has long been up.
@@ -257,12 +302,10 @@ impl Liveness {
         unchecked.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
     }
 
-    /// Returns the notifications that describe the current view to an application that knows nothing.
-    pub(crate) fn initial_notifications(
-        &self,
-        me: &MemberId,
-        members: &Membership,
-    ) -> Vec<Notification> {
+    /// Starts to tell the application about other members. Returns the notifications that describe the current view.
+    pub(crate) fn open_view(&mut self, me: &MemberId, members: &Membership) -> Vec<Notification> {
+        self.has_view = true;
+
         let describe = |(id, ix): (&MemberId, Ix)| {
             let up = Notification::Up { member: *id, epoch: members.peer(ix).note.epoch() };
             let accused = members
@@ -322,13 +365,24 @@ impl Liveness {
         }
     }
 
-    pub(crate) fn next_audit(&self) -> Mono {
-        self.lap.next()
+    /// Returns the time of the next periodic audit, if any other member is live.
+    pub(crate) fn next_audit(&self, members: &Membership) -> Option<Mono> {
+        let has_live_peers = members.len() > 1 + self.not_live().len();
+        has_live_peers.then(|| self.lap.next())
     }
 
-    /// Takes the members to name in an alarm, if one is due (R16).
-    pub(crate) fn poll_alarm(&mut self, now: Mono) -> Option<BTreeSet<MemberId>> {
-        self.shared.alarm.take_if(|alarm| alarm.due <= now).map(|alarm| alarm.members)
+    /// Sends the alarm that is due to all ring neighbours (R16).
+    pub(crate) fn send_alarm(&mut self, neighbours: &IdSet, out: &mut Outbox, now: Mono) {
+        let Some(alarm) = self.shared.alarm.take_if(|alarm| alarm.due <= now) else { return };
+        mark!(R16Alarm);
+
+        let named = Vec::from_iter(alarm.members.iter().map(MemberId::prefix));
+        for chunk in named.chunks(ALARM_MAX) {
+            let frame = Frame::Alarm(chunk.to_vec()).encode();
+            for neighbour in neighbours.iter() {
+                out.send(*neighbour, Lane::Records, frame.clone());
+            }
+        }
     }
 
     /// Verifies an answer to an outstanding probe. Returns its signer and the probe's route.

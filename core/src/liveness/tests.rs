@@ -34,7 +34,7 @@ impl Observer {
         members.changes().take_unreviewed();
         (0..MEMBERS).for_each(|member| out.link_up(id(member)));
         let mut rng = RngSeed([1; 32]).rng();
-        let liveness = Liveness::new(members.params().audit_period(true), &mut rng, now(0));
+        let liveness = Liveness::new(members.params().audit_period(true), true, &mut rng, now(0));
         Self {
             liveness,
             members,

@@ -6,7 +6,6 @@ use crate::{
     limits::BULK,
     links::{Dialer, Outbox},
     membership::Membership,
-    monitor::join_burst::JoinBurst,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -88,6 +87,11 @@ impl Monitor {
         wanted.iter().chain(&self.schedule.unlinked).filter(move |id| !out.is_connected(id))
     }
 
+    /// Counts a member that was unknown, because many of them defer the dials.
+    pub(crate) fn on_new_member(&mut self, members: &Membership, now: Mono) {
+        self.burst.on_new_member(now, members.slow_gossip_time());
+    }
+
     /// Dials the neighbours that have no link (R1). During a burst of new members, dialling is
     /// deferred for up to 4Δ (R9): few successors in a partial view remain successors in the full
     /// view, and a handshake costs as much as the records of eight members.
@@ -95,7 +99,6 @@ impl Monitor {
         &mut self,
         dialer: &mut Dialer,
         members: &Membership,
-        burst: &JoinBurst,
         out: &mut Outbox,
         now: Mono,
     ) {
@@ -108,8 +111,8 @@ impl Monitor {
             return;
         }
 
-        let burst_ends = burst.ends(members.slow_gossip_time());
-        if burst.is_bulk(BULK) && burst_ends > now {
+        let burst_ends = self.burst.ends(members.slow_gossip_time());
+        if self.burst.is_bulk(BULK) && burst_ends > now {
             // The slowdown may fall before then.
             self.schedule.next = burst_ends.min(now + members.gossip_time());
             return;

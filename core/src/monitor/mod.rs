@@ -45,6 +45,7 @@ use alloc::{
 use backoff::Backoff;
 use connections::Schedule;
 use core::time::Duration;
+use join_burst::JoinBurst;
 use survey::{Assignment, Survey};
 use target::{Due, Target};
 
@@ -77,6 +78,7 @@ pub(crate) struct Monitor {
     /// changes.
     visited: Vec<Ix>,
     schedule: Schedule,
+    burst: JoinBurst,
     /// Accusations that this member has yet to sign (R6).
     pending_accusations: Vec<(Ix, u8)>,
     missed: u64,
@@ -106,6 +108,7 @@ impl Monitor {
             has_new_successors: true,
             visited: Vec::new(),
             schedule: Schedule::new(is_reachable, now),
+            burst: JoinBurst::default(),
             pending_accusations: Vec::new(),
             missed: 0,
             has_acks: false,

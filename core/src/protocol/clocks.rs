@@ -1,70 +1,75 @@
-//! Wall-clock handling (R20). See [`clock_check`](crate::host::clock_check).
+//! Routes the passing of time and the peers' clocks to the [`Host`](crate::host::Host) (R20, R25).
 
 use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
-    api::action::Notification,
-    host::clock_check::{ClockCheck, ClockStep},
+    host::{ClockVote, Voters},
 };
 use core::time::Duration;
 
 impl Protocol {
-    /// Handles a peer's wall-clock time, sent in response to a query or because the peer rejected a
-    /// note's timestamp.
+    /// Advances the time. Measures the slowdown, and detects stalls and clock jumps.
+    pub(super) fn on_time(&mut self, run_queue_delay: Duration, now: Now) {
+        self.update_slowdown(run_queue_delay, now);
+        self.host.report_stall(self.timers.deadline(), self.now, now, &mut self.out);
+
+        if ClockVote::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
+            planted!(ClockExpires => self.membership.expire(self.local.ix(), Now { mono: now.mono + now.wall.since(self.now.wall), ..now }));
+            let (clock, mut voters) = self.clock_vote();
+            clock.on_jump(&mut voters, now.mono);
+            self.timers.invalidate();
+        }
+
+        // The steps above compare `now` with the time of the previous input.
+        self.now = now;
+    }
+
+    fn update_slowdown(&mut self, run_queue_delay: Duration, now: Now) {
+        // Only pings and join steps count. Anybody can arm other timers at will, and an event loop that wakes at a
+        // fixed rate would be late for each.
+        let own_timer =
+            if self.is_monitoring() { self.monitor.next() } else { self.bootstrap.next() };
+        let lateness = self.host.lateness(own_timer, self.now, now);
+
+        let Self { host, membership, out, .. } = self;
+        let has_changed =
+            host.update_slowdown(lateness, run_queue_delay, membership, out, now.mono);
+        if has_changed {
+            // Deadlines depend on the slowdown.
+            self.timers.invalidate();
+        }
+
+        if self.membership.params().slowdown == 1 && self.liveness.has_view() {
+            self.liveness.on_full_speed(now.mono);
+        }
+    }
+
     pub(super) fn on_clock(&mut self, from: MemberId, wall: u64, now: Now) {
-        let ahead_ms = ClockCheck::ahead(wall, now.wall);
-        let skew = Duration::from_millis(ahead_ms.unsigned_abs());
-        if skew > self.membership.params().max_clock_skew {
-            self.start_clock_check(now.mono);
-        }
-
-        self.clock_check.on_response(&from, ahead_ms);
+        let (clock, mut voters) = self.clock_vote();
+        clock.on_peer_time(from, wall, &mut voters, now);
     }
 
-    /// Handles clock skew with a peer: sends it the local time and starts a clock check.
+    /// Handles clock skew with a peer. Either clock may be the wrong one, so both members take a vote.
     pub(super) fn on_clock_skew(&mut self, from: MemberId, now: Now) {
-        self.handshakes.send_clock(from, &self.membership, &mut self.out, now);
-        self.start_clock_check(now.mono);
+        self.dissemination.handshakes_mut().send_clock(from, &self.membership, &mut self.out, now);
+
+        let (clock, mut voters) = self.clock_vote();
+        clock.on_skew(&mut voters, now.mono);
     }
 
-    fn start_clock_check(&mut self, now: Mono) {
-        if self.clock_check.on_difference(now) {
-            self.query_clocks(now);
+    pub(super) fn poll_clock_vote(&mut self, now: Mono) {
+        let has_links = !self.links.is_empty();
+        let (clock, mut voters) = self.clock_vote();
+
+        let needs_new_note = clock.poll(has_links, &mut voters, now);
+        if needs_new_note {
+            mark!(R20Renew);
+            self.local.note_mut().renew(now);
         }
     }
 
-    /// Starts a vote on the local clock, which lasts at most Δ.
-    pub(super) fn query_clocks(&mut self, now: Mono) {
-        let until = now + self.membership.gossip_time();
-        let others = self.membership.non_skippable().saturating_sub(1);
-        self.clock_check.start_vote(
-            self.monitor.neighbours(),
-            others,
-            &mut self.out,
-            &mut self.rng,
-            until,
-        );
-    }
-
-    pub(super) fn poll_clock_check(&mut self, now: Mono) {
-        // A clock can become right without a jump, if it is slewed or the peers' clocks are set.
-        if self.clock_check.is_wrong() && !self.links.is_empty() {
-            self.start_clock_check(now);
-        }
-
-        match self.clock_check.poll(self.membership.params().max_clock_skew, now) {
-            Some(ClockStep::Retry) => self.query_clocks(now),
-            Some(ClockStep::Done { report, renew }) => {
-                if let Some(ahead_ms) = report {
-                    mark!(R20ToldClock);
-                    self.out.notify(Notification::ClockWrong { ahead_ms });
-                }
-                if renew {
-                    mark!(R20Renew);
-                    self.own.renew(now);
-                }
-            }
-            None => {}
-        }
+    fn clock_vote(&mut self) -> (&mut ClockVote, Voters<'_>) {
+        let Self { host, membership: members, monitor, out, rng, .. } = self;
+        (host.clock_mut(), Voters { members, neighbours: monitor.neighbours(), out, rng })
     }
 }

@@ -32,7 +32,7 @@ impl Protocol {
                 self.check_capacity()
             }
             Input::Frame { from, lane: Lane::App, .. }
-                if self.message_work.is_exhausted(from, self.links.len(), now.mono) =>
+                if self.links.is_throttled(from, Lane::App, now.mono) =>
             {
                 Err(Refused::Backpressure)
             }
@@ -46,19 +46,21 @@ impl Protocol {
                 if Packet::parse(bytes, self.trust.network()).is_some() {
                     return Ok(());
                 }
-                self.screen_will(bytes, now.mono).map(|_| ())
+                self.intake
+                    .screen_will(bytes, &self.membership, self.trust.network(), now.mono)
+                    .map(|_| ())
             }
-            Input::Frame { from, .. } => {
+            Input::Frame { from, lane, .. } => {
                 self.check_capacity()?;
 
                 // Stop reading from a peer that has caused too much work (R23).
-                let is_throttled = self.work.is_exhausted(from, self.links.len(), now.mono)
-                    || self.inboxes.is_full(from);
+                let is_throttled = self.links.is_throttled(from, *lane, now.mono)
+                    || self.intake.inboxes().is_full(from);
                 if is_throttled { Err(Refused::Backpressure) } else { Ok(()) }
             }
             Input::Command(command) => {
                 self.check_capacity()?;
-                if self.own.is_leaving() {
+                if self.local.is_leaving() {
                     Err(Refused::Left)
                 } else {
                     self.admit_command(command, now)
@@ -83,9 +85,10 @@ impl Protocol {
                 Err(Refused::TooLarge { limit: SEEDS_MAX })
             }
             Command::SetValues(changes) => self.values.check(changes),
-            Command::SetCertificate(der) => {
-                self.trust.validate_renewal(der, self.certificate(), now.wall).map(|_| ())
-            }
+            Command::SetCertificate(der) => self
+                .trust
+                .validate_renewal(der, self.local.certificate(&self.membership), now.wall)
+                .map(|_| ()),
             Command::SetRevocations(list) => self.trust.validate_revocations(list).map(|_| ()),
             Command::SetRoot(bundle) => self.trust.validate_root(bundle).map(|_| ()),
             Command::Leave
@@ -102,48 +105,60 @@ impl Protocol {
     /// Reports a change to the local member's note. The view shows it immediately,
     /// although the note that carries it may be rate-limited (R24).
     fn report_update(&mut self) {
-        self.out.notify(Notification::Updated { member: self.me, epoch: self.own.epoch() });
+        self.out
+            .notify(Notification::Updated { member: self.me, epoch: self.local.note().epoch() });
     }
 
     pub(super) fn on_command(&mut self, command: Command, now: Now) -> Result<(), Refused> {
         match command {
             Command::Leave => {
-                self.own.leave(now.mono);
+                self.local.note_mut().leave(now.mono);
                 self.dialer.stop();
             }
-            Command::Drain if self.own.is_draining() => {}
+            Command::Drain if self.local.note().is_draining() => {}
             Command::Drain => {
                 self.report_update();
-                self.own.drain(now.mono);
+                self.local.note_mut().drain(now.mono);
             }
             Command::SetTags(tags) => {
-                let (_, old_tags) = self.own.contents();
+                let (_, old_tags) = self.local.note().contents();
                 if old_tags != tags {
                     self.report_update();
                 }
-                self.own.set_tags(tags, now.mono);
+                self.local.note_mut().set_tags(tags, now.mono);
             }
             Command::SetAddrs(mut addrs) => {
                 canonicalise(&mut addrs);
-                let (old_addrs, _) = self.own.contents();
+                let (old_addrs, _) = self.local.note().contents();
                 if old_addrs != addrs {
                     self.report_update();
                 }
 
                 self.monitor.set_reachable(!addrs.is_empty());
-                self.own.set_addrs(addrs, now.mono);
+                self.local.note_mut().set_addrs(addrs, now.mono);
             }
             Command::SetCertificate(der) => {
-                let certificate =
-                    self.trust.validate_renewal(&der, self.certificate(), now.wall)?;
+                let certificate = self.trust.validate_renewal(
+                    &der,
+                    self.local.certificate(&self.membership),
+                    now.wall,
+                )?;
                 let max_clock_skew = self.membership.params().max_clock_skew;
 
                 // If two certificates have the same start time, all members keep the same one.
-                if certificate.replaces(self.certificate(), now.wall, max_clock_skew) {
-                    self.membership.replace_certificate(self.my_ix, Arc::new(certificate), now);
-                    self.handshakes.on_renewed();
+                if certificate.replaces(
+                    self.local.certificate(&self.membership),
+                    now.wall,
+                    max_clock_skew,
+                ) {
+                    self.membership.replace_certificate(
+                        self.local.ix(),
+                        Arc::new(certificate),
+                        now,
+                    );
+                    self.dissemination.handshakes_mut().on_renewed();
                 }
-                self.own.renew(now.mono);
+                self.local.note_mut().renew(now.mono);
             }
             Command::SetSeeds(seeds) => self.bootstrap.set_seeds(seeds, now.mono),
             Command::SetRevocations(list) => {
@@ -160,7 +175,9 @@ impl Protocol {
                 values.request_confirmations(&mut context);
             }
             #[cfg(all(feature = "testing", debug_assertions))]
-            Command::SetProtocolMinor(minor) => self.handshakes.set_minor(minor),
+            Command::SetProtocolMinor(minor) => {
+                self.dissemination.handshakes_mut().set_minor(minor)
+            }
         }
         Ok(())
     }

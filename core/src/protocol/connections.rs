@@ -32,7 +32,12 @@ impl Protocol {
             }
         };
         if self.membership.ignores(&member) {
-            self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
+            self.dissemination.lists_mut().close_revoked(
+                member,
+                &self.membership,
+                &mut self.out,
+                now.mono,
+            );
             self.fail_waiters(member, LinkError::NotLive);
             return;
         }
@@ -76,13 +81,18 @@ impl Protocol {
 
         self.links.open(member, certificate, is_dialed, self.membership.params(), now);
         self.out.link_up(member);
-        self.handshakes.on_link_up(member);
+        self.dissemination.on_link_up(member, now.mono);
         self.liveness.on_contact(member, now.mono);
-        self.reconciler.sync_mut().on_link_up(member, now.mono);
         self.monitor.on_links_changed();
         self.monitor.on_link_up(&member, now.mono);
 
-        self.greet(member, now.mono);
+        self.dissemination.greet(
+            member,
+            self.local.ix(),
+            &self.membership,
+            &mut self.out,
+            now.mono,
+        );
         self.serve_waiters(member);
         if self.values.number(&self.me) > 0 {
             // The last change may have been pushed before this link existed (R30).
@@ -122,28 +132,41 @@ impl Protocol {
         if is_current { Ok(certificate) } else { Err(None) }
     }
 
-    fn greet(&mut self, member: MemberId, now: Mono) {
-        let Self { handshakes, lists, membership, out, .. } = self;
-        handshakes.send_hello(member, membership, out);
-        lists.advertise(member, membership, out);
-        handshakes.send_records(member, self.my_ix, membership, out, now);
-    }
-
     /// Returns the non-neighbour whose link is the best to close in favour of a new one (R9).
     fn least_needed_link(&self, now: Mono) -> Option<MemberId> {
         let gossip_time = self.membership.slow_gossip_time();
         let is_served = |peer: &MemberId, is_silent: bool| {
             self.out.is_drained(peer)
-                && !self.reconciler.requests().has_in_flight(peer)
-                && self.inboxes.is_empty_for(peer)
-                && (is_silent || self.referrals.was_referred(peer, now - gossip_time / 8))
+                && self.intake.inboxes().is_empty_for(peer)
+                && self.dissemination.has_served(peer, is_silent, &self.membership, now)
         };
 
         self.links.least_needed(self.monitor.neighbours(), is_served, gossip_time, now)
     }
 
+    /// Drains the links that are no longer needed, and closes those that have not drained (R34).
+    pub(super) fn close_idle_links(&mut self, now: Mono) {
+        let idle =
+            self.links.idle(|peer| self.needs_link(peer), self.membership.slow_gossip_time(), now);
+        for peer in idle {
+            if self.messages.outgoing().is_draining(&peer) {
+                // The peer has not responded since the last sweep.
+                self.disconnect(peer, DisconnectReason::Idle);
+            } else if self.bootstrap.has_joined() {
+                self.drain_link(peer);
+            }
+        }
+    }
+
+    /// Returns `true` if the link to `peer` must be kept even while it is unused.
+    fn needs_link(&self, peer: &MemberId) -> bool {
+        // Links to skippable members help to heal a partition.
+        let is_wanted = self.monitor.is_neighbour(peer) || self.membership.is_timed_out(peer);
+        (is_wanted && self.messages.is_open(peer, &self.out)) || self.messages.has_pending(peer)
+    }
+
     pub(super) fn on_link_down(&mut self, member: MemberId) {
-        self.lists.on_closed(&member);
+        self.dissemination.lists_mut().on_closed(&member);
         self.remove_link(&member);
         self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, self.now.mono);
         self.renew_demand(member, self.now.mono);
@@ -155,15 +178,11 @@ impl Protocol {
         self.links.close(member);
 
         self.liveness.on_link_down(member, heard);
-        self.keep_alives.end(member);
+        self.probes.keep_alives().end(member);
         self.out.link_down(member);
         self.messages.on_link_down(*member, &mut self.out);
-        self.inboxes.on_link_down(member);
-        self.notes.on_link_down(member);
-        self.reconciler.on_link_down(member);
-        self.handshakes.on_link_down(member);
-        self.lists.on_link_down(member);
-        self.referrals.on_link_down(member);
+        self.intake.on_link_down(member);
+        self.dissemination.on_link_down(member);
         self.values.on_link_down(member);
         self.monitor.on_links_changed();
     }

@@ -1,17 +1,12 @@
 //! Opens the links that messages and the driver wait for, and reports their outcome (R24, R35).
 
 use super::Protocol;
-use crate::{
-    MemberId, Mono, Now,
-    api::{action::Notification, link_error::LinkError},
-    links::DialEvent,
-    liveness::Route,
-};
+use crate::{MemberId, Mono, Now, api::link_error::LinkError, links::DialEvent, liveness::Route};
 
 impl Protocol {
     /// Handles [`Input::NeedLink`](crate::Input::NeedLink).
     pub(super) fn on_need_link(&mut self, member: MemberId, now: Mono) {
-        self.needed_links.insert(member);
+        self.dialer.on_need_link(member);
         self.links.on_used(&member, now);
 
         if member == self.me {
@@ -19,7 +14,7 @@ impl Protocol {
             return;
         }
         if self.links.contains(&member) && !self.is_link_stale(&member) {
-            self.report_link(member, Ok(()));
+            self.dialer.report_link(member, Ok(()), &mut self.out);
         }
         self.demand_link(member, now);
     }
@@ -34,7 +29,7 @@ impl Protocol {
 
     /// Dials again for whatever was waiting for a link that has closed.
     pub(super) fn renew_demand(&mut self, member: MemberId, now: Mono) {
-        if self.needed_links.contains(&member) || self.messages.outgoing().has_queued(&member) {
+        if self.dialer.is_needed(&member) || self.messages.outgoing().has_queued(&member) {
             self.demand_link(member, now);
         }
     }
@@ -42,18 +37,12 @@ impl Protocol {
     /// Serves whatever is waiting for a link that has just come up, or has shown that it works.
     pub(super) fn serve_waiters(&mut self, member: MemberId) {
         self.messages.on_link_working(member, &mut self.out);
-        self.report_link(member, Ok(()));
+        self.dialer.report_link(member, Ok(()), &mut self.out);
     }
 
     pub(super) fn fail_waiters(&mut self, member: MemberId, error: LinkError) {
         self.messages.outgoing().fail_queued(member, error, &mut self.out);
-        self.report_link(member, Err(error));
-    }
-
-    fn report_link(&mut self, member: MemberId, result: Result<(), LinkError>) {
-        if self.needed_links.remove(&member) {
-            self.out.notify(Notification::Link { member, result });
-        }
+        self.dialer.report_link(member, Err(error), &mut self.out);
     }
 
     pub(super) fn poll_dialer(&mut self, now: Mono) {
@@ -73,7 +62,7 @@ impl Protocol {
 
     /// Sends a member one probe on each route, outside any test.
     pub(super) fn probe_directly(&mut self, member: MemberId) {
-        self.with_probes(|probes, _, ctx| probes.send(member, ctx));
+        self.with_probes(|probes, _, ctx| probes.direct().send(member, ctx));
     }
 
     /// Handles the verified answer to such a probe.

@@ -11,19 +11,15 @@ use crate::{
     dissemination::{Busy, Reconcile, Uploads, answers},
     links::frame_cost,
     liveness::{Path, packet::Packet},
-    merkle::{
-        Prefix,
-        walk::{SyncRequest, SyncResponse},
-    },
+    merkle::{Prefix, walk::SyncRequest},
     types::id::IdPrefix,
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
 };
-use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Protocol {
     pub(super) fn on_frame(&mut self, from: MemberId, lane: Lane, bytes: &[u8], now: Now) {
-        self.work.charge(from, frame_cost(bytes), self.links.len(), now.mono);
+        self.links.charge(from, frame_cost(bytes), now.mono);
         if !self.on_heard(from, now.mono) {
             return;
         }
@@ -46,7 +42,7 @@ impl Protocol {
             }
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
             Ok(Frame::ClockRequest) => {
-                self.handshakes.reply_with_clock(
+                self.dissemination.handshakes_mut().reply_with_clock(
                     from,
                     self.membership.gossip_time(),
                     &mut self.out,
@@ -54,7 +50,13 @@ impl Protocol {
                 );
             }
             Ok(Frame::ListVersions(theirs)) => {
-                self.lists.on_advertised(from, theirs, &self.membership, &mut self.out, now.mono);
+                self.dissemination.lists_mut().on_advertised(
+                    from,
+                    theirs,
+                    &self.membership,
+                    &mut self.out,
+                    now.mono,
+                );
             }
             Ok(Frame::Revocations(list)) => self.on_list(from, list, now),
             Ok(Frame::Alarm(ids)) => self.on_alarm(from, &ids, now.mono),
@@ -108,7 +110,7 @@ impl Protocol {
 
         match Datagram::decode(bytes) {
             Ok(datagram) => {
-                self.reconciler.sync_mut().on_digest(&from, datagram.digest);
+                self.dissemination.reconciler_mut().sync_mut().on_digest(&from, datagram.digest);
                 if datagram.kind == Kind::Pong {
                     self.on_pong(from, &datagram, now);
                 } else {
@@ -136,7 +138,12 @@ impl Protocol {
             self.out.push(Action::Datagram { to: from, bytes });
         }
 
-        self.handshakes.notify_skippable(from, &self.membership, &mut self.out, now);
+        self.dissemination.handshakes_mut().notify_skippable(
+            from,
+            &self.membership,
+            &mut self.out,
+            now,
+        );
     }
 
     fn on_pong(&mut self, from: MemberId, pong: &Datagram, now: Now) {
@@ -161,10 +168,10 @@ impl Protocol {
     pub(super) fn on_acked(&mut self, from: MemberId, round_trip: Duration, now: Now) -> bool {
         let is_response = self.monitor.on_acked(&from, round_trip, now, self.membership.params());
         if is_response {
-            self.probes.cancel(&from);
+            self.probes.direct().cancel(&from);
             self.on_round_trip(from, round_trip);
-            let digest = self.reconciler.digest().into();
-            self.reconciler.sync_mut().on_agreement(&from, digest);
+            let digest = self.dissemination.reconciler().digest().into();
+            self.dissemination.reconciler_mut().sync_mut().on_agreement(&from, digest);
         }
         is_response
     }
@@ -185,8 +192,12 @@ impl Protocol {
     /// Handles a pong from a member that is skippable in the local view, which suggests that a
     /// partition has healed.
     fn on_pong_from_skippable(&mut self, member: MemberId, now: Mono) {
-        let was_notified =
-            self.handshakes.notify_skippable(member, &self.membership, &mut self.out, now);
+        let was_notified = self.dissemination.handshakes_mut().notify_skippable(
+            member,
+            &self.membership,
+            &mut self.out,
+            now,
+        );
         if !was_notified {
             return;
         }
@@ -198,16 +209,22 @@ impl Protocol {
     /// Handles a hello, which states whether the peer considers this member skippable. It is the
     /// first frame on a link, and is resent to members that are skippable.
     fn on_hello(&mut self, from: MemberId, hello: Hello, now: Mono) {
-        self.handshakes.on_hello(&from, hello);
+        self.dissemination.handshakes_mut().on_hello(&from, hello);
         if hello.skippable_at == 0 {
             return;
         }
 
         let is_neighbour = self.monitor.is_neighbour(&from);
-        self.own.on_skipped_by_peer(from, is_neighbour, hello.skippable_at, now);
+        self.local.note_mut().on_skipped_by_peer(from, is_neighbour, hello.skippable_at, now);
 
-        if hello.skippable_at < self.own.epoch() {
-            self.handshakes.send_note(from, self.my_ix, &self.membership, &mut self.out, now);
+        if hello.skippable_at < self.local.note().epoch() {
+            self.dissemination.handshakes_mut().send_note(
+                from,
+                self.local.ix(),
+                &self.membership,
+                &mut self.out,
+                now,
+            );
         }
     }
 
@@ -216,7 +233,7 @@ impl Protocol {
     fn on_announce(&mut self, from: MemberId, summaries: &[Summary], now: Mono) {
         let has_joined = self.bootstrap.has_joined();
         if has_joined && !self.monitor.is_neighbour(&from) {
-            self.referrals.refer(from, &self.membership, &mut self.out, now);
+            self.dissemination.refer(from, &self.membership, &mut self.out, now);
             return;
         }
 
@@ -245,16 +262,10 @@ impl Protocol {
         }
     }
 
-    /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members
-    /// that it can sync with (R9).
-    pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
-        let busy = Frame::SyncResponse(SyncResponse { nodes: Vec::new() });
-        self.out.send(peer, Lane::Sync, busy.encode());
-
-        if !self.is_settled(&peer, now) {
-            let Self { referrals, membership, out, rng, .. } = self;
-            referrals.refer_to_suppliers(peer, &self.me, membership, out, rng, now);
-        }
+    fn reply_busy(&mut self, peer: MemberId, now: Mono) {
+        let is_settled = self.is_settled(&peer, now);
+        let Self { dissemination, membership, out, rng, .. } = self;
+        dissemination.reply_busy(peer, is_settled, membership, out, rng, now);
     }
 
     /// Returns `true` if the peer is a ring neighbour that has been connected for at least Δ.
@@ -276,14 +287,19 @@ impl Protocol {
 
     pub(super) fn reconcile(&mut self) -> Reconcile<'_> {
         let monitor = self.bootstrap.has_joined().then_some(&self.monitor);
-        let Self { reconciler: state, me, membership: members, lists, out, rng, now, .. } = self;
-        Reconcile { state, me: *me, members, monitor, lists, out, rng, now: now.mono }
+        self.dissemination.reconcile(
+            &mut self.membership,
+            monitor,
+            &mut self.out,
+            &mut self.rng,
+            self.now.mono,
+        )
     }
 
     fn on_sync_request(&mut self, from: MemberId, request: &SyncRequest, now: Mono) {
         if request.nodes.first().is_some_and(|(prefix, _)| *prefix == Prefix::ROOT) {
             // The difference may be in the revocation list (R18).
-            self.lists.advertise(from, &self.membership, &mut self.out);
+            self.dissemination.lists_mut().advertise(from, &self.membership, &mut self.out);
         }
 
         let is_settled = self.is_settled(&from, now);
@@ -295,11 +311,10 @@ impl Protocol {
 
     pub(super) fn uploads(&mut self) -> Uploads<'_> {
         Uploads {
-            my_ix: self.my_ix,
+            my_ix: self.local.ix(),
             joined: self.bootstrap.joined(),
             members: &mut self.membership,
-            links: &self.links,
-            work: &mut self.work,
+            links: &mut self.links,
             out: &mut self.out,
             now: self.now,
         }

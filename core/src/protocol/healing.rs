@@ -1,7 +1,7 @@
 //! Contacts lost members, and reconnects to those that answer (R9).
 
 use super::Protocol;
-use crate::{MemberId, Mono, bootstrap::lost_successors};
+use crate::{MemberId, Mono};
 
 impl Protocol {
     /// Contacts the skippable members. Returns the time of the next round, if any are left.
@@ -10,14 +10,7 @@ impl Protocol {
             return None;
         }
 
-        let Self { heal, me, membership, links, rng, .. } = self;
-        let lost = |rng: &mut _| {
-            let mut lost = lost_successors(me, membership, rng);
-            lost.extend(links.peers().filter(|peer| membership.is_timed_out(peer)));
-            lost
-        };
-
-        for member in heal.poll(lost, membership.params().heal_period, rng, now) {
+        for member in self.bootstrap.poll_heal(&self.membership, &self.links, &mut self.rng, now) {
             if self.links.contains(&member) {
                 // The pong makes the two members synchronise.
                 self.start_keep_alive(member, now);
@@ -26,16 +19,12 @@ impl Protocol {
             }
         }
 
-        Some(self.heal.next_round())
+        Some(self.bootstrap.next_heal())
     }
 
     /// Contacts all members of the saved view, because no contact has responded.
     pub(super) fn probe_saved_view(&mut self, now: Mono) {
-        let Self { heal, me, membership, rng, .. } = self;
-        let others =
-            |_: &mut _| membership.iter().map(|(id, _)| *id).filter(|id| id != me).collect();
-
-        for member in heal.poll(others, membership.params().heal_period, rng, now) {
+        for member in self.bootstrap.poll_saved_view(&self.membership, &mut self.rng, now) {
             if !self.links.contains(&member) {
                 self.probe_lost_member(member, now);
             }

@@ -1,6 +1,6 @@
 //! Joins the network (R9).
 
-use super::{Protocol, readiness::Validity};
+use super::Protocol;
 use crate::{
     Mono,
     api::action::{DisconnectReason, Notification},
@@ -13,9 +13,9 @@ macro_rules! exchange {
         &Exchange {
             members: &$member.membership,
             links: &$member.links,
-            sync: $member.reconciler.sync(),
-            requests: $member.reconciler.requests(),
-            inboxes: &$member.inboxes,
+            sync: $member.dissemination.reconciler().sync(),
+            requests: $member.dissemination.reconciler().requests(),
+            inboxes: $member.intake.inboxes(),
         }
     };
 }
@@ -25,7 +25,7 @@ impl Protocol {
         if self.bootstrap.next().is_none_or(|at| at > now) {
             return;
         }
-        if self.own.is_leaving() {
+        if self.local.is_leaving() {
             self.bootstrap.sleep(None);
             return;
         }
@@ -96,20 +96,19 @@ impl Protocol {
     fn on_joined(&mut self, now: Mono) {
         let is_confirmed = self.bootstrap.finish(now);
         // Persist promptly, so that the contacts survive an early crash.
-        self.persistence.save_soon(now);
+        self.host.persistence_mut().save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !is_confirmed });
 
-        if !self.has_view {
-            self.has_view = true;
+        if !self.liveness.has_view() {
             let Self { liveness, membership, me, .. } = self;
-            let notifications = liveness.initial_notifications(me, membership);
+            let notifications = liveness.open_view(me, membership);
             self.publish(notifications);
         }
 
         self.membership.end_joining(self.liveness.not_live(), now);
         // Contacts announce this member to their neighbours. This member dials its own neighbours
         // once it starts monitoring them.
-        self.announcements.add(self.me, None);
+        self.dissemination.announcements_mut().add(self.me, None);
     }
 
     /// Keeps looking for contacts after joining with too few. Returns the time of the next check.
@@ -117,7 +116,7 @@ impl Protocol {
         self.sync_with_contacts(now);
         if self.bootstrap.poll_confirmation() {
             // A member that is rejoining reports this once it is ready.
-            if self.validity == Validity::Valid {
+            if self.local.is_valid() {
                 self.out.notify(Notification::Joined { unconfirmed: false });
             }
             return None;

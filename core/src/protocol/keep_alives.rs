@@ -20,7 +20,7 @@ impl Protocol {
             return false;
         }
 
-        self.keep_alives.end(&peer);
+        self.probes.keep_alives().end(&peer);
         self.serve_waiters(peer);
         true
     }
@@ -31,7 +31,7 @@ impl Protocol {
             return;
         }
 
-        let has_started = self.keep_alives.start(peer, self.membership.params(), now);
+        let has_started = self.probes.keep_alives().start(peer, self.membership.params(), now);
         if has_started {
             self.send_datagram(peer, Kind::Ping, 0);
         }
@@ -58,7 +58,7 @@ impl Protocol {
 
     /// Sends the pings that are due, and closes the links that have failed their check.
     pub(super) fn poll_keep_alives(&mut self, now: Mono) {
-        let due = self.keep_alives.poll(self.membership.params(), now);
+        let due = self.probes.keep_alives().poll(self.membership.params(), now);
         for peer in due.to_ping {
             self.send_datagram(peer, Kind::Ping, 0);
         }

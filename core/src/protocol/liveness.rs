@@ -7,8 +7,8 @@ use crate::{
     api::action::{Notification, Unreported},
     intake::trust::Trust,
     liveness::{
-        Context, DirectProbes, Liveness, Path, Route,
-        packet::{self, ANY_GENERATION, Answer, Challenge, Packet},
+        Context, Liveness, Path, Probes, Route,
+        packet::{ANY_GENERATION, Answer, Challenge, Packet},
     },
 };
 use alloc::vec::Vec;
@@ -30,14 +30,14 @@ impl Protocol {
 
     pub(super) fn with_probes<T>(
         &mut self,
-        call: impl FnOnce(&mut DirectProbes, &mut Trust, &mut Context<'_>) -> T,
+        call: impl FnOnce(&mut Probes, &mut Trust, &mut Context<'_>) -> T,
     ) -> T {
         let (_, probes, trust, mut ctx) = self.probing();
         call(probes, trust, &mut ctx)
     }
 
     /// Borrows the two components that send probes, and what they need.
-    fn probing(&mut self) -> (&mut Liveness, &mut DirectProbes, &mut Trust, Context<'_>) {
+    fn probing(&mut self) -> (&mut Liveness, &mut Probes, &mut Trust, Context<'_>) {
         let ctx = Context {
             me: self.me,
             members: &self.membership,
@@ -66,12 +66,14 @@ impl Protocol {
                 self.on_probe(from, *challenge, now.mono)
             }
             Packet::Probe { target, challenge, observer: Some(observer) } => {
-                self.relay_probe(from, observer, target, challenge, now.mono);
+                self.with_probes(|probes, _, ctx| {
+                    probes.relay(from, observer, target, challenge, ctx)
+                });
                 false
             }
             // Another member used to have this address.
             Packet::Probe { observer: None, .. } => false,
-            Packet::Answer(answer) => match self.forwarder.on_answer(&answer.nonce) {
+            Packet::Answer(answer) => match self.probes.take_observer(answer) {
                 Some(observer) => {
                     observer.send(bytes.to_vec(), &mut self.out);
                     false
@@ -84,24 +86,25 @@ impl Protocol {
     /// Answers a probe, at once or in the next batch. Returns `true` if that changes the next
     /// deadline.
     fn on_probe(&mut self, from: Path, challenge: Challenge, now: Mono) -> bool {
-        let deadline = self.responder.next();
-        if [ANY_GENERATION, self.own.generation()].contains(&challenge.generation) {
-            self.responder.on_probe(from, challenge);
+        let deadline = self.probes.next_answers();
+        if [ANY_GENERATION, self.local.note().generation()].contains(&challenge.generation) {
+            self.probes.on_probe(from, challenge);
             self.answer_probes(now);
         }
-        self.responder.next() != deadline
+        self.probes.next_answers() != deadline
     }
 
     /// Handles an answer to a local probe. Returns `true` if it is genuine.
     fn on_answer(&mut self, answer: &Answer<'_>, now: Now) -> bool {
-        let direct = self.with_probes(|probes, trust, ctx| probes.on_answer(answer, trust, ctx));
+        let direct =
+            self.with_probes(|probes, trust, ctx| probes.direct().on_answer(answer, trust, ctx));
         let answered = direct.or_else(|| {
             self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx))
         });
         let Some((member, route)) = answered else { return false };
 
         if let Route::Addr(addr) = route {
-            self.outcomes.on_packet_answered();
+            self.host.outcomes_mut().on_packet_answered();
             self.on_reachable(member, addr, now.mono);
         }
         if direct.is_some() {
@@ -112,7 +115,7 @@ impl Protocol {
         let has_addrs =
             self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
         if self.has_packets && has_addrs && route == Route::Link {
-            self.outcomes.on_action(Unreported::Packet, now.mono);
+            self.host.outcomes_mut().on_action(Unreported::Packet, now.mono);
         }
 
         self.expect_values(member, answer.values);
@@ -134,19 +137,22 @@ impl Protocol {
     }
 
     pub(super) fn answer_probes(&mut self, now: Mono) {
-        let Some((paths, challenges)) = self.responder.poll(now) else { return };
-        self.counters.signed += 1;
-        self.counters.answer_batches += 1;
-
-        // The first set is signed only after the join, with a number of at least the run's (R31).
-        let first = if self.values.has_local() { self.own.generation() } else { 0 };
+        // The first set is signed only after the join, with a number of at least the generation (R31).
+        let first = if self.values.has_local() { self.local.note().generation() } else { 0 };
         planted!(UnsignedOmitted => let first = 0);
-        let values = self.values.number(&self.me).max(first);
+        let values = || self.values.number(&self.me).max(first);
 
-        let network = self.trust.network();
-        let answers = packet::answers(&self.me, values, &challenges, network, &mut *self.signer);
-        for (path, answer) in paths.into_iter().zip(answers) {
-            path.send(answer, &mut self.out);
+        let has_answered = self.probes.answer(
+            &self.me,
+            values,
+            self.trust.network(),
+            self.local.signer(),
+            &mut self.out,
+            now,
+        );
+        if has_answered {
+            self.counters.signed += 1;
+            self.counters.answer_batches += 1;
         }
     }
 
@@ -169,13 +175,13 @@ impl Protocol {
         }
         self.publish(notifications);
 
-        if self.bootstrap.is_syncing() && !self.has_view {
+        if self.bootstrap.is_syncing() && !self.liveness.has_view() {
             return;
         }
 
         self.membership.add_newcomers(self.now.mono);
         let mut changed = self.membership.changes().take_unreviewed();
-        changed.remove(&self.my_ix);
+        changed.remove(&self.local.ix());
         if !changed.is_empty() {
             self.with_liveness(|liveness, _, ctx| {
                 for (ix, previous) in changed {
@@ -193,7 +199,7 @@ impl Protocol {
     }
 
     pub(super) fn next_check(&self) -> Option<Mono> {
-        self.liveness.next().filter(|_| !self.own.is_leaving())
+        self.liveness.next().filter(|_| !self.local.is_leaving())
     }
 
     /// Notifies the application. Before the join, it learns nothing about the state of other
@@ -207,7 +213,7 @@ impl Protocol {
                     | Notification::Equivocation { .. }
                     | Notification::AccusedMyself { .. }
             );
-            if self.has_view || is_about_records {
+            if self.liveness.has_view() || is_about_records {
                 self.out.notify(notification.clone());
             }
 

@@ -73,15 +73,15 @@ impl ResourceUsage {
 
 impl Protocol {
     pub(super) fn load(&self) -> ResourceUsage {
-        let (inbox, inbox_bytes) = self.inboxes.fullest();
+        let (inbox, inbox_bytes) = self.intake.inboxes().fullest();
         ResourceUsage {
             non_neighbours: self.links.non_neighbours(self.monitor.neighbours()),
             inbox,
             inbox_bytes,
-            wants: self.reconciler.requests().longest_queue(),
+            wants: self.dissemination.reconciler().requests().longest_queue(),
             lane: self.out.fullest_lane(),
-            waiting_notes: self.notes.len(),
-            pulls: self.reconciler.requests().pending(),
+            waiting_notes: self.intake.deferred(),
+            pulls: self.dissemination.reconciler().requests().pending(),
             failed: self.trust.cached_failures(),
             value_sets: self.values.load(),
             outbox: self.out.bytes(),

@@ -13,7 +13,7 @@ use crate::{
 
 impl Protocol {
     pub(super) fn admit_send(&self, to: &MemberId, len: usize) -> Result<(), Refused> {
-        if self.own.is_leaving() {
+        if self.local.is_leaving() {
             return Err(Refused::Left);
         }
         if len > MESSAGE_MAX {
@@ -66,7 +66,7 @@ impl Protocol {
 
     /// Handles a frame on [`Lane::App`](crate::api::input::Lane::App).
     pub(super) fn on_message_frame(&mut self, from: MemberId, frame: &[u8], now: Mono) {
-        self.message_work.charge(from, frame, self.links.len(), now);
+        self.links.charge_message(from, frame, now);
         if !self.on_heard(from, now) {
             return;
         }

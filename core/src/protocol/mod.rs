@@ -16,50 +16,45 @@ mod keep_alives;
 mod liveness;
 mod load;
 mod messages;
+mod pings;
 mod readiness;
 mod records;
-mod relaying;
 mod revocations;
 mod signing;
+mod timer;
 mod values;
 pub mod view;
 
 use crate::{
     MemberId, Mono, Now, Rng, RngSeed,
     api::{
-        action::{Action, DisconnectReason, Notification, WaitReason},
+        action::{Action, DisconnectReason},
         config::{Config, ConfigError, LocalIdentity, PersistedState},
         counters::Counters,
         input::{Input, Lane, Refused},
     },
-    bootstrap::{Bootstrap, Heal},
-    crypto::{Signature, Signer},
-    dissemination::{
-        Announcements, ListExchange, Push, Reconciler, Referrals, handshake::Handshakes,
-    },
-    host::{
-        clock_check::ClockCheck, persistence::Persistence, reseed::Reseed, slowdown::Slowdown,
-        unreported::Outcomes,
-    },
-    intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
-    limits::{CHECK_WORK, SIGNS_PER_INPUT, STALL_REPORT_MIN},
-    links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
-    liveness::{DirectProbes, Forwarder, KeepAlives, Liveness, Path, Responder, packet::Packet},
+    bootstrap::Bootstrap,
+    crypto::Signature,
+    dissemination::{Dissemination, Push},
+    host::Host,
+    intake::{Intake, trust::Trust},
+    limits::CHECK_WORK,
+    links::{Dialer, Links, Outbox, Tally},
+    liveness::{Liveness, Path, Probes, packet::Packet},
+    local::LocalMember,
     membership::{
-        Ix, Membership,
+        Membership,
         shared::{NoInterning, RecordInterner, SharedView},
     },
     messages::Messages,
-    monitor::{Monitor, Step, join_burst::JoinBurst},
-    params::Params,
+    monitor::Monitor,
     rebuttal::LocalNote,
     values::Values,
-    wire::{DATAGRAM_LEN, Datagram, Kind},
 };
-use alloc::{boxed::Box, collections::BTreeSet, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
-use readiness::Validity;
 use revocations::root_notification;
+use timer::Timers;
 use view::View;
 
 /// The protocol state machine for one member of the network.
@@ -88,85 +83,38 @@ use view::View;
 /// The same configuration, identity, persisted state, seed and inputs produce the same actions, bit
 /// for bit.
 pub struct Protocol {
-    me: MemberId,
-    /// Index of the local member in the view, which stores its records like any other member's.
-    my_ix: Ix,
-    signer: Box<dyn Signer>,
-    rng: Rng,
-    reseed: Reseed,
+    // The components, as in the crate's diagram.
+    local: LocalMember,
     trust: Trust,
-
     membership: Membership,
     monitor: Monitor,
     liveness: Liveness,
-    probes: DirectProbes,
-    responder: Responder,
-    forwarder: Forwarder,
-    has_packets: bool,
-    /// `true` except in simulations that test the rings alone.
-    has_audits: bool,
-    /// Whether the application is told about other members, which it is from the join onwards.
-    has_view: bool,
-    own: LocalNote,
-    validity: Validity,
-
-    links: LinkTable,
-    keep_alives: KeepAlives,
-    out: Outbox,
+    probes: Probes,
+    links: Links,
     dialer: Dialer,
-    /// The members whose [`Input::NeedLink`] has no outcome yet.
-    needed_links: BTreeSet<MemberId>,
-    work: WorkBudget,
-    message_work: MessageBudget,
-    handshakes: Handshakes,
-
-    inboxes: Inboxes,
-    notes: NoteLimiter,
-    floods: NoteFloods,
-    announcements: Announcements,
-    reconciler: Reconciler,
-    referrals: Referrals,
-    lists: ListExchange,
+    intake: Intake,
+    dissemination: Dissemination,
+    bootstrap: Bootstrap,
     values: Values,
     messages: Messages,
+    host: Host,
 
-    bootstrap: Bootstrap,
-    burst: JoinBurst,
-    heal: Heal,
-
-    clock_check: ClockCheck,
-    slowdown: Slowdown,
-    persistence: Persistence,
-    outcomes: Outcomes,
-
-    counters: Counters,
-    /// Remaining budget of accusation signatures for the current input.
-    signs_left: u32,
-    next_sweep: Mono,
-    /// Time at which this member closes its links after leaving.
-    leave_deadline: Option<Mono>,
+    // What the components share.
+    me: MemberId,
+    has_packets: bool,
     /// Time of the last input.
     now: Now,
-    /// Contents of the last `Wait`.
-    wait: Wait,
-    /// Whether the driver has received the last `Wait` and nothing has changed since.
-    is_waiting: bool,
-    /// Whether the event loop has performed its first save or wait. A member may be created long before that.
-    is_started: bool,
-}
-
-/// When the member next needs an [`Input::Wake`], and why.
-#[derive(Clone, Copy)]
-struct Wait {
-    until: Option<Mono>,
-    reason: WaitReason,
+    rng: Rng,
+    out: Outbox,
+    timers: Timers,
+    counters: Counters,
 }
 
 impl core::fmt::Debug for Protocol {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("Protocol")
             .field("me", &self.me)
-            .field("epoch", &self.own.epoch())
+            .field("epoch", &self.local.note().epoch())
             .finish_non_exhaustive()
     }
 }
@@ -239,70 +187,38 @@ impl Protocol {
         let my_ix = membership.insert_self(certificate, note, now);
         membership.begin_joining();
 
-        let contacts = membership.params().contacts;
-        // The contacts get a head start, because they are a random sample (R9).
-        let first_heal = membership.gossip_time() * 2;
+        membership.restore_revocations(revoked, my_ix, mono);
+
+        // The members of a shared view are known to be live.
+        let has_view = membership.len() > 1;
         let audit_period = membership.params().audit_period(has_packets);
-        let liveness = Liveness::new(audit_period, &mut seed.child("audit").rng(), now);
 
         let mut member = Self {
-            me: id,
-            my_ix,
-            signer,
-            rng,
-            reseed: Reseed::new(mono),
+            local: LocalMember::new(id, my_ix, signer, own),
             trust: Trust::new(root, verifier, store),
-            membership,
             monitor: Monitor::new(id, is_reachable, mono),
-            liveness,
-            probes: DirectProbes::default(),
-            responder: Responder::default(),
-            forwarder: Forwarder::default(),
-            has_packets,
-            has_audits: true,
-            has_view: false,
-            own,
-            validity: Validity::Valid,
-            links: LinkTable::default(),
-            keep_alives: KeepAlives::default(),
-            out: Outbox::default(),
+            liveness: Liveness::new(audit_period, has_view, &mut seed.child("audit").rng(), now),
+            probes: Probes::default(),
+            links: Links::default(),
             dialer: Dialer::new(has_packets),
-            needed_links: BTreeSet::new(),
-            work: WorkBudget::default(),
-            message_work: MessageBudget::default(),
-            handshakes: Handshakes::new(),
-            inboxes: Inboxes::default(),
-            notes: NoteLimiter::default(),
-            floods: NoteFloods::default(),
-            announcements: Announcements::default(),
-            reconciler: Reconciler::default(),
-            referrals: Referrals::default(),
-            lists: ListExchange::default(),
+            intake: Intake::default(),
+            dissemination: Dissemination::new(id),
+            bootstrap: Bootstrap::new(id, seeds, &membership, mono),
             values: Values::default(),
             messages: Messages::new(id),
-            outcomes: Outcomes::default(),
-            bootstrap: Bootstrap::new(id, seeds, contacts, mono),
-            burst: JoinBurst::default(),
-            heal: Heal::new(mono + first_heal),
-            clock_check: ClockCheck::default(),
-            slowdown: Slowdown::default(),
-            persistence: Persistence::new(mono),
-            counters: Counters { signed: 1, notes: 1, ..Counters::default() },
-            signs_left: SIGNS_PER_INPUT - 1,
-            next_sweep: mono,
-            leave_deadline: None,
+            host: Host::new(mono),
+            membership,
+            me: id,
+            has_packets,
             now,
-            wait: Wait { until: Some(mono), reason: WaitReason::Idle },
-            is_waiting: false,
-            is_started: false,
+            rng,
+            out: Outbox::default(),
+            timers: Timers::new(mono),
+            counters: Counters { signed: 1, notes: 1, ..Counters::default() },
         };
 
         member.reserve(draft.reservation);
-        member.membership.restore_revocations(revoked, my_ix, mono);
-
-        // The members of a shared view are known to be live.
-        if member.membership.len() > 1 {
-            member.has_view = true;
+        if has_view {
             member.values.set_complete();
         }
         if let Some(notification) = root_change {
@@ -343,19 +259,17 @@ impl Protocol {
 
         let delay = if let Input::RunQueueDelay(delay) = input { delay } else { Duration::ZERO };
         self.on_time(delay, now);
-        self.outcomes.on_input(&input);
-        self.is_started |= matches!(input, Input::Wake | Input::Persisted { .. });
+        self.host.on_input(&input);
 
-        // One signature is reserved for the local note.
         let has_reseeded =
-            self.reseed.poll(&mut self.rng, self.trust.network(), &mut *self.signer, now.mono);
+            self.host.reseed(&mut self.rng, self.trust.network(), self.local.signer(), now.mono);
         self.counters.signed += u64::from(has_reseeded);
-        self.signs_left = SIGNS_PER_INPUT - 1 - u32::from(has_reseeded);
+        self.local.refill_signatures(has_reseeded.into());
 
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.
         let is_wake = input == Input::Wake;
-        if self.inboxes.is_empty() || is_wake {
+        if self.intake.inboxes().is_empty() || is_wake {
             self.trust.refill();
         }
 
@@ -365,8 +279,7 @@ impl Protocol {
         }
 
         let needs_turn = self.dispatch(input, now)?;
-        let is_due = self.wait.until.is_some_and(|at| at <= now.mono);
-        if needs_turn || is_due || !self.is_waiting {
+        if needs_turn || self.timers.needs_turn(now.mono) {
             self.turn(is_wake, now);
         }
         Ok(())
@@ -399,8 +312,8 @@ impl Protocol {
                 needs_turn = false;
             }
             Input::Persisted { seq } => {
-                if let Some(ceiling) = self.persistence.on_persisted(seq) {
-                    self.own.on_persisted(ceiling);
+                if let Some(ceiling) = self.host.persistence_mut().on_persisted(seq) {
+                    self.local.note_mut().on_persisted(ceiling);
                 }
             }
             Input::Packet { from, local, bytes } => {
@@ -427,18 +340,9 @@ impl Protocol {
     /// deadline.
     pub fn poll_action(&mut self) -> Action {
         if let Some(kind) = self.out.next_to_report() {
-            self.outcomes.on_action(kind, self.now.mono);
+            self.host.outcomes_mut().on_action(kind, self.now.mono);
         }
-        if let Some(action) = self.out.pop() {
-            return action;
-        }
-
-        if !self.is_waiting {
-            self.wait = self.next_wait();
-            self.is_waiting = true;
-        }
-        let Wait { until, reason } = self.wait;
-        Action::Wait { until, reason }
+        self.out.pop().unwrap_or_else(|| self.wait())
     }
 
     /// Returns a read-only view of the membership state.
@@ -460,7 +364,8 @@ impl Protocol {
             failed,
             work: self.work_done(),
             pings_missed: self.monitor.missed(),
-            syncs: self.reconciler.syncs(),
+            accusations_received: self.intake.accusation_counts(),
+            syncs: self.dissemination.reconciler().syncs(),
             unknown: self.counters.unknown + self.messages.unknown(),
             ..self.counters
         }
@@ -471,12 +376,12 @@ impl Protocol {
     /// socket.
     pub fn work_done(&self) -> u64 {
         let (verified, _) = self.trust.counts();
-        self.work.total() + self.message_work.total() + verified * CHECK_WORK
+        self.links.work_done() + verified * CHECK_WORK
     }
 
     /// Takes the signatures created since the last call, if the signer logs them for the recorder.
     pub(crate) fn take_signatures(&mut self) -> Vec<Signature> {
-        self.signer.take_log()
+        self.local.signer().take_log()
     }
 
     /// Returns the time of the last input.
@@ -497,12 +402,12 @@ impl Protocol {
     /// results are reported and sent. Even independent steps share the random number generator and
     /// the action queue, so swapping them can change how a recorded run replays.
     fn turn(&mut self, is_wake: bool, now: Now) {
-        self.is_waiting = false;
+        self.timers.invalidate();
 
         // What has arrived comes before any timeout, so that a queued rebuttal still counts (R5).
         // New members must be on the rings before anything below queries them.
         self.process_inboxes(now);
-        self.poll_clock_check(now.mono);
+        self.poll_clock_vote(now.mono);
         self.membership.add_newcomers(now.mono);
 
         // Expiries and timeouts change the view too, so they precede the reactions to it. The local
@@ -517,7 +422,7 @@ impl Protocol {
 
         // These follow the inboxes, so that a rebuttal cancels a deferred announcement and a
         // response ends its request before that times out. `flush` sends what they queue.
-        self.announcements.poll(&self.membership, now.mono);
+        self.dissemination.announcements_mut().poll(&self.membership, now.mono);
         self.reconcile().poll();
 
         // Answers need none of the other steps. Observers are waiting for them, so a batch that is
@@ -534,7 +439,7 @@ impl Protocol {
         if is_wake {
             self.poll_audit(now.mono);
             self.poll_liveness();
-            self.send_alarm(now.mono);
+            self.liveness.send_alarm(self.monitor.neighbours(), &mut self.out, now.mono);
             self.poll_keep_alives(now.mono);
         }
 
@@ -563,62 +468,10 @@ impl Protocol {
         self.flush(now.mono);
     }
 
-    /// Advances the time. Measures the slowdown (R25), and detects stalls and clock jumps (R20).
-    fn on_time(&mut self, run_queue_delay: Duration, now: Now) {
-        self.update_slowdown(run_queue_delay, now.mono);
-
-        let late = self.lateness(self.wait.until, now.mono);
-        if late >= STALL_REPORT_MIN {
-            self.out.notify(Notification::Stalled { late_ms: late.as_millis() as u64 });
-        }
-
-        if ClockCheck::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
-            planted!(ClockExpires => self.expire_by_wall_clock(now));
-            self.clock_check.on_jump();
-            self.query_clocks(now.mono);
-            self.is_waiting = false;
-        }
-
-        // The steps above compare `now` with the time of the previous input.
-        self.now = now;
-    }
-
-    /// Returns how late `now` is for a deadline, not counting the time before the previous input.
-    fn lateness(&self, deadline: Option<Mono>, now: Mono) -> Duration {
-        let deadline = deadline.filter(|_| self.is_started);
-        now.since(deadline.unwrap_or(now).max(self.now.mono))
-    }
-
-    /// Updates the slowdown with the time for which the event loop has just waited (R25).
-    fn update_slowdown(&mut self, run_queue_delay: Duration, now: Mono) {
-        // Only pings and join steps count. Anybody can arm other timers at will, and a loop that
-        // ticks would be late for each.
-        let own_timer =
-            if self.is_monitoring() { self.monitor.next() } else { self.bootstrap.next() };
-        let Params { hop, ping_timeout_min, .. } = *self.membership.params();
-        // Timers can be coarse on an idle machine too.
-        let overdue = (self.lateness(own_timer, now) + hop).saturating_sub(ping_timeout_min);
-        self.slowdown.on_wait(overdue.max(run_queue_delay), hop, now);
-
-        let slowdown = self.slowdown.factor(hop, now);
-        let has_changed = self.membership.set_slowdown(slowdown);
-        if has_changed {
-            // Deadlines depend on the slowdown.
-            self.is_waiting = false;
-        }
-
-        if self.slowdown.poll_warning(slowdown, now) {
-            self.out.notify(Notification::Overloaded { slowdown });
-        }
-        if slowdown == 1 && self.has_view {
-            self.liveness.on_full_speed(now);
-        }
-    }
-
     /// Fires timers: leases first, then accusations. All queued records about a member are
     /// processed before its timer fires (R5).
     fn run_timers(&mut self, now: Now) {
-        self.membership.expire(self.my_ix, now);
+        self.membership.expire(self.local.ix(), now);
 
         let mut processed = None;
         while let Some(ix) = self.membership.due(now.mono) {
@@ -639,7 +492,7 @@ impl Protocol {
 
     /// Propagates membership changes to the components that depend on them.
     fn propagate_changes(&mut self, now: Now) {
-        if self.own.is_leaving() {
+        if self.local.is_leaving() {
             // A departing member monitors nobody, so this work is discarded.
             self.membership.changes().take_touched();
             self.monitor.take_pending_accusations();
@@ -647,7 +500,7 @@ impl Protocol {
 
         // Signing an accusation changes the view again, hence the loop.
         while let Some(changes) = self.membership.changes().take_touched() {
-            self.own.wake(now.mono);
+            self.local.note_mut().wake(now.mono);
             self.bootstrap.wake(now.mono);
             self.out.quota().set_view(self.membership.wire_size());
             if self.bootstrap.has_joined() {
@@ -658,7 +511,7 @@ impl Protocol {
         }
 
         // Accusations may be left over from an input whose signing budget ran out.
-        if self.signs_left > 0 {
+        if self.local.can_accuse() {
             self.sign_pending(now);
         }
         self.sign_note(now);
@@ -675,49 +528,50 @@ impl Protocol {
         for accusation in pushes {
             let accused = accusation.accused;
             self.monitor.on_accused(&accused, &self.membership, self.now);
-            let is_frequent = self.notes.is_frequent(&accused, now);
+            let is_frequent = self.intake.is_frequent(&accused, now);
             self.push().spread_accusation(&accusation, is_frequent, now);
         }
 
-        if self.announcements.is_due(now) {
-            let to = self.push().random_neighbours(None);
-            self.announcements.send(to, &self.membership, &mut self.out, now);
-        }
-
+        self.dissemination.announce(
+            &self.membership,
+            &self.monitor,
+            &mut self.out,
+            &mut self.rng,
+            now,
+        );
         self.reconcile().flush();
     }
 
     /// Performs periodic housekeeping: closes links, saves the view, and drops stale rate-limiter
     /// state.
     fn sweep(&mut self, now: Now) {
-        if self.leave_deadline.is_some_and(|at| at <= now.mono) {
+        if self.local.leave_deadline().is_some_and(|at| at <= now.mono) {
             self.disconnect_all(self.links.peers().copied().collect(), DisconnectReason::Leaving);
         }
-        self.lists.poll_closing(&mut self.out, now.mono);
-        self.persistence.poll(
-            self.reconciler.new_records(),
+        self.dissemination.lists_mut().poll_closing(&mut self.out, now.mono);
+        self.host.persistence_mut().poll(
+            self.dissemination.reconciler().new_records(),
             self.membership.wire_size(),
             &mut self.out,
             now.mono,
         );
 
-        if now.mono < self.next_sweep {
+        if !self.timers.poll_sweep(now.mono, now.mono + self.membership.gossip_time() * 4) {
             return;
         }
-        self.next_sweep = now.mono + self.membership.gossip_time() * 4;
+        if cfg!(debug_assertions) {
+            self.assert_invariants();
+        }
 
         self.membership.settle_timing(now.mono);
         self.dialer.sweep(&self.membership, now.mono);
-        self.probes.sweep(self.membership.params(), now.mono);
+        self.probes.sweep(&self.membership, now.mono);
         self.out.sweep(now.mono);
         self.messages.outgoing().sweep(&mut self.out);
-        self.work.sweep(self.links.len(), now.mono);
-        self.message_work.sweep(self.links.len(), now.mono);
-        self.notes.sweep(now.mono);
-        self.floods.sweep(now.mono);
+        self.links.sweep(now.mono);
+        self.intake.sweep(now.mono);
         self.values.sweep(now.mono);
         self.liveness.sweep(now.mono);
-        self.forwarder.sweep(self.membership.slow_gossip_time() * 2, now.mono);
 
         self.close_idle_links(now.mono);
         self.keep_silent_links_alive(now.mono);
@@ -725,173 +579,16 @@ impl Protocol {
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
 
-    /// Drains the links that are no longer needed, and closes those that have not drained (R34).
-    fn close_idle_links(&mut self, now: Mono) {
-        let idle =
-            self.links.idle(|peer| self.needs_link(peer), self.membership.slow_gossip_time(), now);
-        for peer in idle {
-            if self.messages.outgoing().is_draining(&peer) {
-                // The peer has not responded since the last sweep.
-                self.disconnect(peer, DisconnectReason::Idle);
-            } else if self.bootstrap.has_joined() {
-                self.drain_link(peer);
-            }
-        }
-    }
-
-    /// Returns `true` if the link to `peer` must be kept even while it is unused.
-    fn needs_link(&self, peer: &MemberId) -> bool {
-        // Links to skippable members help to heal a partition.
-        let is_wanted = self.monitor.is_neighbour(peer) || self.membership.is_timed_out(peer);
-        (is_wanted && self.messages.is_open(peer, &self.out)) || self.messages.has_pending(peer)
-    }
-
-    /// Returns the next wake-up deadline and its reason.
-    fn next_wait(&mut self) -> Wait {
-        if !self.inboxes.is_empty() || self.monitor.has_pending_accusations() {
-            return Wait { until: Some(self.now.mono), reason: WaitReason::Backlog };
-        }
-
-        let next_close = self.lists.next_close();
-        if self.leave_deadline.is_some() && self.links.is_empty() {
-            let until = next_close.into_iter().chain(self.dialer.next()).min();
-            return Wait { until, reason: WaitReason::Idle };
-        }
-
-        let is_monitoring = self.is_monitoring();
-        let next_values = self.next_values();
-        let next_ping = self.monitor.next();
-        let next_dial = self.monitor.next_dial(&self.out);
-        let params = self.membership.params();
-
-        let deadlines = [
-            (self.leave_deadline, WaitReason::OwnNote),
-            (self.clock_check.next(), WaitReason::OwnNote),
-            (self.own.next(), WaitReason::OwnNote),
-            (self.next_check(), WaitReason::Suspicion),
-            (self.next_audit(), WaitReason::Monitor),
-            (self.responder.next(), WaitReason::Suspicion),
-            (self.keep_alives.next(), WaitReason::Monitor),
-            (self.membership.next_timer(), WaitReason::Suspicion),
-            (if is_monitoring { next_ping } else { None }, WaitReason::Monitor),
-            (if is_monitoring { next_dial } else { None }, WaitReason::Monitor),
-            (self.announcements.next(), WaitReason::Gossip),
-            (self.reconciler.requests().next(), WaitReason::Gossip),
-            (self.notes.next(params.note_limit()), WaitReason::Gossip),
-            (self.reconciler.sync().next(self.membership.slow_gossip_time()), WaitReason::Gossip),
-            (next_values, WaitReason::Gossip),
-            (self.bootstrap.next(), WaitReason::Contact),
-            (self.dialer.next(), WaitReason::Dial),
-            (self.outcomes.next(), WaitReason::Idle),
-            (next_close, WaitReason::Idle),
-            (self.membership.next_expiry(), WaitReason::Lease),
-            (self.next_own_expiry(), WaitReason::Lease),
-            ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
-            (self.persistence.next(self.reconciler.new_records()), WaitReason::Idle),
-        ];
-
-        // Of equal deadlines, the first in the list gives the reason.
-        deadlines
-            .into_iter()
-            .map(|(until, reason)| Wait { until, reason })
-            .filter(|wait| wait.until.is_some())
-            .min_by_key(|wait| wait.until)
-            .unwrap_or(Wait { until: None, reason: WaitReason::Idle })
-    }
-
-    // ---- failure detection ----
-
-    /// Returns `true` if this member monitors other members, which it does from joining until
-    /// leaving. Peers refuse an expired member, which would therefore conclude that they have
-    /// crashed.
-    fn is_monitoring(&self) -> bool {
-        self.bootstrap.has_joined() && !self.own.is_leaving() && !self.validity.is_expired()
-    }
-
-    /// Pings the monitored members and accuses those that do not respond.
-    fn poll_monitor(&mut self, now: Now) {
-        if !self.is_monitoring() {
-            return;
-        }
-
-        while let Some(step) = self.monitor.poll(self.membership.params(), now) {
-            match step {
-                Step::Ping(member) => self.ping(member, now.mono),
-                Step::Probe(member) => self.probe_directly(member),
-                Step::Accuse(member) => self.on_unresponsive(member, now),
-            }
-        }
-
-        let Self { monitor, dialer, membership, burst, out, .. } = self;
-        monitor.connect(dialer, membership, burst, out, now.mono);
-    }
-
-    fn on_unresponsive(&mut self, member: MemberId, now: Now) {
-        self.counters.ping_failures += 1;
-        self.start_keep_alive(member, now.mono);
-        // The member may have disabled this monitor's rings, or attackers may void the accusation.
-        self.audit_members(&[member.prefix()], now.mono);
-
-        for (accused, ring) in self.monitor.rings_to_accuse(&member, &self.membership) {
-            mark!(R1Accuse);
-            self.accuse(accused, ring, now);
-        }
-    }
-
-    /// Pings a monitored member. Without a link, it sends a probe instead, whose answer leads to a dial (R1).
-    fn ping(&mut self, member: MemberId, now: Mono) {
-        let is_linked = self.links.contains(&member);
-        let has_addrs =
-            || self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
-        let can_probe = self.has_packets && (is_linked || has_addrs());
-        let token = self.monitor.on_ping(&member, can_probe, now);
-
-        if is_linked {
-            let kind = if self.monitor.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
-            self.counters.pings += 1;
-            self.send_datagram(member, kind, token);
-        } else if self.has_packets {
-            mark!(R1Unlinked);
-            planted!(NoLinkNoMiss => self.monitor.on_response(&member, self.now, self.membership.params()));
-            self.probe_directly(member);
-        } else {
-            self.demand_link(member, now);
-        }
-    }
-
-    fn send_datagram(&mut self, to: MemberId, kind: Kind, token: u64) {
-        let bytes = self.encode(&self.datagram(kind, token));
-        self.out.push(Action::Datagram { to, bytes });
-    }
-
-    /// Builds a ping or pong with the local digests.
-    fn datagram(&self, kind: Kind, token: u64) -> Datagram {
-        Datagram {
-            kind,
-            token,
-            digest: self.reconciler.digest().into(),
-            values: self.values.digest(token),
-        }
-    }
-
-    fn encode(&self, datagram: &Datagram) -> Vec<u8> {
-        let mut bytes = datagram.encode();
-        if self.handshakes.speaks_later_version() {
-            bytes.resize(DATAGRAM_LEN, 0);
-            bytes.extend([0xff; 4]); // simulates fields appended by a later version
-        }
-        bytes
+    /// Checks each component's invariants, so that a simulation fails near the cause of a fault.
+    fn assert_invariants(&self) {
+        self.local.assert_invariants(&self.membership);
+        self.liveness.assert_invariants();
+        self.probes.assert_invariants(&self.links);
+        self.links.assert_invariants(&self.out);
     }
 
     fn push(&mut self) -> Push<'_> {
-        Push {
-            me: self.me,
-            members: &self.membership,
-            monitor: &self.monitor,
-            out: &mut self.out,
-            rng: &mut self.rng,
-            announcements: &mut self.announcements,
-        }
+        self.dissemination.push(&self.membership, &self.monitor, &mut self.out, &mut self.rng)
     }
 
     // ---- notifications ----
@@ -900,16 +597,6 @@ impl Protocol {
     fn report(&mut self) {
         self.review_members();
         self.report_values();
-        while let Some(kind) = self.outcomes.take_overdue(self.now.mono) {
-            self.out.notify(Notification::Unreported(kind));
-        }
-    }
-}
-
-#[cfg(ifrit_bug)]
-impl Protocol {
-    fn expire_by_wall_clock(&mut self, now: Now) {
-        self.membership
-            .expire(self.my_ix, Now { mono: now.mono + now.wall.since(self.now.wall), ..now });
+        self.host.report_overdue(&mut self.out, self.now.mono);
     }
 }

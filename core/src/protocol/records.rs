@@ -6,31 +6,20 @@ use crate::{
     MemberId, Mono, Now,
     api::{
         action::{Misbehaviour, Notification},
-        input::{Lane, Refused},
+        input::Lane,
     },
     dissemination::frames::{self, want_newer},
-    intake::{Intake, NewNote, PendingBundle, Rejection, Sender, is_too_large},
-    limits::RECORD_MAX,
-    records::{accusation::Accusation, note::Note},
+    intake::{NewNote, PendingBundle, Rejection, Sender, Validator, is_too_large},
+    records::accusation::Accusation,
     wire::Bundle,
 };
 use alloc::{sync::Arc, vec::Vec};
 
-/// Borrows the state that validating a record needs.
-macro_rules! intake {
-    ($member:ident, $now:expr) => {
-        Intake {
-            members: &$member.membership,
-            links: &$member.links,
-            trust: &mut $member.trust,
-            notes: &mut $member.notes,
-            counts: &mut $member.counters.accusations_received,
-            now: $now,
-        }
-    };
-}
-
 impl Protocol {
+    fn validator(&mut self, now: Now) -> Validator<'_> {
+        self.intake.validator(&self.membership, &self.links, &mut self.trust, now)
+    }
+
     /// Queues records for signature verification (R23).
     pub(super) fn on_records(&mut self, from: MemberId, mut bundles: Vec<Bundle<'_>>, now: Mono) {
         if is_too_large(&bundles, self.trust.network().rings) {
@@ -41,31 +30,31 @@ impl Protocol {
         let sender = Sender {
             id: from,
             is_neighbour: self.monitor.is_neighbour(&from),
-            is_solicited: self.reconciler.requests().has_in_flight(&from)
-                || self.reconciler.sync().is_running(&from),
+            is_solicited: self.dissemination.reconciler().requests().has_in_flight(&from)
+                || self.dissemination.reconciler().sync().is_running(&from),
         };
         let received = bundles.len();
         let network = self.trust.network();
         let has_joined = self.bootstrap.has_joined();
         sender.retain_acceptable(&mut bundles, self.me, has_joined, &self.membership, network);
 
-        self.inboxes.put(from, &bundles, &self.me, &self.membership, now);
+        self.intake.put(from, &bundles, &self.me, &self.membership, now);
         if bundles.len() < received {
-            self.referrals.refer(from, &self.membership, &mut self.out, now);
+            self.dissemination.refer(from, &self.membership, &mut self.out, now);
         }
     }
 
     /// Processes queued records in priority order until the verification budget is exhausted.
     pub(super) fn process_inboxes(&mut self, now: Now) {
-        let limit = self.membership.params().note_limit();
         while !self.trust.is_exhausted()
-            && let Some((from, bundle)) = self.notes.pop_due(limit, now.mono)
+            && let Some((from, bundle)) =
+                self.intake.pop_deferred(self.membership.params(), now.mono)
         {
             self.process_deferred_note(from, &bundle, false, now);
         }
 
         while !self.trust.is_exhausted()
-            && let Some((from, bundle)) = self.inboxes.pop()
+            && let Some((from, bundle)) = self.intake.pop()
         {
             self.process(from, &bundle, now);
         }
@@ -73,14 +62,14 @@ impl Protocol {
 
     /// Immediately processes all queued records about a member, ignoring the budget (R5).
     pub(super) fn process_all_about(&mut self, subject: MemberId, now: Now) {
-        for (from, bundle) in self.inboxes.take_about(&subject) {
+        for (from, bundle) in self.intake.take_about(&subject) {
             // If a peer misbehaves, its link is closed and its remaining records are dropped.
             if self.links.contains(&from) {
                 self.process(from, &bundle, now);
             }
         }
 
-        for (from, bundle) in self.notes.take_about(&subject) {
+        for (from, bundle) in self.intake.take_deferred(&subject) {
             mark!(R24OutOfTurn);
             self.process_deferred_note(from, &bundle, true, now);
         }
@@ -106,7 +95,7 @@ impl Protocol {
         }
 
         self.counters.new_records += new_records;
-        self.reconciler.on_new_records(new_records);
+        self.dissemination.reconciler_mut().on_new_records(new_records);
         if new_records > 0 {
             self.links.on_useful(&from, now.mono);
         }
@@ -167,7 +156,12 @@ impl Protocol {
             Rejection::Duplicate | Rejection::Unacceptable | Rejection::Deferred => {}
             Rejection::OwnerIsBehind => {
                 mark!(R19ShowOwn);
-                self.handshakes.echo_note(from, &self.membership, &mut self.out, now);
+                self.dissemination.handshakes_mut().echo_note(
+                    from,
+                    &self.membership,
+                    &mut self.out,
+                    now,
+                );
             }
             Rejection::Needs(want) => self.reconcile().want(from, want, None),
             Rejection::NeedsNewer(ix) => {
@@ -193,13 +187,13 @@ impl Protocol {
         now: Now,
     ) -> Result<(), Rejection> {
         let ix = self.membership.ix(id).ok_or(Rejection::Unacceptable)?;
-        let certificate = intake!(self, now).certificate(id, der)?;
+        let certificate = self.validator(now).certificate(id, der)?;
         if Arc::ptr_eq(&certificate, &self.membership.peer(ix).certificate) {
             return Err(Rejection::Duplicate);
         }
 
         self.membership.replace_certificate(ix, certificate, now);
-        self.announcements.add(*id, Some(from));
+        self.dissemination.announcements_mut().add(*id, Some(from));
         Ok(())
     }
 
@@ -210,10 +204,10 @@ impl Protocol {
         is_urgent: bool,
         now: Now,
     ) -> Result<(), Rejection> {
-        let intake = intake!(self, now);
-        if let Some(stored) = intake.stored_note(bundle) {
+        let validator = self.intake.validator(&self.membership, &self.links, &mut self.trust, now);
+        if let Some(stored) = validator.stored_note(bundle) {
             let generation = stored.generation();
-            let has_skew = intake.reveals_clock_skew(&from, stored);
+            let has_skew = validator.reveals_clock_skew(&from, stored);
             if from == bundle.id {
                 self.links.set_generation(&from, generation);
             }
@@ -226,8 +220,8 @@ impl Protocol {
             return self.on_certificate(from, &bundle.id, der, now);
         }
 
-        let note = intake.screen_note(&from, bundle)?;
-        if intake.reveals_clock_skew(&from, &note) {
+        let note = validator.screen_note(&from, bundle)?;
+        if validator.reveals_clock_skew(&from, &note) {
             self.on_clock_skew(from, now);
         }
         if from == bundle.id {
@@ -235,13 +229,19 @@ impl Protocol {
         }
 
         let is_from_neighbour = self.monitor.is_neighbour(&from);
-        let new = intake!(self, now).note(from, bundle, note, is_urgent, is_from_neighbour)?;
+        let new = self.validator(now).note(from, bundle, note, is_urgent, is_from_neighbour)?;
         self.apply_note(from, new, now)
     }
 
     fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Rejection> {
         let NewNote { certificate, note, is_pushed } = new;
-        self.count_note(&note, now.mono);
+
+        // A newcomer receives every member's note at once, which is no flood.
+        if self.bootstrap.has_joined()
+            && let Some(flood) = self.intake.count_note(&note, &self.membership, now.mono)
+        {
+            self.out.notify(flood);
+        }
         if !self.membership.resolve_equivocation(&note) {
             return Err(Rejection::Duplicate);
         }
@@ -259,7 +259,7 @@ impl Protocol {
         self.end_outdated_link(&note);
 
         if is_new_member {
-            self.burst.on_new_member(now.mono, self.membership.slow_gossip_time());
+            self.monitor.on_new_member(&self.membership, now.mono);
         }
         if has_rebutted && note.is_rebuttal() {
             self.monitor.on_rebuttal(self.membership.params(), now.mono);
@@ -282,32 +282,16 @@ impl Protocol {
         bytes: &[u8],
         now: Now,
     ) -> Result<(), Rejection> {
-        let accusation = intake!(self, now).parse_accusation(&accused, bytes)?;
+        let accusation = self.validator(now).parse_accusation(&accused, bytes)?;
         self.membership.add_newcomers(now.mono);
         if accused == self.me {
             return self.on_accusation_against_self(accusation, now);
         }
 
-        let accusation = intake!(self, now).accusation(accusation)?;
-        self.announcements.on_accusation(accused, &self.membership, now.mono);
+        let accusation = self.validator(now).accusation(accusation)?;
+        self.dissemination.announcements_mut().on_accusation(accused, &self.membership, now.mono);
         self.membership.accuse(accusation, now.mono);
         Ok(())
-    }
-
-    /// Counts a note and reports floods (R24). Notes are not counted while joining, when every
-    /// member's note arrives at once.
-    fn count_note(&mut self, note: &Note, now: Mono) {
-        if !self.bootstrap.has_joined() {
-            return;
-        }
-
-        let suspicion = self.membership.ix(&note.id()).and_then(|ix| self.membership.suspicion(ix));
-        let slots = suspicion.into_iter().flat_map(|suspicion| &suspicion.slots);
-        let accusers = note.is_rebuttal().then(|| slots.map(|slot| slot.accusation.accuser));
-
-        if let Some(flood) = self.floods.on_note(note.id(), accusers, now) {
-            self.out.notify(flood);
-        }
     }
 
     fn on_accusation_against_self(
@@ -315,55 +299,40 @@ impl Protocol {
         accusation: Accusation,
         now: Now,
     ) -> Result<(), Rejection> {
-        let accusation = intake!(self, now).accusation_against_self(accusation, &self.own)?;
+        let mut validator =
+            self.intake.validator(&self.membership, &self.links, &mut self.trust, now);
+        let accusation = validator.accusation_against_self(accusation, self.local.note())?;
 
         let notification = Notification::AccusedMyself { accusation: Arc::clone(&accusation) };
         self.membership.changes().notify(notification);
-        let flood = self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono);
-        if let Some(flood) = flood {
+        if let Some(flood) = self.intake.count_own_accusation(&accusation, now.mono) {
             self.out.notify(flood);
         }
 
-        self.own.on_accusation(accusation);
+        self.local.note_mut().on_accusation(accusation);
         self.membership.changes().mark_self_changed();
         Ok(())
-    }
-
-    /// Parses a will and returns it if its signature is worth verifying (R21). Anyone can send
-    /// these bytes, so input that is rejected here causes no work and is not recorded.
-    pub(super) fn screen_will(&self, bytes: &[u8], now: Mono) -> Result<Note, Refused> {
-        let is_current = |note: &Note| {
-            let stored = self.membership.by_id(&note.id());
-            stored.is_some_and(|stored| note.epoch() > stored.note.epoch())
-                && self.membership.is_last_will(note)
-        };
-        if bytes.len() > RECORD_MAX {
-            return Err(Refused::InvalidPacket);
-        }
-
-        let note = Note::parse(bytes, self.trust.network()).ok().filter(is_current);
-        let note = note.ok_or(Refused::InvalidPacket)?;
-        if self.notes.admits_will(now) { Ok(note) } else { Err(Refused::Backpressure) }
     }
 
     /// Handles a will from a process that has no key (R21). Anyone could have sent it, so no peer
     /// is blamed and no response is sent.
     pub(super) fn on_will(&mut self, bytes: &[u8], now: Now) {
-        let Ok(note) = self.screen_will(bytes, now.mono) else { return };
+        let will = self.intake.screen_will(bytes, &self.membership, self.trust.network(), now.mono);
+        let Ok(note) = will else { return };
         let id = note.id();
-        self.notes.on_will(now.mono);
+        self.intake.on_will(now.mono);
 
         let bundle = PendingBundle::from_note(id, bytes, now.mono);
         let outcome = if id == self.me {
             self.on_own_note(&bundle, now)
         } else {
-            let checked = intake!(self, now).note(id, &bundle, note, true, false);
+            let checked = self.validator(now).note(id, &bundle, note, true, false);
             checked.and_then(|new| self.apply_note(id, new, now))
         };
 
         let new_records = u64::from(outcome.is_ok());
         self.counters.new_records += new_records;
-        self.reconciler.on_new_records(new_records);
+        self.dissemination.reconciler_mut().on_new_records(new_records);
     }
 
     /// Handles records about the local member (R18). After a restore from backup, peers may store a
@@ -376,7 +345,7 @@ impl Protocol {
     ) -> Result<(), Rejection> {
         if let Some(der) = &bundle.certificate {
             match self.on_certificate(from, &bundle.id, der, now) {
-                Ok(()) => self.handshakes.on_renewed(),
+                Ok(()) => self.dissemination.handshakes_mut().on_renewed(),
                 Err(misbehaviour @ Rejection::Misbehaviour(_)) => return Err(misbehaviour),
                 Err(_) => {}
             }
@@ -388,13 +357,16 @@ impl Protocol {
     /// Handles a note with the local id that this member did not sign (R19), or one of its wills
     /// sent by a third party (R21).
     fn on_own_note(&mut self, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
-        let key = self.signer.public_key();
-        let note = intake!(self, now).foreign_note(bundle, &self.own, &key)?;
+        let key = self.local.signer().public_key();
+        let mut validator =
+            self.intake.validator(&self.membership, &self.links, &mut self.trust, now);
+        let note = validator.foreign_note(bundle, self.local.note(), &key)?;
 
         let epoch = note.epoch();
-        let is_will = self.own.on_will(&note, now.mono);
+        let is_will = self.local.note_mut().on_will(&note, now.mono);
         if !is_will {
-            let should_notify = self.own.on_foreign(epoch, self.membership.gossip_time());
+            let should_notify =
+                self.local.note_mut().on_foreign(epoch, self.membership.gossip_time());
             if should_notify {
                 self.out.notify(Notification::IdentityInUse { epoch });
             }

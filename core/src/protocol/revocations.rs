@@ -12,7 +12,7 @@ impl Protocol {
     pub(super) fn on_list(&mut self, from: MemberId, bytes: &[u8], now: Now) {
         match intake::revocations(bytes, &self.membership, &mut self.trust, now.wall) {
             Ok((list, root)) => {
-                self.lists.on_received(&from, list.version());
+                self.dissemination.lists_mut().on_received(&from, list.version());
                 self.links.on_useful(&from, now.mono);
                 self.apply_list(list, root, Some(from), now);
             }
@@ -38,28 +38,38 @@ impl Protocol {
             return;
         }
 
-        self.reconciler.on_new_records(1);
+        self.dissemination.reconciler_mut().on_new_records(1);
         self.counters.new_records += 1;
         let list = Arc::new(list);
-        self.membership.revoke(Arc::clone(&list), self.my_ix, now);
+        self.membership.revoke(Arc::clone(&list), self.local.ix(), now);
         // Persist promptly, so that revoked members are not accepted again after a crash.
-        self.persistence.save_soon(now.mono);
+        self.host.persistence_mut().save_soon(now.mono);
 
         let revoked: Vec<MemberId> =
             self.links.peers().filter(|id| list.contains(id)).copied().collect();
         for member in revoked {
             self.on_link_down(member);
-            self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
+            self.dissemination.lists_mut().close_revoked(
+                member,
+                &self.membership,
+                &mut self.out,
+                now.mono,
+            );
         }
 
         let targets = self.push().targets(list.hash(), from);
-        self.lists.spread(&list, &targets, &self.membership, &mut self.out, now.mono);
+        self.dissemination.lists_mut().spread(
+            &list,
+            &targets,
+            &self.membership,
+            &mut self.out,
+            now.mono,
+        );
 
-        if list.contains(&self.me) && !self.own.is_leaving() {
+        if list.contains(&self.me) && !self.local.is_leaving() {
             // Peers no longer accept anything from this member, so it shuts down as if it had left.
-            self.own.end();
+            self.local.end(&self.membership, now.mono);
             self.dialer.stop();
-            self.leave_deadline = Some(now.mono + self.membership.gossip_time() / 2);
             self.out.notify(Notification::Revoked { member: self.me });
         }
     }

@@ -124,13 +124,13 @@ impl Protocol {
 
     /// Signs the local changes if they are due, and pushes or announces them (R30).
     fn publish_values(&mut self, now: Mono) {
-        let epoch = self.own.epoch();
-        let Self { me, values, membership: members, monitor, out, rng, trust, signer, .. } = self;
+        let epoch = self.local.note().epoch();
+        let Self { me, values, membership: members, monitor, out, rng, trust, local, .. } = self;
         let context =
             ValuesContext { me: *me, members, neighbours: monitor.neighbours(), out, rng, now };
 
         let base = values.number(me);
-        let Some((hash, size)) = values.publish(epoch, trust.network(), &mut **signer, &context)
+        let Some((hash, size)) = values.publish(epoch, trust.network(), local.signer(), &context)
         else {
             return;
         };

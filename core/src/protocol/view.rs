@@ -1,7 +1,8 @@
 //! Queries on a member's view.
 
 use super::Protocol;
-pub use super::{load::ResourceUsage, readiness::Readiness};
+pub use super::load::ResourceUsage;
+pub use crate::local::Readiness;
 use crate::{
     MemberId, Mono, Wall,
     certificate::{Certificate, Grant, Root},
@@ -191,12 +192,12 @@ impl View<'_> {
 
     /// Returns the epoch of the local member's newest note.
     pub fn epoch(&self) -> u64 {
-        self.0.own.epoch()
+        self.0.local.note().epoch()
     }
 
     /// Returns whether the local member is currently part of the network, and if not, why.
     pub fn readiness(&self) -> Readiness {
-        self.0.readiness()
+        self.0.local.readiness(&self.0.membership, self.joined())
     }
 
     /// Returns `true` if the local member is [ready](Readiness::Ready).
@@ -228,20 +229,20 @@ impl View<'_> {
 
     /// Returns the view's digest. Equal views have equal digests (R8).
     pub fn digest(&self) -> Hash {
-        self.0.reconciler.digest()
+        self.0.dissemination.reconciler().digest()
     }
 
     /// Returns the local time at which the digest last changed. In an idle network, this is the
     /// time of the last note renewal.
     pub fn digest_since(&self) -> Mono {
-        self.0.reconciler.digest_since()
+        self.0.dissemination.reconciler().digest_since()
     }
 
     /// Returns the number of live members, including the local member.
     pub fn live(&self) -> usize {
         let others = self.known().saturating_sub(1 + self.0.liveness.not_live().len());
-        let local = usize::from(self.state(self.0.my_ix).is_live());
-        if self.0.has_view { local + others } else { local }
+        let local = usize::from(self.state(self.0.local.ix()).is_live());
+        if self.0.liveness.has_view() { local + others } else { local }
     }
 
     /// Returns `true` if accusations may skip the member (R2): it has left, or an accusation against
@@ -264,7 +265,7 @@ impl View<'_> {
     /// note does not say that they have left or died.
     pub fn remaining_peers(&self) -> usize {
         let members = &self.0.membership;
-        let is_remaining = !members.peer(self.0.my_ix).note.leaving();
+        let is_remaining = !members.peer(self.0.local.ix()).note.leaving();
         members.remaining() - usize::from(is_remaining)
     }
 
@@ -342,7 +343,7 @@ impl View<'_> {
     pub fn drain_known_at(&self) -> Option<Mono> {
         let has_peers = self.is_ready() && self.live() > 1;
         let spread = if has_peers { self.0.membership.gossip_time() / 2 } else { Duration::ZERO };
-        Some(self.0.own.drain_signed()? + spread)
+        Some(self.0.local.note().drain_signed()? + spread)
     }
 
     /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R29),
@@ -388,7 +389,7 @@ impl View<'_> {
 
     /// Returns the local member's certificate.
     pub fn own_certificate(&self) -> &Certificate {
-        &self.0.membership.peer(self.0.my_ix).certificate
+        &self.0.membership.peer(self.0.local.ix()).certificate
     }
 
     /// Returns the name and roles in a member's certificate, or an empty grant if the member is
@@ -447,7 +448,7 @@ impl View<'_> {
     pub fn ring(&self, ring: u8) -> impl Iterator<Item = (MemberId, State, bool)> + '_ {
         let members = &self.0.membership;
         // `None` if the ring does not exist, in which case it is never queried.
-        let local = (ring < members.params().rings).then_some(self.0.my_ix);
+        let local = (ring < members.params().rings).then_some(self.0.local.ix());
         let others = local.into_iter().flat_map(move |_| members.successors(ring, &self.0.me));
 
         local.into_iter().chain(others).map(move |ix| {
@@ -460,7 +461,7 @@ impl View<'_> {
     /// Views differ briefly while records spread. Returns `None` before the first ping or pong, and
     /// for non-neighbours, whose last ping may be old.
     pub fn agrees_with(&self, id: &MemberId) -> Option<bool> {
-        let theirs = self.0.reconciler.sync().digest(id)?;
+        let theirs = self.0.dissemination.reconciler().sync().digest(id)?;
         if !self.0.monitor.is_neighbour(id) {
             return None;
         }
@@ -498,7 +499,7 @@ impl View<'_> {
     /// Returns `true` from [`Notification::ClockWrong`](crate::Notification::ClockWrong) until a
     /// majority of the peers agree with the local clock again (R20).
     pub fn is_clock_wrong(&self) -> bool {
-        self.0.clock_check.is_wrong()
+        self.0.host.clock().is_wrong()
     }
 
     /// Returns the connected members.
@@ -518,7 +519,7 @@ impl View<'_> {
             })
             .collect();
 
-        let minor = self.0.handshakes.minor(id);
+        let minor = self.0.dissemination.handshakes().minor(id);
         let down_at = self.0.liveness.down_at(id, members.params());
         let suspicion = self.suspicion_of(ix);
         Some(Explanation { suspicion, down_at, monitors, minor })
@@ -591,11 +592,12 @@ impl View<'_> {
     /// Captures the records that [`View::snapshot`] would append, so that they can be written
     /// later.
     pub fn saved(&self) -> ViewSnapshot {
-        let Protocol { membership, bootstrap, own, .. } = self.0;
-        let has_left_peers = (own.is_leaving() && membership.len() > 1) || bootstrap.is_returning();
-        let generation =
+        let Protocol { membership, bootstrap, local, .. } = self.0;
+        let has_left_peers =
+            (local.is_leaving() && membership.len() > 1) || bootstrap.is_returning();
+        let previous =
             PreviousGeneration { is_confirmed: bootstrap.is_confirmed(), has_left_peers };
-        ViewSnapshot::of(membership, generation)
+        ViewSnapshot::of(membership, previous)
     }
 
     fn member_view(&self, ix: Ix) -> MemberView {
@@ -603,9 +605,9 @@ impl View<'_> {
         let peer = members.peer(ix);
 
         // The local member's own changes show at once, even if their note is not signed yet.
-        let (addrs, tags, is_draining) = if ix == self.0.my_ix {
-            let (addrs, tags) = self.0.own.contents();
-            (addrs.to_vec(), tags, self.0.own.is_draining())
+        let (addrs, tags, is_draining) = if ix == self.0.local.ix() {
+            let (addrs, tags) = self.0.local.note().contents();
+            (addrs.to_vec(), tags, self.0.local.note().is_draining())
         } else {
             (peer.note.addrs(), peer.note.tags(), peer.note.draining())
         };
@@ -647,7 +649,7 @@ impl View<'_> {
 
     fn state(&self, ix: Ix) -> State {
         let members = &self.0.membership;
-        let is_me = ix == self.0.my_ix;
+        let is_me = ix == self.0.local.ix();
         let note = &members.peer(ix).note;
         let verdict =
             self.0.liveness.verdict(&note.id()).map_or(Verdict::Up, |(verdict, _)| verdict);
@@ -655,10 +657,10 @@ impl View<'_> {
         // The verdict counts only if neither the records nor the local member's state decide.
         match verdict {
             _ if is_me && members.is_revoked(&self.0.me) => State::Revoked,
-            _ if is_me && self.0.validity.is_expired() => State::Expired,
+            _ if is_me && self.0.local.is_expired() => State::Expired,
             _ if note.cause().is_some() => State::Down,
             _ if note.leaving() => State::Left,
-            _ if !is_me && !self.0.has_view => State::Remembered,
+            _ if !is_me && !self.0.liveness.has_view() => State::Remembered,
             Verdict::Up if members.is_suspected(ix) => State::Accused,
             Verdict::Up => State::Live,
             Verdict::Unconfirmed => State::Remembered,

@@ -6,7 +6,11 @@
 //! clock to be wrong. The application is notified only if the local clock is wrong, and only once.
 
 use crate::{
-    MemberId, Mono, Now, Rng, Wall, api::input::Lane, links::Outbox, util::id_map::IdSet,
+    MemberId, Mono, Now, Rng, Wall,
+    api::{action::Notification, input::Lane},
+    links::Outbox,
+    membership::Membership,
+    util::id_map::IdSet,
     wire::Frame,
 };
 use alloc::vec::Vec;
@@ -31,7 +35,7 @@ const ATTEMPTS: u8 = 3;
 
 /// The current vote on this member's clock.
 #[derive(Debug, Default)]
-pub(crate) struct ClockCheck {
+pub(crate) struct ClockVote {
     /// The voters that have not responded yet.
     pending: Vec<MemberId>,
     /// Number of members queried.
@@ -54,8 +58,8 @@ pub(crate) struct ClockCheck {
 
 /// The result of a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ClockStep {
-    /// Too few members responded: call [`ClockCheck::start_vote`] again.
+enum ClockStep {
+    /// Too few members responded: call [`ClockVote::start_vote`] again.
     Retry,
     /// The vote is over.
     Done {
@@ -68,7 +72,75 @@ pub(crate) enum ClockStep {
     },
 }
 
-impl ClockCheck {
+/// The members that may vote, and the means to ask them.
+pub(crate) struct Voters<'a> {
+    pub(crate) members: &'a Membership,
+    pub(crate) neighbours: &'a IdSet,
+    pub(crate) out: &'a mut Outbox,
+    pub(crate) rng: &'a mut Rng,
+}
+
+impl ClockVote {
+    /// Starts a vote because the local clock has jumped.
+    pub(crate) fn on_jump(&mut self, voters: &mut Voters<'_>, now: Mono) {
+        self.has_jumped = true;
+        self.attempts = ATTEMPTS;
+        self.ask(voters, now);
+    }
+
+    /// Starts a vote because a peer's clock disagrees with the local one, unless the last vote is too recent.
+    pub(crate) fn on_skew(&mut self, voters: &mut Voters<'_>, now: Mono) {
+        if self.on_difference(now) {
+            self.ask(voters, now);
+        }
+    }
+
+    /// Handles a peer's wall-clock time, which is either its vote or the reason why it has rejected a note.
+    pub(crate) fn on_peer_time(
+        &mut self,
+        from: MemberId,
+        wall: u64,
+        voters: &mut Voters<'_>,
+        now: Now,
+    ) {
+        let ahead_ms = Self::ahead(wall, now.wall);
+        if Duration::from_millis(ahead_ms.unsigned_abs()) > voters.members.params().max_clock_skew {
+            self.on_skew(voters, now.mono);
+        }
+
+        self.on_response(&from, ahead_ms);
+    }
+
+    /// Advances the vote, and reports a wrong clock. Returns `true` if the local note needs a new timestamp.
+    pub(crate) fn poll(&mut self, has_links: bool, voters: &mut Voters<'_>, now: Mono) -> bool {
+        // A clock can become right without a jump, if it is slewed or the peers' clocks are set.
+        if self.is_wrong() && has_links {
+            self.on_skew(voters, now);
+        }
+
+        match self.tally(voters.members.params().max_clock_skew, now) {
+            Some(ClockStep::Done { report, renew }) => {
+                if let Some(ahead_ms) = report {
+                    mark!(R20ToldClock);
+                    voters.out.notify(Notification::ClockWrong { ahead_ms });
+                }
+                renew
+            }
+            Some(ClockStep::Retry) => {
+                self.ask(voters, now);
+                false
+            }
+            None => false,
+        }
+    }
+
+    /// Starts one attempt, which lasts at most the gossip time.
+    fn ask(&mut self, voters: &mut Voters<'_>, now: Mono) {
+        let until = now + voters.members.gossip_time();
+        let others = voters.members.non_skippable().saturating_sub(1);
+        self.start_vote(voters.neighbours, others, voters.out, voters.rng, until);
+    }
+
     /// Returns `true` if the wall clock has jumped relative to the monotonic clock since `before`.
     pub(crate) fn has_jumped(before: Now, now: Now, max_clock_skew: Duration) -> bool {
         let expected = before.wall + now.mono.since(before.mono);
@@ -84,15 +156,9 @@ impl ClockCheck {
         self.wrong_until.is_some()
     }
 
-    /// Records a jump of the local clock. The caller must then start a vote.
-    pub(crate) fn on_jump(&mut self) {
-        self.has_jumped = true;
-        self.attempts = ATTEMPTS;
-    }
-
     /// Handles a peer whose clock disagrees with the local clock. Returns `true` if the caller must
     /// start a vote.
-    pub(crate) fn on_difference(&mut self, now: Mono) -> bool {
+    fn on_difference(&mut self, now: Mono) -> bool {
         let starts = self.until.is_none() && self.next <= now;
         if starts {
             self.attempts = 1;
@@ -104,7 +170,7 @@ impl ClockCheck {
     /// If too few of them have a link, as happens when this member rejects all notes because of
     /// their timestamps, any linked member may be queried. `others` is the number of other members that
     /// are not skippable.
-    pub(crate) fn start_vote(
+    fn start_vote(
         &mut self,
         neighbours: &IdSet,
         others: usize,
@@ -131,12 +197,12 @@ impl ClockCheck {
     }
 
     /// Returns how far a peer's clock is ahead of the local clock, in milliseconds.
-    pub(crate) fn ahead(theirs: u64, ours: Wall) -> i64 {
+    fn ahead(theirs: u64, ours: Wall) -> i64 {
         i64::try_from(i128::from(theirs) - i128::from(ours.0)).unwrap_or(i64::MAX)
     }
 
     /// Handles a peer's response. Unsolicited responses are ignored.
-    pub(crate) fn on_response(&mut self, from: &MemberId, ahead_ms: i64) {
+    fn on_response(&mut self, from: &MemberId, ahead_ms: i64) {
         if let Some(at) = self.pending.iter().position(|asked| asked == from) {
             self.pending.swap_remove(at);
             self.offsets.push(ahead_ms);
@@ -144,7 +210,7 @@ impl ClockCheck {
     }
 
     /// Ends a vote that is complete or has timed out. Between votes, ends a verdict that has expired.
-    pub(crate) fn poll(&mut self, max_clock_skew: Duration, now: Mono) -> Option<ClockStep> {
+    fn tally(&mut self, max_clock_skew: Duration, now: Mono) -> Option<ClockStep> {
         let Some(until) = self.until else {
             self.wrong_until.take_if(|until| *until <= now);
             return None;
@@ -208,19 +274,19 @@ mod tests {
         let hour = Duration::from_secs(3600);
         let before = Now { mono: Mono(0), wall: crate::Wall(0) + 2 * hour };
         let after = Now { mono: Mono(0) + hour, wall: crate::Wall(0) + hour };
-        assert!(ClockCheck::has_jumped(before, after, MAX_CLOCK_SKEW));
+        assert!(ClockVote::has_jumped(before, after, MAX_CLOCK_SKEW));
     }
 
     /// Starts a vote among `peers` neighbours, and records `answers` as their responses.
-    fn vote(peers: u8, others: usize, answers: &[i64]) -> ClockCheck {
+    fn voting(peers: u8, others: usize, answers: &[i64]) -> ClockVote {
         let mut out = Outbox::default();
         for n in 0..peers {
             out.link_up(peer(n));
         }
-        let mut check = ClockCheck::default();
-        assert!(check.on_difference(Mono(0)));
+        let mut vote = ClockVote::default();
+        assert!(vote.on_difference(Mono(0)));
         let neighbours = (0..peers).map(peer).collect();
-        check.start_vote(
+        vote.start_vote(
             &neighbours,
             others,
             &mut out,
@@ -228,24 +294,24 @@ mod tests {
             Mono(10),
         );
         for ahead in answers {
-            let from = check.pending[0];
-            check.on_response(&from, *ahead);
+            let from = vote.pending[0];
+            vote.on_response(&from, *ahead);
         }
-        check
+        vote
     }
 
     #[test]
     fn r20_majority_vote_reports_wrong_clock_once() {
-        let mut right = vote(7, 9, &[0, 0, 0, 0, HOUR, HOUR, HOUR]);
+        let mut right = voting(7, 9, &[0, 0, 0, 0, HOUR, HOUR, HOUR]);
         assert_eq!(
-            right.poll(MAX_CLOCK_SKEW, Mono(1)),
+            right.tally(MAX_CLOCK_SKEW, Mono(1)),
             Some(ClockStep::Done { report: None, renew: false })
         );
 
-        let mut wrong = vote(7, 9, &[0, 0, 0, HOUR, HOUR, HOUR, HOUR]);
+        let mut wrong = voting(7, 9, &[0, 0, 0, HOUR, HOUR, HOUR, HOUR]);
         let report = Some(HOUR);
         assert_eq!(
-            wrong.poll(MAX_CLOCK_SKEW, Mono(1)),
+            wrong.tally(MAX_CLOCK_SKEW, Mono(1)),
             Some(ClockStep::Done { report, renew: false })
         );
         assert!(!wrong.on_difference(Mono(2)), "peers can trigger at most one vote per minute");
@@ -257,22 +323,22 @@ mod tests {
 
     #[test]
     fn r20_vote_waits_for_responses_then_retries() {
-        let mut check = vote(7, 9, &[HOUR; 3]);
-        assert_eq!(check.poll(MAX_CLOCK_SKEW, Mono(9)), None);
-        assert_eq!(check.poll(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
+        let mut vote = voting(7, 9, &[HOUR; 3]);
+        assert_eq!(vote.tally(MAX_CLOCK_SKEW, Mono(9)), None);
+        assert_eq!(vote.tally(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
 
         assert_eq!(
-            vote(2, 2, &[HOUR; 2]).poll(MAX_CLOCK_SKEW, Mono(10)),
+            voting(2, 2, &[HOUR; 2]).tally(MAX_CLOCK_SKEW, Mono(10)),
             Some(ClockStep::Retry),
             "two voters are not enough"
         );
 
-        let mut starting = vote(3, 5, &[HOUR, HOUR, 0]);
+        let mut starting = voting(3, 5, &[HOUR, HOUR, 0]);
         assert_eq!(
-            starting.poll(MAX_CLOCK_SKEW, Mono(9)),
+            starting.tally(MAX_CLOCK_SKEW, Mono(9)),
             None,
             "only three of five members are connected"
         );
-        assert_eq!(starting.poll(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
+        assert_eq!(starting.tally(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
     }
 }

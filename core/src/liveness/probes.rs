@@ -1,0 +1,119 @@
+//! The probes that decide no verdict: those that the local member answers (R10) or relays (R17), and those that it
+//! sends for the monitor and the dialer.
+
+use super::{
+    Context, Path,
+    direct::DirectProbes,
+    forwarder::{Forwarder, Requester},
+    keep_alives::KeepAlives,
+    packet::{self, Answer, Challenge},
+    responder::Responder,
+    route::path_to,
+};
+use crate::{
+    MemberId, Mono,
+    crypto::Signer,
+    links::{Links, Outbox},
+    membership::Membership,
+    params::NetworkParams,
+    types::id::IdPrefix,
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct Probes {
+    direct: DirectProbes,
+    responder: Responder,
+    forwarder: Forwarder,
+    keep_alives: KeepAlives,
+}
+
+impl Probes {
+    pub(crate) fn direct(&mut self) -> &mut DirectProbes {
+        &mut self.direct
+    }
+
+    pub(crate) fn keep_alives(&mut self) -> &mut KeepAlives {
+        &mut self.keep_alives
+    }
+
+    /// Queues a probe of the local member for the next batch of answers.
+    pub(crate) fn on_probe(&mut self, from: Path, challenge: Challenge) {
+        self.responder.on_probe(from, challenge);
+    }
+
+    /// Returns the time at which the next batch of answers is due.
+    pub(crate) fn next_answers(&self) -> Option<Mono> {
+        self.responder.next()
+    }
+
+    /// Signs and sends the batch of answers that is due. They name the set of `values`. Returns `true` if there was one.
+    pub(crate) fn answer(
+        &mut self,
+        me: &MemberId,
+        values: impl FnOnce() -> u64,
+        network: &NetworkParams,
+        signer: &mut dyn Signer,
+        out: &mut Outbox,
+        now: Mono,
+    ) -> bool {
+        let Some((paths, challenges)) = self.responder.poll(now) else { return false };
+
+        let answers = packet::answers(me, values(), &challenges, network, signer);
+        for (path, answer) in paths.into_iter().zip(answers) {
+            path.send(answer, out);
+        }
+        true
+    }
+
+    /// Forwards a probe to `target`, if a member has asked for that and its share allows it.
+    pub(crate) fn relay(
+        &mut self,
+        from: Path,
+        observer: &IdPrefix,
+        target: &IdPrefix,
+        challenge: &Challenge,
+        ctx: &mut Context<'_>,
+    ) {
+        planted!(NoRelaying => return);
+        let Some(requester) = requester(from, observer, ctx.members) else { return };
+        let Some(ix) = ctx.members.ix_by_prefix(target) else { return };
+        let target = ctx.members.id(ix);
+        let Some(to) = path_to(&target, ctx) else { return };
+
+        if self.forwarder.on_probe(requester, challenge.nonce, from, ctx.now.mono) {
+            // The copy names no observer, so it travels no further.
+            to.send(packet::probe(&target, challenge, None, &ctx.network), ctx.out);
+        }
+    }
+
+    /// Returns the way back to the observer, if an answer belongs to a relayed probe.
+    pub(crate) fn take_observer(&mut self, answer: &Answer<'_>) -> Option<Path> {
+        self.forwarder.on_answer(&answer.nonce)
+    }
+
+    /// Forgets the probes whose answers are overdue.
+    pub(crate) fn sweep(&mut self, members: &Membership, now: Mono) {
+        self.direct.sweep(members.params(), now);
+        self.forwarder.sweep(members.slow_gossip_time() * 2, now);
+    }
+
+    /// Checks that no keep-alive has outlived its link.
+    pub(crate) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(
+            self.keep_alives.peers().all(|peer| links.contains(peer)),
+            "a keep-alive has no link"
+        );
+    }
+}
+
+/// Returns whose share a request uses. A packet must come from a host that the observer advertises.
+fn requester(from: Path, observer: &IdPrefix, members: &Membership) -> Option<Requester> {
+    match from {
+        Path::Link(peer) => Some(Requester::Linked(peer)),
+        Path::Addr(source, _) => {
+            let note = &members.peer(members.ix_by_prefix(observer)?).note;
+            let is_advertised = note.addrs().iter().any(|addr| addr.ip() == source.ip());
+            is_advertised.then(|| Requester::Unlinked(note.id()))
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Performs the steps of the [`Monitor`](crate::monitor::Monitor) (R1).
+
+use super::Protocol;
+use crate::{
+    MemberId, Mono, Now,
+    api::action::Action,
+    monitor::Step,
+    wire::{DATAGRAM_LEN, Datagram, Kind},
+};
+use alloc::vec::Vec;
+
+impl Protocol {
+    /// Returns `true` if this member monitors other members, which it does from joining until leaving.
+    pub(super) fn is_monitoring(&self) -> bool {
+        self.bootstrap.has_joined() && self.local.is_accepted()
+    }
+
+    /// Pings the monitored members and accuses those that do not respond.
+    pub(super) fn poll_monitor(&mut self, now: Now) {
+        if !self.is_monitoring() {
+            return;
+        }
+
+        while let Some(step) = self.monitor.poll(self.membership.params(), now) {
+            match step {
+                Step::Ping(member) => self.ping(member, now.mono),
+                Step::Probe(member) => self.probe_directly(member),
+                Step::Accuse(member) => self.on_unresponsive(member, now),
+            }
+        }
+
+        let Self { monitor, dialer, membership, out, .. } = self;
+        monitor.connect(dialer, membership, out, now.mono);
+    }
+
+    fn on_unresponsive(&mut self, member: MemberId, now: Now) {
+        self.counters.ping_failures += 1;
+        self.start_keep_alive(member, now.mono);
+        // The member may have disabled this monitor's rings, or attackers may void the accusation.
+        self.audit_members(&[member.prefix()], now.mono);
+
+        for (accused, ring) in self.monitor.rings_to_accuse(&member, &self.membership) {
+            mark!(R1Accuse);
+            self.accuse(accused, ring, now);
+        }
+    }
+
+    /// Pings a monitored member. Without a link, it sends a probe instead, whose answer leads to a dial (R1).
+    fn ping(&mut self, member: MemberId, now: Mono) {
+        let is_linked = self.links.contains(&member);
+        let has_addrs =
+            || self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
+        let can_probe = self.has_packets && (is_linked || has_addrs());
+        let token = self.monitor.on_ping(&member, can_probe, now);
+
+        if is_linked {
+            let kind = if self.monitor.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
+            self.counters.pings += 1;
+            self.send_datagram(member, kind, token);
+        } else if self.has_packets {
+            mark!(R1Unlinked);
+            planted!(NoLinkNoMiss => self.monitor.on_response(&member, self.now, self.membership.params()));
+            self.probe_directly(member);
+        } else {
+            self.demand_link(member, now);
+        }
+    }
+
+    pub(super) fn send_datagram(&mut self, to: MemberId, kind: Kind, token: u64) {
+        let bytes = self.encode(&self.datagram(kind, token));
+        self.out.push(Action::Datagram { to, bytes });
+    }
+
+    /// Builds a ping or pong with the local digests.
+    pub(super) fn datagram(&self, kind: Kind, token: u64) -> Datagram {
+        Datagram {
+            kind,
+            token,
+            digest: self.dissemination.reconciler().digest().into(),
+            values: self.values.digest(token),
+        }
+    }
+
+    pub(super) fn encode(&self, datagram: &Datagram) -> Vec<u8> {
+        let mut bytes = datagram.encode();
+        if self.dissemination.handshakes().speaks_later_version() {
+            bytes.resize(DATAGRAM_LEN, 0);
+            bytes.extend([0xff; 4]); // simulates fields appended by a later version
+        }
+        bytes
+    }
+}
