@@ -464,7 +464,11 @@ impl Ca {
         match postdated {
             // It cannot be superseded yet, so its replay must not shorten the member's validity.
             Some(start) if !self.can_supersede(start, now) => {
-                not_after = not_after.min(last_expiry)
+                not_after = not_after.min(last_expiry);
+
+                // The record remembers only the latest such start. The member may hold a certificate with any earlier
+                // one, which a backdated certificate might not supersede.
+                not_before = now;
             }
             Some(start) => {
                 not_before = not_before.max(start + Duration::from_secs(1));
