@@ -312,7 +312,8 @@ impl HttpApi {
         }
     }
 
-    /// Completes the contacts of a member that has not joined, or tells it to start the cluster again.
+    /// Handles the check-in of a member that has not joined. If the cluster has stopped, tells the member to start
+    /// it again. Otherwise, makes sure that a full sample of contacts includes the member that checked in last.
     fn guide(
         &self,
         now: Now,
@@ -365,7 +366,7 @@ impl HttpApi {
         let keys = self.ca.keys()?;
         let mut targets = Vec::new();
         for (member, contact) in &survey.members {
-            // Only a member that was enrolled or has checked in is listed, and both record its key.
+            // A survey contains only members that have enrolled or checked in, and both requests record the key.
             let Some(key) = keys.get(member) else { continue };
             targets.extend(targets_of(*member, *key, contact));
         }
@@ -545,8 +546,8 @@ fn targets_of(
     contact.addrs().iter().map(move |addr| ProbeTarget { member, key, addr: *addr })
 }
 
-/// Returns the response for a refusal. One that depends on the CA's clock states its time, so that the member can
-/// tell whether a clock is the cause.
+/// Returns the response for a refusal. If the refusal depends on the CA's clock, the response states the CA's time,
+/// so that the member can tell whether a wrong clock is the cause.
 fn refuse(refusal: Refusal, now: Wall) -> Response {
     let (status, code) = match &refusal {
         // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.

@@ -4,11 +4,12 @@ use super::{error::CaError, tokens::Workload};
 use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
 use redb::{ReadableTable, TableDefinition, WriteTransaction};
 
-/// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates, or a workload
-/// could wait for other ring positions.
+/// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates. Otherwise a workload
+/// could let its certificate expire to get a new id, and with it new positions on the rings.
 const WORKLOADS: TableDefinition<'_, &[u8], StoredBinding> = TableDefinition::new("workloads");
 
-/// Scope → the rule that has it. A certificate shows only its scope, and may outlive its record.
+/// Scope → the trust rule that the scope belongs to. A certificate states only its scope, and a restore may lose
+/// the record that names its rule.
 const RULES: TableDefinition<'_, u64, &str> = TableDefinition::new("rules");
 
 /// The fields of a [`Binding`], in order.

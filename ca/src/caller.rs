@@ -1,5 +1,5 @@
-//! Identifies the sender of a request. Nothing here takes the write lock, so the service can charge
-//! the sender first.
+//! Identifies the sender of a request. Nothing here takes the database's write lock, so the service can apply the
+//! sender's rate limit before it takes that lock.
 
 use super::{
     database::{BY_KEY, Ca, ISSUED},
@@ -24,7 +24,8 @@ use std::{collections::BTreeMap, time::Duration};
 pub(super) struct Caller {
     pub(super) id: MemberId,
     pub(super) key: PublicKey,
-    /// Its certificate, if that is newer than the database, which must then have been restored.
+    /// The member's certificate, if it is newer than the database's record. The database must then have been
+    /// restored.
     pub(super) unrecorded: Option<Certificate>,
 }
 
@@ -48,10 +49,11 @@ pub(super) struct Holder {
 }
 
 impl Ca {
-    /// Identifies a member by the CA's own signature or by the database, whichever knows it.
+    /// Identifies a member by its record in the database or, if a restore has lost that record, by the CA's
+    /// signature on its certificate.
     ///
-    /// A revoked member is identified too, so that it can be sent the proof. Any other member must
-    /// have a certificate that is valid or within its grace period.
+    /// A revoked member is identified too, so that the CA can send it the list that revokes it. Any other member
+    /// must have a certificate that is valid or within its grace period.
     pub(super) fn authenticate(
         &self,
         der: &[u8],
@@ -69,6 +71,8 @@ impl Ca {
             return Err(Refusal::NotRenewable);
         }
 
+        // The record is normally authoritative. The presented certificate counts only if it expires later, which
+        // shows that it was issued after the backup.
         let may_be_lost = record.is_none() && self.may_lack_former_certificates()?;
         let skew = root.params.max_clock_skew();
         let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
@@ -115,6 +119,7 @@ impl Ca {
             stored.check(now)?;
         }
 
+        // This certificate can decide the id and the grant, and the former root's key may have been stolen.
         let previous = previous
             .and_then(|der| self.verify_certificate(der, &key))
             .filter(|certificate| !certificate.is_issued_by_former());

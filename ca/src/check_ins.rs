@@ -41,6 +41,8 @@ impl Ca {
         if let Some(checked) = self.checked_time() {
             ephemeral::forget_due(write, checked)?;
         }
+        // Just after a restore, the database may lack running members. A count of zero would make a newcomer start
+        // a second cluster, so the count is withheld.
         let is_complete = is_settled(write)?;
 
         let mut table = write.open_table(CHECK_INS)?;

@@ -44,8 +44,8 @@ pub(crate) const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
 /// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
 pub(crate) const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
 
-/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
-/// Members accept it for one more skew, so it is forgotten within an hour.
+/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default. Members accept
+/// the certificate for one more max clock skew, so the CA can forget it within an hour.
 const EPHEMERAL_SKEWS: u32 = 5;
 
 /// Minimum lifetime of an ephemeral certificate, for networks that allow almost no clock skew.
@@ -62,9 +62,11 @@ const FORMAT: u8 = 3;
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 /// Interval between verifications of the open database. Each reads the whole file.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between attempts to open a damaged database. Each reads the whole file, and anybody's request asks for one.
+/// Interval between attempts to open a damaged database. Each attempt reads the whole file, and any request, even
+/// an unauthenticated one, would trigger an attempt.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
-/// Least time before the root's end at which the warnings begin. They begin earlier if it shortens certificates.
+/// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the root's expiry
+/// already shortens new certificates.
 const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
 /// Interval between those warnings.
 const ROOT_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
@@ -292,7 +294,8 @@ impl Ca {
         health.failed_at.is_none_or(|at| health.now.since(at) > FAILURE_MEMORY)
     }
 
-    /// Verifies the open file, whose damage the cache would hide until the next start.
+    /// Verifies the open file periodically. Otherwise redb's cache would hide damage to the file until the next
+    /// start.
     fn verify_if_due(&self) -> Result<(), CaError> {
         {
             let mut health = self.health();
@@ -365,7 +368,7 @@ impl Ca {
         Ok(self.storage()?.db.begin_read()?)
     }
 
-    /// Returns what tells the open database file from a copy of it.
+    /// Returns an identifier that distinguishes the open database file from a copy of it.
     pub(super) fn file_identity(&self) -> Result<String, CaError> {
         self.storage()?.identity().map_err(CaError::io(&self.path))
     }
@@ -389,7 +392,8 @@ impl Ca {
     /// Tells the CA that its service is running, and what time it is. Call this every second or so, as
     /// [`Server`](super::Server) does. [`HttpApi`](super::HttpApi) also calls it for each request.
     ///
-    /// Without ticks, no member becomes overdue, a restore never settles, and nothing that has ended is deleted.
+    /// Without ticks, no member's check-in becomes overdue, the restrictions after a restore never end, and expired
+    /// records are not deleted.
     pub fn tick(&self, now: Now) {
         let skew = self.root().params.max_clock_skew();
         if let Some(step_ms) = self.step_guard().on_tick(now, skew, ephemeral_lifetime(skew)) {

@@ -1,8 +1,9 @@
 //! The operator's decisions since a restore, which take precedence over whatever members return.
 //!
-//! A revision of roles, or an issue of the root, supersedes those with an earlier date. A restored CA does not know
-//! the dates that it has used after its backup, and its clock may be behind them. So it remembers what it decides
-//! during its recovery, and signs that again above each later date that a member shows it.
+//! Changes of roles, and issues of the root, are ordered by their dates: a later one supersedes an earlier one. A
+//! restored CA does not know which dates it has used since its backup, and its clock may be behind those dates. A
+//! lost change could then override a new one. The CA therefore remembers the changes that the operator makes during
+//! its recovery. Whenever a member shows it a later date, the CA signs those changes again with an even later date.
 
 use super::{database::META, error::CaError, rows::Row};
 use ifrit_core::MemberId;
@@ -19,7 +20,7 @@ const TIMING: &str = "timing_decided";
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RoleDecisions {
     pub(super) id: [u8; 32],
-    /// The lowest revision under which any of them is in force.
+    /// The lowest revision under which any of the changes is in force.
     pub(super) revision: u64,
     /// Whether the member has each role.
     pub(super) roles: BTreeMap<String, bool>,
@@ -58,7 +59,8 @@ pub(super) fn save_timing(write: &WriteTransaction) -> Result<(), CaError> {
     Ok(())
 }
 
-/// Forgets all decisions, because the database has been restored again. Later ones may have reversed them.
+/// Forgets all decisions, because the database has been restored again. The operator may have reversed them after
+/// the backup.
 pub(super) fn forget(write: &WriteTransaction) -> Result<(), CaError> {
     write.delete_table(ROLES)?;
     write.open_table(META)?.remove(TIMING)?;

@@ -102,11 +102,13 @@ impl Ca {
         let invite_hash = secret_hash(&secret);
 
         let write = self.begin()?;
+        // Just after a restore, the name may belong to a member that the database lacks.
         if grant.name.is_some() {
             check_settled(&write)?;
         }
 
-        // A CA that never runs for long must still be able to make room.
+        // Pruning normally waits until the wall clock has proved steady. That never happens in a CA that runs only
+        // briefly, so a full table is pruned by the current time.
         let is_full = write.open_table(INVITES)?.len()? >= INVITES_MAX;
         if let Some(until) = if is_full { Some(now) } else { self.checked_time() } {
             prune_invites(&write, until)?;
@@ -225,8 +227,8 @@ impl Ca {
         }
     }
 
-    /// Checks that a grant is valid and that its name is free: no open invite has it, and no
-    /// renewable certificate of anyone but `member`. Only a grant with a name scans the tables.
+    /// Checks that a grant is valid and that its name is free. A name is taken if an open invite has it, or if a
+    /// renewable certificate of anyone but `member` has it. The tables are scanned only if the grant has a name.
     pub(super) fn check_grant(
         &self,
         write: &WriteTransaction,

@@ -75,8 +75,9 @@ impl Ca {
         let write = self.begin()?;
         let last = last_issued(&write, key)?;
 
-        // A key belongs to exactly one member, so enrolling with a second invite renews that
-        // member's certificate.
+        // A key belongs to exactly one member, so enrolling with a second invite renews that member's certificate.
+        // If the database has no record of the key, for example after a restore, the id comes from the certificate
+        // that the applicant presents.
         let known_id = last.as_ref().map(CertificateRecord::id).transpose()?;
         let id = known_id
             .or_else(|| previous.as_ref().map(|old| old.id))
@@ -105,16 +106,18 @@ impl Ca {
             Some(grant) if is_retry => grant,
             Some(grant) => {
                 consume_invite(&write, invite, now)?;
-                // A second invite must not hide the one that gave the grant.
+                // Keep the first invite on record, so that revoking that invite still finds this member.
                 invite_id = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
                 grant
             }
-            // The first certificate may have expired at once, if the clock was behind.
+            // If the CA's clock was behind, the first certificate may have arrived expired. The key has already
+            // consumed a use of the invite, so its retry does not consume another.
             None if is_retry => self.reuse_invite(invite, now)?,
             None => consume_invite(&write, invite, now)?,
         };
 
-        // A restore reopens invites, whose name may have been taken since.
+        // A restore reopens the invites that were used after the backup, and the name in such an invite may be
+        // taken. The applicant is then told that the invite is used up.
         self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
             CaError::NameOfMember { .. } | CaError::NameOfInvite { .. } => Refusal::UsedUpInvite,
             error => error.into(),
@@ -131,8 +134,9 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Returns the grant that an applicant keeps instead of its invite's. Peers may still hold its
-    /// old certificate, so an ID keeps its grant while that certificate is renewable.
+    /// Returns the applicant's existing grant, if the applicant must keep it instead of receiving the invite's
+    /// grant. Peers may still hold the old certificate, so an ID keeps its grant while that certificate is
+    /// renewable.
     ///
     /// Fails for a workload, which cannot replace its token with an invite.
     fn kept_grant(
@@ -224,7 +228,8 @@ impl Ca {
             return Err(Refusal::NeedsToken);
         }
         if last.not_after()? < now {
-            // The name may have been free under a shorter grace period.
+            // The operator may have extended the grace period. Under the shorter period, the name of this expired
+            // certificate may have become free, and another member may have taken it.
             self.check_name(&write, &last.grant, caller.id, now)?;
         }
 
@@ -264,6 +269,7 @@ impl Ca {
         interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
+        // The response to a check-in carries the revocation lists, so first make sure that they are complete.
         self.restore_entries(now)?;
 
         let write = self.begin()?;
@@ -307,6 +313,8 @@ impl Ca {
         // Another request may have recorded the certificate before the write lock was taken.
         let last = last_issued(write, key)?;
         let recorded_until = last.as_ref().map(CertificateRecord::not_after).transpose()?;
+        // A renewed certificate never expires before the old one, so a later expiry proves that the certificate is
+        // newer than the record.
         match unrecorded {
             Some(certificate) if Some(certificate.not_after) > recorded_until => {
                 let recovered = self.recover(write, caller, certificate, last, now)?;
@@ -325,7 +333,8 @@ impl Ca {
         last: Option<CertificateRecord>,
         now: Wall,
     ) -> Result<CertificateRecord, Refusal> {
-        // A stolen former key must not bind a second key to an existing member.
+        // An attacker who has stolen the former root's key could sign a certificate with an existing member's id
+        // and the attacker's own key. Such a certificate is therefore accepted only for an unknown id.
         if certificate.is_issued_by_former() && !records(write, |row| row.is_of(id))?.is_empty() {
             return Err(Refusal::NotRenewable);
         }
@@ -333,6 +342,8 @@ impl Ca {
         // Certificates are backdated by the max clock skew.
         let issued = certificate.not_before + self.root().params.max_clock_skew();
         let grant = certificate.grant();
+        // The issue time stands in for the time of the workload's token. It is capped at `now`, because a time in
+        // the future would keep the workload's replacement from superseding it.
         if grant.scope.is_some() && !bind(write, id, key, issued.min(now))? {
             return Err(Refusal::OtherKey);
         }
@@ -355,7 +366,9 @@ impl Ca {
         self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;
         ifrit_core::mark!(CaRecovered);
 
-        // A stolen former key could name any revision, and an id that ends like another member's.
+        // The certificate may have a revision of roles that overrides the operator's changes since the restore,
+        // which must then be repeated. A certificate from the former root does not count. If that root's key was
+        // stolen, the certificate could have any revision, and an id with another member's suffix.
         if certificate.is_issued_by_former()
             || !self.reassert_roles(write, &id.suffix(), revision, now)?
         {
@@ -363,6 +376,7 @@ impl Ca {
         }
 
         self.sign_lists(&self.authority(), write, now)?;
+        // Repeating the changes has rewritten the record, so `row` is outdated.
         Ok(last_issued(write, key)?.ok_or(CaError::Damaged("issued"))?)
     }
 
@@ -382,7 +396,10 @@ impl Ca {
         })
     }
 
-    /// Returns `true` if a renewal should return this certificate again.
+    /// Returns `true` if a renewal should return the latest certificate again, instead of issuing a new one.
+    ///
+    /// The certificate must be recent, valid, from the current root, and have the member's current grant. A new
+    /// certificate is also due once it can supersede an earlier [postdated](Ca::is_postdated) certificate.
     pub(super) fn is_recent(&self, last: &CertificateRecord, now: Wall) -> Result<bool, CaError> {
         let is_current = |certificate: Certificate| {
             !certificate.is_issued_by_former()
@@ -390,7 +407,8 @@ impl Ca {
                 && now < certificate.not_after
         };
 
-        // A member renews by the lifetime of its own certificate, whatever the setting has become since.
+        // A member schedules its renewal by the lifetime of the certificate that it has. If the operator has since
+        // configured a longer lifetime, that renewal must not count as too early.
         let issued = Wall(last.at_ms);
         let lifetime = self.lifetime(&last.grant)?.min(last.not_after()?.since(issued));
 
@@ -400,12 +418,14 @@ impl Ca {
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
 
-    /// Returns `true` if the certificate was issued while the CA's clock was ahead, and is not valid yet.
+    /// Returns `true` if the certificate is *postdated*: its issue time is in the future, so it is not valid yet.
+    /// Either the CA's clock was ahead at that time, or it is behind now.
     fn is_postdated(&self, issued: &CertificateRecord, now: Wall) -> bool {
         self.is_in_future(Wall(issued.at_ms), now)
     }
 
-    /// Returns `true` if a certificate that starts a second after `start` would be valid already.
+    /// Returns `true` if the CA can issue a certificate that supersedes one with this `start`, and that is valid at
+    /// once. Certificates state their times in whole seconds, so it must start at least a second later.
     fn can_supersede(&self, start: Wall, now: Wall) -> bool {
         !self.is_in_future(start + Duration::from_secs(1), now)
     }
@@ -441,7 +461,8 @@ impl Ca {
         let last = last_issued(write, key)?;
         let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
         let last_expiry = match &last {
-            // If the clock is behind, a rotation may have cut the old one short of the present.
+            // A rotation ends old certificates with its overlap. If the CA's clock is behind, that end may already
+            // have passed for the members, so use the expiry in the certificate itself.
             Some(last) if self.is_postdated(last, now) => last.not_after()?,
             Some(last) => self.effective_expiry(&last.der()?)?,
             None => now,
@@ -449,6 +470,7 @@ impl Ca {
         let mut not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
 
         let serial = next_serial(write)?;
+        // The grant may come from a trust rule or a recovered certificate, and so contain withdrawn roles.
         remove_withdrawn(&write.open_table(REVOKED)?, &id, &mut grant)?;
 
         // New roles must supersede the old ones, even within the same second. Peers prefer the
@@ -459,10 +481,12 @@ impl Ca {
             not_before = not_before.max(now.min(previous.not_before + Duration::from_secs(1)));
         }
 
-        // A postdated certificate wins once it is valid, and anybody may replay it then.
+        // Peers prefer the certificate with the later start time. Once a postdated certificate becomes valid,
+        // anybody can therefore replay it to displace the certificate that is issued here (R18).
         let mut postdated = postdated_start(last.as_ref(), previous.as_ref(), now);
         match postdated {
-            // It cannot be superseded yet, so its replay must not shorten the member's validity.
+            // A certificate with a later start would not be valid yet. Limit the expiry instead, so that a replay
+            // does not shorten the member's validity.
             Some(start) if !self.can_supersede(start, now) => {
                 not_after = not_after.min(last_expiry);
 
@@ -471,6 +495,7 @@ impl Ca {
                 not_before = now;
             }
             Some(start) => {
+                // A later start supersedes the postdated certificate for good, so the record can forget it.
                 not_before = not_before.max(start + Duration::from_secs(1));
                 postdated = None;
             }
@@ -508,7 +533,8 @@ impl Ca {
         let old_serial =
             write.open_table(BY_KEY)?.insert(&key.0[..], serial)?.map(|old| old.value());
 
-        // Revocation by invite and the search for a name's holder find the new record instead, unless it differs.
+        // Schedule the deletion of the old record, unless its invite or name differs from the new record's. In that
+        // case, revocation by invite and the lookup of a name's holder still need the old record.
         if let Some((old, old_serial)) = superseded.zip(old_serial)
             && (&old.invite, &old.grant.name) == (&row.invite, &row.grant.name)
         {
@@ -536,8 +562,8 @@ pub(super) struct Subject<'a> {
     pub(super) grant: Grant,
 }
 
-/// Returns the start of a member's postdated certificate, unless a later one has superseded it.
-/// `last` is the member's latest record, and `certificate` the one in that record.
+/// Returns the start time of a member's postdated certificate, unless a later certificate has superseded it. `last`
+/// is the member's latest record, and `certificate` is the certificate in that record.
 fn postdated_start(
     last: Option<&CertificateRecord>,
     certificate: Option<&Certificate>,
@@ -546,6 +572,7 @@ fn postdated_start(
     // Any certificate from the current root supersedes those from earlier roots.
     let certificate = certificate.filter(|certificate| !certificate.is_issued_by_former())?;
 
+    // Either the latest certificate is postdated itself, or its record remembers an earlier postdated certificate.
     let recorded = last.and_then(|last| last.postdated_ms).map(Wall);
     let latest = Some(certificate.not_before).filter(|start| *start > now);
     recorded.max(latest)
@@ -563,6 +590,7 @@ fn next_serial(write: &WriteTransaction) -> Result<u64, CaError> {
         meta.get("serial")?.and_then(|last| last.value().try_into().ok()).map(u64::from_be_bytes);
     let recorded = write.open_table(ISSUED)?.last()?.map(|(serial, _)| serial.value());
 
+    // The table alone is not enough: its last record may have been deleted, and that number must not be reused.
     let serial = counted.max(recorded).unwrap_or(1) + 1;
     meta.insert("serial", &serial.to_be_bytes()[..])?;
     Ok(serial)

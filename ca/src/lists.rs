@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 pub struct IssuedRow {
     /// ID of the member.
     pub id: String,
-    /// Serial number of the certificate. One that was recovered after a restore is listed under a
-    /// new number.
+    /// Serial number of the certificate. A certificate that was recovered after a restore appears under a new
+    /// number.
     pub serial: u64,
     /// Current state of the certificate.
     pub state: CertificateState,

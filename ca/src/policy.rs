@@ -81,21 +81,21 @@ pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
     grant
 }
 
-/// How a workload comes by the name in its grant.
+/// How a workload obtains the name in its grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NameClaim {
-    /// Its recorded certificate has the name and is valid, so nobody else can have taken it.
+    /// The workload's recorded certificate has the name and is valid, so nobody else can have taken the name.
     Held,
-    /// It is new, and replaces the holders of its own scope whose tokens are older than this.
+    /// The workload is new. It replaces the name's holders in its own scope whose tokens are older than this time.
     Replaces(Wall),
-    /// It has a valid certificate with the name, which a restored CA lacks. Holders of other scopes can
-    /// have taken the name only because of the restore, and lose it.
+    /// The workload has a valid certificate with the name, but a restored CA lacks that certificate. Holders in
+    /// other scopes can have taken the name only because of the restore, so they lose it.
     Reclaims,
     /// The name must be free. A workload that returns after a pause must not supersede its own replacement.
     MustBeFree,
 }
 
-/// Returns how the workload comes by the name in `grant`.
+/// Returns how the workload obtains the name in `grant`.
 pub(super) fn name_claim(
     history: &History,
     workload: &Workload,

@@ -1,7 +1,8 @@
 //! Decides whether the cluster has stopped, so that a member may start it again (R9).
 //!
-//! The deadlines of check-ins are too distant for that: up to two hours in a large cluster. The CA
-//! concludes that no joined member is left if none of them answers a probe, and either
+//! Waiting for overdue check-ins would take too long: up to two hours in a large cluster. Instead, the CA probes
+//! all joined members, which is called a *survey*. It concludes that no joined member is left if none of them
+//! answers, and either
 //!
 //! * each of them has answered one before, or
 //! * none has checked in for [`SILENCE`], during which other requests have arrived.
@@ -14,7 +15,8 @@ use ifrit_core::{MemberId, Mono};
 use ifrit_node::Contact;
 use std::{collections::BTreeMap, time::Duration};
 
-/// Time within which some member of a running cluster checks in: two of its draws, and a margin.
+/// Time within which some member of a running cluster checks in. It covers two of the cluster's random draws of who
+/// checks in, plus a margin.
 const SILENCE: Duration = Duration::from_secs(12);
 /// Time without any request after which the CA may have been cut off itself. Silence counts only from
 /// the next request.

@@ -1,5 +1,14 @@
-//! Detects that the database has been restored from a backup, and limits what the CA claims until
-//! its members have checked in.
+//! Detects that the database has been restored from a backup, and limits what the CA does until its members have
+//! checked in.
+//!
+//! A restored database lacks the certificates, revocations and roots that the CA has signed since the backup.
+//! Members return those when they check in. The CA goes through two phases, which count only the time that its
+//! service runs:
+//!
+//! * Until [`WAIT`] has passed, the CA is not *settled*. It reports the number of members as unknown. It refuses to
+//!   rotate its key, to create an invite with a name, and to give a workload a new id.
+//! * Until [`RECOVERY`] has passed, the CA is *recovering*. It remembers the operator's [decisions], because a
+//!   member may still return a change that would override them.
 
 use super::{
     database::{Ca, META},
@@ -31,10 +40,11 @@ const LACKS_FORMER: &str = "lacks_former";
 /// Key in [`META`] for the time by which every certificate that a restore may have lost has expired.
 const LOST_UNTIL: &str = "lost_until";
 /// Key in [`META`] for the number of times that the database has been opened.
-const GENERATION: &str = "generation";
-/// Name prefix of an empty file whose name ends in the generation. Copying a backup over the
-/// directory does not remove it.
-const MARKER: &str = ".generation-";
+const OPENINGS: &str = "openings";
+/// Name prefix of the *marker*, an empty file whose name ends in the value of [`OPENINGS`]. Copying a backup over
+/// the directory does not remove the marker, so a marker with a higher number than the database's reveals the
+/// restore.
+const MARKER: &str = ".openings-";
 
 impl Ca {
     /// Marks the database as restored if it is a copy of the file that was last opened, or is older
@@ -42,20 +52,23 @@ impl Ca {
     pub(super) fn detect_restore(&self) -> Result<(), CaError> {
         let markers = read_markers(&*self.host, &self.dir)?;
         let file = self.file_identity()?;
-        let generation = self.read_number(GENERATION)?;
+        let openings = self.read_number(OPENINGS)?;
 
+        // A backup in a new file has another file identity. A backup that was written over the old file keeps the
+        // identity, so only the marker reveals it.
         let is_copy = self.meta("file")?.as_deref() != Some(file.as_bytes());
-        let dir_generation = markers.iter().map(|marker| marker.generation).max();
-        let is_restored = is_copy || dir_generation > generation;
-        let next = dir_generation.max(generation).map_or(0, |last| last.saturating_add(1));
+        let dir_openings = markers.iter().map(|marker| marker.openings).max();
+        let is_restored = is_copy || dir_openings > openings;
+        let next = dir_openings.max(openings).map_or(0, |last| last.saturating_add(1));
 
         let write = self.begin()?;
         {
             let mut meta = write.open_table(META)?;
             meta.insert("file", file.as_bytes())?;
-            meta.insert(GENERATION, &next.to_be_bytes()[..])?;
+            meta.insert(OPENINGS, &next.to_be_bytes()[..])?;
             if is_restored {
                 meta.insert(SINCE_RESTORE, &0u64.to_be_bytes()[..])?;
+                // The lost certificates are unknown, but none of them outlives the root.
                 meta.insert(LOST_UNTIL, &self.root().not_after.0.to_be_bytes()[..])?;
             }
         }
@@ -69,13 +82,16 @@ impl Ca {
             _ = self.host.remove(&marker.path);
         }
 
-        // Root may run this in a service user's directory, so it must not follow a symbolic link.
+        // The marker is created after the commit, or a crash between the two would look like a restore. The
+        // superuser may run this in a service user's directory, so creating the file must not follow a symbolic
+        // link.
         let path = self.dir.join(format!("{MARKER}{next}"));
         self.host.create(&path).map_err(CaError::io(&path))?;
         Ok(())
     }
 
-    /// Returns `true` if the database is a copy or a restored backup, and its service has not run for a minute since.
+    /// Returns `true` if the database is a copy or a restored backup, and its service has not yet run for 30 s
+    /// without interruption since then.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
@@ -95,6 +111,7 @@ impl Ca {
             self.uptime().on_counted(uncounted);
             return Ok(());
         };
+        // Once the CA has settled, only the end of the recovery depends on the count, so a rare write is enough.
         if before >= WAIT && uncounted < COUNT_INTERVAL {
             return Ok(());
         }
@@ -124,8 +141,8 @@ impl Ca {
         Ok(self.meta(LACKS_FORMER)?.is_some())
     }
 
-    /// Returns the time by which every certificate that a restore may have lost has expired. Only the root limits
-    /// that, because the clock may have been ahead when one was issued.
+    /// Returns the time by which every certificate that a restore may have lost has expired. Only the root's expiry
+    /// limits that time, because the clock may have been ahead when such a certificate was issued.
     pub(super) fn lost_until(&self) -> Result<Wall, CaError> {
         Ok(Wall(self.read_number(LOST_UNTIL)?.unwrap_or(0)))
     }
@@ -159,18 +176,23 @@ pub(super) fn is_settled(write: &WriteTransaction) -> Result<bool, CaError> {
     Ok(since_restore(write)?.is_none_or(|span| span >= WAIT))
 }
 
-/// Fails until members have had time to return their names and revocations after a restore. Lists that were signed
-/// with a former key are not merged, because that key may have been stolen.
+/// Fails after a restore, until members have had time to return their names and revocations.
+///
+/// A rotation must wait for this too. Afterwards, the CA would reject the lost revocation lists, because it does
+/// not merge lists that were signed with a former key. That key may have been stolen.
 pub(super) fn check_settled(write: &WriteTransaction) -> Result<(), CaError> {
     if is_settled(write)? { Ok(()) } else { Err(CaError::Restored) }
 }
 
-/// Records whether the key is being rotated during a recovery. Lost certificates expire with the overlap, at `until`.
+/// Records whether the key is being rotated during a recovery. `until` is the end of the rotation's overlap.
 pub(super) fn on_rotation(write: &WriteTransaction, until: Wall) -> Result<(), CaError> {
+    // The lost certificates are from the former root, so members stop accepting them when the overlap ends.
     if let Some(lost_until) = number(write, LOST_UNTIL)? {
         write.open_table(META)?.insert(LOST_UNTIL, &lost_until.min(until.0).to_be_bytes()[..])?;
     }
 
+    // During a recovery, some members may have only a lost certificate. The CA must recognise them by the former
+    // root's signature, which it otherwise distrusts.
     if is_recovering(write)? {
         write.open_table(META)?.insert(LACKS_FORMER, &[][..])?;
     } else {
@@ -181,7 +203,7 @@ pub(super) fn on_rotation(write: &WriteTransaction, until: Wall) -> Result<(), C
 
 /// A file whose name starts with [`MARKER`].
 struct Marker {
-    generation: u64,
+    openings: u64,
     path: PathBuf,
 }
 
@@ -189,10 +211,10 @@ fn read_markers(host: &dyn Host, dir: &Path) -> Result<Vec<Marker>, CaError> {
     let mut markers = Vec::new();
     for path in host.list(dir).map_err(CaError::io(dir))? {
         let name = path.file_name().unwrap_or_default();
-        let generation =
+        let openings =
             name.to_str().and_then(|name| name.strip_prefix(MARKER)?.parse::<u64>().ok());
-        if let Some(generation) = generation {
-            markers.push(Marker { generation, path });
+        if let Some(openings) = openings {
+            markers.push(Marker { openings, path });
         }
     }
     Ok(markers)

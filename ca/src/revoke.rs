@@ -41,9 +41,9 @@ impl Ca {
     /// the revoked member immediately, and no more certificates are issued for its key. This
     /// operation is idempotent, and there is no limit on the number of revocations.
     ///
-    /// The member is listed until its last certificate and the grace period have ended. The
-    /// database may be older than that certificate, so the CA assumes that it has just been
-    /// renewed. After a restore, it assumes that the certificate lasts as long as its root.
+    /// The member stays on the revocation list until its last certificate and the grace period have ended. The
+    /// database may be older than that certificate, so the CA assumes that the certificate has just been renewed.
+    /// After a restore, the CA assumes that the certificate lasts as long as its root.
     ///
     /// # Errors
     /// Returns [`CaError::NoMember`] or a database error. The database is left unchanged.
@@ -66,7 +66,7 @@ impl Ca {
         self.revoke_member(id, reason, true, now)
     }
 
-    /// Withdraws an invite, and revokes all members that it has admitted. Returns those that were not revoked
+    /// Withdraws an invite, and revokes all members that it has admitted. Returns the members that were not revoked
     /// before.
     ///
     /// `rule:ID` selects the members of a trust rule instead. The rules alone decide who is admitted, so
@@ -111,8 +111,8 @@ impl Ca {
         Ok(revoked)
     }
 
-    /// Returns the workloads that were recovered after a restore, and have not shown their rule by renewing
-    /// since. [`Ca::revoke_invite`] may have missed them.
+    /// Returns the workloads whose trust rule is unknown, because they were recovered after a restore and have not
+    /// renewed since. [`Ca::revoke_invite`] may have missed them.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
@@ -168,6 +168,8 @@ impl Ca {
         allow_unknown: bool,
         now: Wall,
     ) -> Result<Revocations, CaError> {
+        // A repeated revocation returns the stored lists. If the clock was ahead when they were signed, they may
+        // lack this member.
         if self.was_revoked(id)? {
             self.restore_entries(now)?;
         }
@@ -179,6 +181,7 @@ impl Ca {
             let until = match self.usable_until(&write, id, now)? {
                 Some(until) => until,
                 None if allow_unknown => {
+                    // Nothing is known about the certificate, so assume the latest expiry that it can have.
                     let grant = Grant::default();
                     let not_after = now + self.lifetime(&grant)?.max(MEMBER_VALIDITY);
                     not_after.max(self.lost_until()?) + self.grace(&grant)?
@@ -197,8 +200,8 @@ impl Ca {
         list.cloned().ok_or(CaError::Damaged("lists"))
     }
 
-    /// Signs the lists again if the clock has been set back since they were signed. They omit the
-    /// entries that seemed to have ended then.
+    /// Signs the lists again if the clock has been set back since they were signed. Lists that were signed with the
+    /// clock ahead omit the entries that wrongly seemed to have ended.
     pub(super) fn restore_entries(&self, now: Wall) -> Result<(), CaError> {
         let signed_at = self.meta(SIGNED_AT)?.and_then(|ms| ms.try_into().ok());
         let signed_at = Wall(signed_at.map_or(0, u64::from_be_bytes));
@@ -211,11 +214,12 @@ impl Ca {
         Ok(write.commit()?)
     }
 
-    /// Merges a list that a member has returned, because this CA signed it after the backup from
-    /// which it was restored. Returns `false` if the current root did not sign the list.
+    /// Merges a revocation list that a member has returned. After a restore, this recovers the lists that the CA
+    /// has signed since the backup. Returns `false` if the current root did not sign the list.
     pub(super) fn merge(&self, bytes: &[u8], from: &str, now: Wall) -> Result<bool, CaError> {
         let root = self.root();
         let Ok(list) = Revocations::parse(bytes, &root.params) else { return Ok(false) };
+        // Many members may return the same list. Only the first needs a signature check and the write lock.
         if !self.revocations()?.needs(&list, now, root.params.max_clock_skew()) {
             return Ok(true);
         }
@@ -225,6 +229,7 @@ impl Ca {
 
         let write = self.begin()?;
         self.merge_entries(&write, &list, from, now)?;
+        // Store the returned list before signing, so that the new lists get higher sequence numbers.
         write.open_table(LISTS)?.insert((list.sequence(), &list.hash()[..]), bytes)?;
         self.sign_lists(&self.authority(), &write, now)?;
         write.commit()?;
@@ -273,6 +278,7 @@ impl Ca {
             insert(write, &id, &row)?;
         }
 
+        // A recovered change of roles may have a higher revision than the operator's changes since the restore.
         for (member, revision) in new_revisions {
             ifrit_core::mark!(CaRolesReturned);
             self.reassert_roles(write, &member, revision, now)?;
@@ -359,7 +365,7 @@ impl Ca {
         Ok(until)
     }
 
-    /// Returns the time until which an entry against the holder of a certificate must be listed.
+    /// Returns the time until which the revocation lists must keep an entry against the holder of a certificate.
     fn end_of(
         &self,
         row: &CertificateRecord,
@@ -393,12 +399,15 @@ impl Ca {
 
         // Using the time keeps sequence numbers increasing across a restore.
         let first_sequence = now.0.max(set.sequence().saturating_add(1));
+        // After a rotation, every entry must be signed with the new key, including those in full lists.
         if root.key != self.root().key {
             set = RevocationSet::default();
         }
         let entries = entries_to_sign(write, &set, skew, now)?;
         write.open_table(META)?.insert(SIGNED_AT, &now.0.to_be_bytes()[..])?;
 
+        // The lists carry the new root to the members. After a rotation, they do so until the overlap has ended on
+        // every member's clock.
         let is_rotating = root.former().is_some_and(|former| former.until + skew * 2 >= now);
         let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();
         let succession = if is_rotating || is_reissued { root.bundle() } else { Vec::new() };
@@ -434,7 +443,7 @@ impl Ca {
     }
 }
 
-/// Returns the entries that must still be listed, except those that a full list in `set` covers.
+/// Returns the entries that have not ended, except those that a full list in `set` covers.
 fn entries_to_sign(
     write: &WriteTransaction,
     set: &RevocationSet,
@@ -450,7 +459,8 @@ fn entries_to_sign(
             MemberId(id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?);
         let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
 
-        // Keep the entry until it has ended for every member, allowing for clock skew.
+        // Keep the entry until it has ended for every member. A member's clock may be behind by the max clock skew,
+        // and the member accepts a certificate for one more skew after its expiry.
         if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
             entries.push(RevocationEntry { id, until });
         }

@@ -13,9 +13,10 @@ use redb::WriteTransaction;
 use std::collections::BTreeMap;
 
 impl Ca {
-    /// Grants and withdraws roles, and returns the resulting grant. A withdrawal applies wherever the
-    /// [revocation lists](Ca::revocations) arrive. They also make the member fetch a certificate with
-    /// its new roles.
+    /// Grants and withdraws roles, and returns the resulting grant.
+    ///
+    /// The [revocation lists](Ca::revocations) announce the change. A withdrawal takes effect at each member that
+    /// receives the lists. The lists also make the affected member fetch a certificate with its new roles.
     ///
     /// # Errors
     /// Fails if the member is unknown or revoked, or a role is invalid.
@@ -36,6 +37,8 @@ impl Ca {
             return Ok(grant);
         }
 
+        // During a recovery, a lost revision could still override this change, so remember the change. Keep
+        // existing decisions up to date even after the recovery, or repeating them would undo this change.
         let earlier = decisions::roles(&write, &id.suffix())?;
         if earlier.is_some() || is_recovering(&write)? {
             let first =
@@ -53,7 +56,7 @@ impl Ca {
     }
 
     /// Repeats the operator's [decisions] about a member, if a `revision` that the CA has just learned of could
-    /// override them. Returns `true` if so, and the caller must then sign the lists.
+    /// override them. Returns `true` if it has repeated them, in which case the caller must sign the lists.
     pub(super) fn reassert_roles(
         &self,
         write: &WriteTransaction,
@@ -61,6 +64,7 @@ impl Ca {
         revision: u64,
         now: Wall,
     ) -> Result<bool, CaError> {
+        // Decisions with a higher revision already take precedence.
         let decided =
             decisions::roles(write, member)?.filter(|decided| decided.revision <= revision);
         let Some(mut decided) = decided else { return Ok(false) };
@@ -74,7 +78,8 @@ impl Ca {
 
         let mut result = self.revise(write, &id, (&add, &remove), revision, now);
         if let Err(CaError::Grant(error)) = &result {
-            // Together with the roles that the backup lacked, they are too many.
+            // The added roles and the recovered roles do not fit into one grant. An error would block the member's
+            // renewal, so drop the additions and repeat only the withdrawals.
             let detail = format!("{id} cannot gain {add:?} again: {error}");
             tracing::warn!("{detail}; check its roles with `ifrit ca list`");
             log(write, now, "roles", &detail, OPERATOR)?;
@@ -86,7 +91,7 @@ impl Ca {
 
         decided.revision = match result {
             Ok(grant) => grant.revision,
-            // An ephemeral member has expired since.
+            // The member was ephemeral, and the CA has forgotten it.
             Err(CaError::NoMember(_)) => return Ok(false),
             Err(error) => return Err(error),
         };
@@ -100,8 +105,8 @@ impl Ca {
         Ok(true)
     }
 
-    /// Records a change of roles under a revision that exceeds all known ones, and also `above`. Records nothing if
-    /// the roles are invalid.
+    /// Records a change of roles under a revision that is higher than all known revisions, and higher than `above`.
+    /// Records nothing if the roles are invalid.
     fn revise(
         &self,
         write: &WriteTransaction,
@@ -121,13 +126,16 @@ impl Ca {
         let last_revision = remove_withdrawn(&revoked, id, grant)?;
         // Using the time keeps revisions increasing across a restore, unless the clock is wrong.
         grant.revision = now.0.max(last_revision.max(above).saturating_add(1));
+        // Applying all withdrawals to the added roles leaves those that were never withdrawn.
         let mut never_withdrawn = add.iter().fold(Grant::default(), Grant::with_role);
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
         drop(revoked);
 
-        // A withdrawn role is valid again only if it is marked as regranted (R18). All roles added
-        // to a workload are marked, because its other roles come from its rule, which may change.
-        // So are those added after a restore, which may have lost their withdrawal.
+        // A withdrawn role is valid again only if it is marked as regranted (R18). In two cases, every added role
+        // is marked:
+        //
+        // * For a workload, the mark tells the operator's roles from those of the trust rule, which may change.
+        // * After a restore, the database may have lost the role's withdrawal.
         let marks_all = grant.scope.is_some() || above > 0 || is_recovering(write)?;
         let regranted = add.iter().filter(|role| marks_all || !never_withdrawn.has_role(role));
         grant.regranted.extend(regranted.map(|role| (role.clone(), grant.revision)));
@@ -139,14 +147,17 @@ impl Ca {
         // Encoding validates the roles.
         remove.iter().fold(Grant::default(), Grant::with_role).encode().map_err(CaError::Grant)?;
 
-        // A role that the database lacks is withdrawn too: it may have been granted after a backup.
-        // A change that only adds roles withdraws the empty role, so that the lists announce it.
+        // Withdraw a role even if the database does not have it, because it may have been granted after the backup.
+        //
+        // The lists can only express withdrawals. A change that only adds roles therefore withdraws the empty role,
+        // which makes the member renew its certificate.
         let placeholder = remove.is_empty().then_some("");
         let roles = remove.iter().map(String::as_str).chain(placeholder);
         let changes = Vec::from_iter(roles.map(|role| RoleChange::new(id, grant.revision, role)));
         changes.iter().for_each(|change| change.apply(grant));
         grant.encode().map_err(CaError::Grant)?;
 
+        // Like a revocation, each entry must outlast every certificate that may contain the role.
         for change in changes {
             let entry = RevocationRecord { at_ms: now.0, until_ms: until.0, reason: String::new() };
             insert(write, &change.key(), &entry)?;

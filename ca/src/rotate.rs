@@ -69,8 +69,11 @@ impl Ca {
         let write = self.begin()?;
         restore::check_settled(&write)?;
 
-        // A root carries only one former root, so the previous overlap must have ended everywhere. If
-        // that rotation is dated in the future, members have renewed at once.
+        // A root carries only one former root, so the previous overlap must have ended at every member. The margin
+        // is two max clock skews: a member's clock may be behind by one, and the member allows for another.
+        //
+        // There is no wait if the previous rotation is dated in the future, because the CA's clock was ahead.
+        // Members renew at once after such a rotation.
         let old = self.authority();
         let former = old.root().former().filter(|_| !self.is_in_future(old.root().not_before, now));
         let margin = old.root().params.max_clock_skew() * 2;
@@ -87,11 +90,14 @@ impl Ca {
 
         let params = old.root().params.with(change).map_err(AuthorityError::from)?;
         let not_before = backdated(now, params.max_clock_skew_s);
-        // If the clock is years behind, the new root would otherwise have expired already.
+        // The new root never expires before the old root. Otherwise, a clock that is years behind would produce a
+        // root that has already expired for the members.
         let not_after = (now + ROOT_VALIDITY).max(old.root().not_after);
         let authority =
             old.successor_with(&params, self.host.generate_key(), not_before, not_after, until)?;
 
+        // Keep the old root's bundle for members that miss several rotations. The first root is left out, because
+        // no member has to be led to it.
         let mut lineage = self.lineage()?;
         if old.root().former().is_some() {
             lineage.push(old.root().bundle());
@@ -101,6 +107,7 @@ impl Ca {
             let mut meta = write.open_table(META)?;
             meta.insert("key", &authority.key().scalar()[..])?;
             meta.insert("lineage", &Lineage(lineage).encode()[..])?;
+            // The lists announce a rotated root only until its overlap ends.
             meta.remove(REISSUED)?;
         }
 
@@ -112,7 +119,7 @@ impl Ca {
         };
         let detail = format!(
             "root {}; both are valid for {} s{changed}",
-            root.generation,
+            root.serial,
             until.since(now).as_secs()
         );
         log(&write, now, "rotate", &detail, OPERATOR)?;
@@ -138,9 +145,12 @@ impl Ca {
         let authority =
             self.authority().reissue(&params, backdated(now, params.max_clock_skew_s))?;
 
+        // A member may still return a root that was reissued after the backup, with a later date than this root.
+        // Remember the change, so that `recover_root` can repeat it.
         if restore::is_recovering(&write)? {
             decisions::save_timing(&write)?;
         }
+        // A reissued root has no overlap that could end, so the lists announce it until the next rotation.
         write.open_table(META)?.insert(REISSUED, &[][..])?;
         log(&write, now, "timing", &describe(&params), OPERATOR)?;
         self.install(write, authority, now)
@@ -150,10 +160,13 @@ impl Ca {
         if self.root().not_after < now { Err(CaError::RootExpired) } else { Ok(()) }
     }
 
-    /// Adopts a member's root if it is a later issue of the current root, which this CA must have
-    /// signed after the backup from which it was restored. If the operator has set the timing since the restore, that
-    /// [decision](decisions) is signed again instead, as a still later issue.
+    /// Adopts a member's root if it is a later issue of the current root. This CA must have signed that root after
+    /// the backup from which it was restored.
+    ///
+    /// If the operator has set the timing since the restore, that [decision](decisions) takes precedence. The CA
+    /// then signs the operator's timing again, as an even later issue.
     pub(super) fn recover_root(&self, der: &[u8], from: &str, now: Wall) -> Result<(), CaError> {
+        // Every member with an outdated root gets here, so check before taking the write lock.
         if self.root().reissue(der, &RingVerifier).is_none() {
             return Ok(());
         }

@@ -60,10 +60,10 @@ pub(super) struct CertificateRecord {
     pub(super) at_ms: u64,
     /// ID of the invite, `unknown` after a restore, or `None` if the operator issued it.
     pub(super) invite: Option<String>,
-    /// What the member's next certificate grants. A role change precedes that certificate.
+    /// What the member's next certificate grants. After a change of roles, this differs from the grant in `der`.
     pub(super) grant: Grant,
-    /// Start of an earlier certificate that was issued while the clock was ahead, if no certificate with
-    /// a later start has followed. Once that is valid, it supersedes this one (R18).
+    /// Start time of an earlier certificate that was issued while the clock was ahead, unless a certificate with a
+    /// later start has followed. Once that earlier certificate is valid, it supersedes this one (R18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) postdated_ms: Option<u64>,
     der: String,

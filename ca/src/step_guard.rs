@@ -3,12 +3,12 @@
 use ifrit_core::{Mono, Now, Wall};
 use std::time::Duration;
 
-/// Decides up to which time the CA may delete what has ended: invites, superseded certificates, and
-/// those of ephemeral members.
+/// Decides up to which time the CA may delete expired records: invites, superseded certificates, and the
+/// certificates of ephemeral members.
 ///
-/// Deletion is suspended after the CA starts, and after the wall clock jumps forward. If the clock is
-/// wrong, those invites are still open and those members are still running, so a revocation of their
-/// rule or invite must find them.
+/// Deletion is suspended after the CA starts, and after the wall clock jumps forward. If the clock is ahead,
+/// records that seem expired belong to invites that are still open and to members that are still running. A
+/// revocation of their trust rule or invite must still find those members.
 #[derive(Debug, Default)]
 pub(super) struct StepGuard {
     last: Option<Now>,
@@ -16,16 +16,17 @@ pub(super) struct StepGuard {
 }
 
 impl StepGuard {
-    /// Notes both clocks. Deletion resumes once the certificates from before a jump have really ended. Returns the
-    /// size of a step in milliseconds, which is negative if the clock was set back.
+    /// Compares the wall clock's progress with the monotonic clock's. If the wall clock has jumped by more than
+    /// `max_clock_skew`, returns the step in milliseconds, which is negative if the clock was set back.
     pub(super) fn on_tick(
         &mut self,
         now: Now,
         max_clock_skew: Duration,
         lifetime: Duration,
     ) -> Option<i64> {
+        // A request that has waited reports an older time than the last tick.
         if self.last.is_some_and(|last| now.mono < last.mono) {
-            return None; // a request that has waited
+            return None;
         }
 
         let step = self.last.replace(now).map(|last| {
@@ -33,14 +34,16 @@ impl StepGuard {
             now.wall.ahead_of(expected)
         });
         let skew_ms = max_clock_skew.as_millis() as i64;
+        // The first tick counts as a forward jump, because the clock may have jumped while the CA was stopped. The
+        // suspension lasts until the ephemeral certificates from before the jump have really expired.
         if step.is_none_or(|step| step > skew_ms) {
             self.suspended_until = now.mono + lifetime + max_clock_skew;
         }
         step.filter(|step| step.abs() > skew_ms)
     }
 
-    /// Returns the time of the last tick, or `None` while deletion is suspended. The clock may have
-    /// jumped since then.
+    /// Returns the wall time of the last tick, or `None` while deletion is suspended. Callers must not use the
+    /// current time instead, because the clock may have jumped since that tick.
     pub(super) fn checked_time(&self) -> Option<Wall> {
         let last = self.last?;
         (last.mono >= self.suspended_until).then_some(last.wall)

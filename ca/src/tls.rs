@@ -39,7 +39,8 @@ impl Acceptor {
         let authority = ca.authority();
         let root = authority.root();
 
-        // The root starts in the future if the clock was ahead when it was issued.
+        // If the clock was ahead when the root was issued, the root starts in the future. The server's certificate
+        // must be valid now regardless.
         let not_before = root.not_before.min(backdated(now, root.params.max_clock_skew_s));
 
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -3,7 +3,8 @@
 use ifrit_core::{MemberId, Mono};
 use std::{collections::BTreeMap, time::Duration};
 
-/// What has happened since the service opened its database. Nothing passes while the service is stopped.
+/// The time and the check-ins since the service opened its database. Time during which the service is stopped does
+/// not count.
 #[derive(Debug, Default)]
 pub(super) struct Uptime {
     /// The first and the latest tick.
@@ -15,7 +16,7 @@ pub(super) struct Uptime {
 }
 
 impl Uptime {
-    /// Advances the time. Requests may report theirs out of order.
+    /// Advances the time. Concurrent requests may report their times out of order.
     pub(super) fn tick(&mut self, now: Mono) {
         let (_, latest) = self.ticks.get_or_insert((now, now));
         *latest = now.max(*latest);
@@ -32,7 +33,7 @@ impl Uptime {
         }
     }
 
-    /// Returns the time since a member's last recorded check-in, if that was in this run.
+    /// Returns the time since a member's last recorded check-in, if there was one since the database was opened.
     pub(super) fn since_check_in(&self, id: &MemberId) -> Option<Duration> {
         Some(self.elapsed()? - *self.check_ins.get(id)?)
     }

@@ -245,7 +245,7 @@ impl Cluster {
         self.replace(host, version);
     }
 
-    /// Enrols a further member with the CA of the moment, waits until all agents list it, and lets it leave.
+    /// Enrols a further member with the CA of the moment, waits until all agents see it live, and lets it leave.
     fn enrol_and_leave(&self, version: Version) {
         let args = ["--join", &self.run_ca_command(&["invite"])];
         let name = format!("newcomer-{version:?}");

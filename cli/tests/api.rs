@@ -233,14 +233,14 @@ fn tags_values_and_signatures_reach_other_members() {
     }
     let signature = a.api("POST sign", "contract").json()["signature"].as_str().unwrap().to_owned();
     let unknown = format!("m-{}", "a".repeat(52));
-    for (signer, body, verdict) in [
+    for (signer, body, status) in [
         (&a.id, "contract", "valid"),
         (&a.id, "other", "invalid"),
         (&b.id, "contract", "invalid"),
         (&unknown, "", "unknown"),
     ] {
         let call = format!("POST verify?member={signer}&signature={signature}");
-        assert_eq!(b.api(&call, body).json()["verdict"], verdict);
+        assert_eq!(b.api(&call, body).json()["status"], status);
     }
 }
 

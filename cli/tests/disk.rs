@@ -116,7 +116,7 @@ fn enrolled_agent_runs_on_read_only_disk() {
         ca.issue(&world, name);
     }
     let a = world.agent("a", &[]).started();
-    // Simulate a lock file left by an earlier run.
+    // Simulate a lock file left by an earlier process.
     fs::write(disk.0.join("lock"), "").unwrap();
     disk.remount("ro");
     let node = world.agent("node", &["--seed-addr", &a.addr]).started();

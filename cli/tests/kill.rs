@@ -26,7 +26,7 @@ fn kill_delay(rng: &mut Rng) -> Duration {
     Duration::from_millis(from + rng.below(to - from))
 }
 
-/// Returns the epoch ceiling and warnings that the next run would load. Reads a copy, to leave
+/// Returns the epoch ceiling and the warnings that the agent would load at its next start. Reads a copy, to leave
 /// `dir` untouched.
 fn load_persisted_state(world: &World, dir: &Path) -> (u64, Vec<Warning>) {
     let copy = world.path("copy");

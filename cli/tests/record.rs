@@ -36,7 +36,7 @@ fn recording_can_be_replayed_after_sigkill() {
     one.wait_for_state(&world, &two.id, "down");
     let truncated = replayed(&files[1]);
     assert!(
-        matches!(truncated.ended, Ended::Truncated { .. }) && truncated.events > 5,
+        matches!(truncated.ended, Ended::Truncated { .. }) && truncated.inputs > 5,
         "{truncated:?}"
     );
     assert_eq!(truncated.member.to_string(), two.id);
@@ -45,7 +45,7 @@ fn recording_can_be_replayed_after_sigkill() {
     assert_eq!(one.process.wait(), Some(0));
     let complete = replayed(&files[0]);
     assert!(
-        complete.ended == Ended::Complete && complete.events > truncated.events,
+        complete.ended == Ended::Complete && complete.inputs > truncated.inputs,
         "{complete:?}"
     );
     assert_eq!(std::fs::metadata(&files[0]).unwrap().permissions().mode() & 0o777, 0o600);

@@ -99,7 +99,7 @@ impl Network {
         let seeds = Seeds::named(if self.seed.is_some() { 1 } else { 0 });
         let config = Config { addrs: vec![addr], seeds, ..Config::new(ca.root()) };
 
-        // A real member loads its state from disk, and needs a secret, random seed for each run.
+        // A real member loads its state from disk, and needs a secret, random seed for each start.
         let stored = PersistedState::default();
         let protocol = Protocol::new(config, identity, stored, RngSeed([n; 32]), self.now())?;
 

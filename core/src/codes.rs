@@ -22,7 +22,8 @@ pub const BODY_VALUES: u8 = 6;
 pub const BODY_PROBE: u8 = 7;
 /// Domain of the answer to a probe.
 pub const BODY_ANSWER: u8 = 8;
-/// Domain of the signature from which a member reseeds its generator. It is never sent (R10).
+/// Domain of the signature from which a member reseeds its random number generator. It is never
+/// sent (R10).
 pub const BODY_RESEED: u8 = 9;
 
 /// Frame tag (the first byte) of the hello, which is the first frame on a link.
@@ -80,7 +81,7 @@ pub(crate) const FRAME_MESSAGE_REFUSED: u8 = 24;
 pub const FRAME_VALUES_PUSH: u8 = 25;
 /// Reports that the sender's messages have all been answered, and that it sends no more on this link.
 pub(crate) const FRAME_MESSAGE_CLOSE: u8 = 26;
-/// Names members that have failed the sender's test.
+/// Names members that have failed the sender's liveness check.
 pub const FRAME_ALARM: u8 = 27;
 /// Marks a view that was saved after leaving other members. Not a frame tag.
 pub(crate) const SAVED_LEFT_PEERS: u8 = 253;

@@ -27,8 +27,8 @@ pub fn hash(domain: &[u8], parts: &[&[u8]]) -> Hash {
     state.finalize().into()
 }
 
-/// An ECDSA P-256 signature: r‖s, big-endian. Never used to identify a record, because a relay can
-/// negate s.
+/// An ECDSA P-256 signature: r‖s, big-endian. Never used to identify a record, because any peer
+/// that forwards the record can negate s.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Signature(pub [u8; 64]);
 
@@ -194,8 +194,7 @@ impl fmt::Debug for Signed {
     }
 }
 
-/// The first 16 bytes of a [`tyalias@Hash`]. A collision only costs an extra round of
-/// synchronisation.
+/// The first 16 bytes of a [`tyalias@Hash`]. A collision only costs an extra sync.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct ShortHash(pub [u8; 16]);
 

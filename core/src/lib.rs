@@ -1,11 +1,11 @@
 //! The Fireflies membership protocol as a pure, deterministic, sans-IO state machine. It determines
 //! which members are alive, even when some of them are Byzantine.
 //!
-//! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Input`]: a
-//! packet, a timer, a message to [send](Input::Send) or a [`Command`]. [`Protocol::poll_action`]
-//! returns each resulting [`Action`]: a packet to send, a dial, a [`Notification`] or the next
-//! deadline. [`Protocol::view`] answers queries. The crate is `no_std` and has no sockets, clocks
-//! or threads; its only randomness comes from an [`RngSeed`].
+//! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Input`]:
+//! received data, a timer, a message to [send](Input::Send) or a [`Command`].
+//! [`Protocol::poll_action`] returns each resulting [`Action`]: data to send, a dial, a
+//! [`Notification`] or the next deadline. [`Protocol::view`] answers queries. The crate is `no_std`
+//! and has no sockets, clocks or threads; its only randomness comes from an [`RngSeed`].
 //!
 //! ```
 //! use ifrit_core::{Action, Input, Mono, Now, Protocol};
@@ -22,14 +22,15 @@
 //! }
 //! ```
 //!
-//! The repository's `docs/PROTOCOL.md` describes the protocol, its terminology, its rules, and
-//! the attack that each rule prevents. [`recorder`] records a run and replays it bit for bit.
-//! [`limits`] bounds the resources that a peer can consume, and all periods and quotas are derived
-//! from [`params`].
+//! The repository's `docs/PROTOCOL.md` describes the protocol, its terminology, its rules, and the
+//! attack that each rule prevents. [`recorder`] records a run and replays it bit for bit. All
+//! periods and quotas are derived from [`params`]. The private module `limits` bounds the resources
+//! that a peer can consume.
 //!
 //! # Embedding the core
-//! Most applications use `ifrit-tokio`, or `ifrit-node`, which adds QUIC in the same sans-IO style. Embed
-//! this crate only if you need your own transport.
+//! Most applications use `ifrit-tokio`, or `ifrit-node`, which adds QUIC in the same sans-IO style.
+//! Embed this crate only if you need your own transport. A transport provides *links*, which are
+//! connections on which both members have proved their identity.
 //!
 //! * **Over TCP or another byte stream,** use the [`adapter`]. It needs only sockets, TLS and a clock, and
 //!   implements the section on links below. The example `tls` of `ifrit-driver` is a complete member.
@@ -43,9 +44,10 @@
 //!   with rustls.
 //! * **Send and receive packets over plain UDP**, at the advertised address. They carry the probes by which
 //!   members judge each other, and need no link.
-//! * **Save state** when asked to, and report once it is durable. Pass it to the next run as
+//! * **Save state** when asked to, and report once it is durable. After a restart, pass it back as
 //!   [`PersistedState`].
-//! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported down.
+//! * **Never block for long.** If the loop stalls for longer than the *patience* (2 s by default), other
+//!   members may report this member down.
 //! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's roots and revocation
 //!   lists. The core does not contact the CA; `ifrit_driver::enrol` does.
 //!
@@ -76,86 +78,120 @@
 //! | [`Input::DialFailed`] | tries the next address at once, and tells senders the reason |
 //! | [`Input::PeerAlive`] | saves the pongs, if the transport has acknowledgements of its own |
 //! | [`Input::NeedLink`] | opens and keeps a link for traffic that does not pass through the core |
-//! | [`Input::RunQueueDelay`] | notices an overloaded host earlier, so that the member waits longer for its peers (R25) |
-//! | [`Config::has_packets`] | runs without UDP. A member is then dialled in order to be probed, so a slow handshake can look like a crash |
-//! | a second UDP socket for [probes](params::NetworkParams::is_probe) | keeps probes to dead hosts, which wait for ARP at about 25 kB per host, from filling the send buffer |
+//! | [`Input::RunQueueDelay`] | notices an overloaded host earlier |
+//! | [`Config::has_packets`] | runs without UDP, if set to `false` |
+//! | a second UDP socket for [probes](params::NetworkParams::is_probe) | keeps the main send buffer free |
 //! | a limit on each link's pings | bounds the pongs that a peer can provoke; ours is 64 per second |
 //!
-//! # Guarantees
-//! **A correct member is not reported down, whatever the number of attackers**, if the observer can
-//! reach it within the preset's [round trip](params::Params::ping_timeout) and with at most 20 % loss,
-//! and it pauses for at most the patience.
+//! * A member on an overloaded host waits longer for its peers (R25).
+//! * Without UDP, a member must be dialled before it can be probed. A slow handshake can then look
+//!   like a crash.
+//! * Probes to a dead host wait for ARP in the send buffer, where they take about 25 kB per host.
+//!   On a shared socket, they could fill that buffer.
 //!
-//! **A crashed member is down in every correct view, whatever the number of attackers**, if its key is
-//! secret, and nobody can [predict the observer's probes](recorder#secrets). That takes at
-//! most [`Params::detection`](params::Params::detection) if it has a correct
-//! monitor, and otherwise at most [`Params::audit_bound`](params::Params::audit_bound).
+//! # Guarantees
+//! **A correct member is not reported down, whatever the number of attackers.** This holds if the
+//! observer can reach the member within the [max round-trip time](params::Params::max_round_trip)
+//! and with at most 20 % loss, and if the member pauses for at most the patience.
+//!
+//! **A crashed member is down in every correct view, whatever the number of attackers.** This holds
+//! if the member's key is secret, and nobody can [predict the observer's probes](recorder#secrets).
+//! Detection takes at most [`Params::detection`](params::Params::detection) if a correct member
+//! monitors the crashed member, and otherwise at most
+//! [`Params::audit_bound`](params::Params::audit_bound).
 //!
 //! **Once faults have stopped, the cluster recovers** within a bound that does not depend on its history.
 //!
 //! `PROTOCOL.md` has the exact conditions, the proofs and the limitations.
 //!
 //! # Components
+//! [`Protocol`] has one field for each of these 14 components, and routes inputs and changes
+//! between them. The components are private. The glossary in `docs/PROTOCOL.md` defines the terms.
+//!
 //! ```text
-//!   ifrit-node (QUIC links, requests), the adapter (byte streams), the simulator, or your own event loop
-//!        │ Input: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
-//! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
-//! │ protocol       handle(now, input)                              poll_action()    │  connects the components
-//! ├─────────────────────────────────────────────────────────────────────────────────┤
-//! │ membership     stored records, whom to suspect  │ detector      ping scheduling │
-//! │ rebuttal       local note and rebuttals         │ liveness      probes, verdicts│
-//! │ intake         validation of received records   │ dissemination gossip and sync │
-//! │ bootstrap      joining and healing              │ links         dials, quotas   │
-//! │ values         published key-value pairs        │ messages      app messages    │
-//! ├─────────────────────────────────────────────────────────────────────────────────┤
-//! │ rings, merkle  ring ordering, view digest                                       │
-//! │ records, wire  signed statements, frames        │ params, limits, host, types   │
-//! └─────────────────────────────────────────────────────────────────────────────────┘
-//!   no lower layer: no sockets, clocks or threads; all randomness comes from the seed; no_std + alloc
+//!   ifrit-node (QUIC), the adapter (byte streams), the simulator, or your own event loop
+//!      │ Input: packets, frames,                  ▲ Action: packets, frames, dials,
+//!      │ links, commands, Wake                    │ notifications, Wait
+//! ┌────▼──────────────────────────────────────────┴──────────────────────────────────┐
+//! │ Protocol        handle(now, input)            poll_action()                      │
+//! ├──────────────────────────────────────────────────────────────────────────────────┤
+//! │ local           the local member's key, note, rebuttals and departure            │
+//! │ trust           the trusted root, and signature verification                     │
+//! │ membership      the stored records and the rings, which decide whom to suspect   │
+//! │ monitor         pings ring successors, and decides when to accuse them           │
+//! │ liveness        liveness checks and audits, which decide who is live             │
+//! │ probes          answers and relays probes; sends direct probes and keep-alives   │
+//! │ links           the open links, and the work that each peer has caused           │
+//! │ dialer          decides when to dial a member, and at which address              │
+//! │ intake          queues, rate-limits and validates received records               │
+//! │ dissemination   pushes, announces, requests and syncs records                    │
+//! │ bootstrap       joins the network, and heals partitions                          │
+//! │ values          the key-value pairs that members publish                         │
+//! │ messages        one-way application messages                                     │
+//! │ host            the local machine's clock, CPU time, disk and event loop         │
+//! └──────────────────────────────────────────────────────────────────────────────────┘
+//!   no lower layer: no sockets, clocks or threads; all randomness comes from the seed
 //! ```
 //!
+//! Each component is in the module of the same name, with three exceptions: `trust` is in `intake`,
+//! `probes` is in `liveness`, and `dialer` is in `links`. The module `protocol` holds the routing,
+//! and `protocol::timer` names every deadline.
+//!
 //! # Walkthrough: a crash
-//! [`monitor`] pings the members that the local member monitors. A ping that times out starts a volley
-//! of probes. If none of them is answered, `Protocol::accuse` signs an
-//! [accusation](records::Accusation) for each ring on which the local member is its
-//! predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together
-//! with all the records it depends on.
+//! 1. `monitor` pings the local member's successors on the rings. If a ping times out, it has
+//!    `probes` send a *probe train*: 14 rounds of probes in quick succession.
+//! 2. If no probe is answered, `Protocol::accuse` has `local` sign an
+//!    [accusation](records::Accusation) for each ring on which the local member is the silent
+//!    member's monitor.
+//! 3. `dissemination` sends the accusation to the accused. It also pushes the accusation to other
+//!    members, together with the records that it depends on.
+//! 4. On each receiver, `intake` parses the accusation and compares it with the stored records.
+//!    `trust` verifies the signature last. `membership` then decides whether the accusation is
+//!    valid.
+//! 5. If the accusation is valid, `liveness` runs a *liveness check* of the accused: two probe
+//!    trains, one patience apart. If no probe is answered, **`Subject::report_down` reports the
+//!    member down** with [`Notification::Down`].
 //!
-//! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and
-//! verifies its signature last. In [`membership`], `accusations` decides whether the accusation is
-//! valid. If so, [`liveness`] probes the accused. If no answer arrives, **`Subject::report_down` reports
-//! the member down** with [`Notification::Down`].
+//! Attackers may suppress the accusation, so `liveness` also *audits* live members. An audit needs
+//! no accusation. It starts when it is the member's turn, when the member misses pings, or when a
+//! ring neighbour sends an *alarm* about the member.
 //!
-//! If attackers suppress the accusation, an audit or a neighbour's alarm starts a `Check` in
-//! [`liveness`], which ends in the same place.
+//! An audit consists of one probe, then a liveness check, then indirect probing through other
+//! members. If none of these probes is answered, the audit also ends in `Subject::report_down`.
 //!
 //! # Walkthrough: a rebuttal
-//! [`intake`] passes an accusation against the local member to [`rebuttal`], where
-//! **`LocalNote::must_rebut` decides whether to rebut it**. The rebuttal is a note with a higher
-//! epoch, which may also disable the false accuser's ring. It is pushed in full. On other members
-//! it supersedes all accusations for older epochs and emits [`Notification::Rebutted`].
+//! 1. `intake` validates an accusation against the local member, which is then passed to `local`.
+//! 2. **`LocalNote::must_rebut`, in the module `rebuttal`, decides whether to rebut the
+//!    accusation.**
+//! 3. `Protocol::sign_note` signs the rebuttal, which is a note with a higher epoch. The note may
+//!    also disable the ring of the false accuser. `dissemination` pushes the note in full.
+//! 4. On each receiver, the note supersedes all accusations for older epochs in `membership`.
+//!    `liveness` cancels its check of the member, and emits [`Notification::Rebutted`].
 //!
 //! # Walkthrough: a join
-//! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole
-//! view with each such contact (`dissemination::sync`) and requests the missing records.
-//! It then probes every member, and emits [`Notification::Joined`], followed by [`Notification::Up`]
-//! for those that answered. `bootstrap::Phase` lists the steps.
+//! 1. `bootstrap` chooses the *contacts* and has them dialled. They are the seeds, and members of
+//!    the view that was saved before the last restart.
+//! 2. `dissemination` syncs the whole view with each contact, and requests the missing records.
+//! 3. `liveness` starts a liveness check of every member in the view.
+//! 4. The member emits [`Notification::Joined`], followed by [`Notification::Up`] for each member
+//!    that has answered.
+//!
+//! `bootstrap::Phase` lists the phases of a join.
 //!
 //! # Walkthrough: a value update
-//! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and pushes
-//! or announces the change. Each member obtains it, verifies the hash of the whole set,
-//! re-announces it, and emits [`Notification::ValuesChanged`].
+//! 1. `values` handles [`Command::SetValues`]. It signs a new set of all the local member's values,
+//!    and pushes or announces the change.
+//! 2. Each other member obtains the change, and verifies the hash of the whole set. It announces
+//!    the change in turn, and emits [`Notification::ValuesChanged`].
 //!
-//! The repository's `docs/RULES.md` lists the module and the tests of each rule. `cargo doc
-//! --document-private-items` documents the private modules too. The `planted!` and `mark!` macros
-//! are test hooks that are compiled out of normal builds.
+//! # Reading the source
+//! Comments refer to the rules of `docs/PROTOCOL.md` by number, such as R11. The repository's
+//! `docs/RULES.md` lists the modules and the tests of each rule.
+//! `cargo doc --document-private-items` also documents the private modules. The `mark!` macro is a
+//! test hook that is compiled out of normal builds.
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
-#![allow(
-    rustdoc::private_intra_doc_links,
-    reason = "the overview links to private modules, which resolve in private docs"
-)]
 #![warn(
     clippy::std_instead_of_core,
     clippy::alloc_instead_of_core,

@@ -33,28 +33,31 @@ pub const REVOKED_MAX: usize = 1024;
 /// hold a million entries, and their versions fit in one page.
 pub const LISTS_ADVERTISED_MAX: usize = 1024;
 
-/// Time for which the link to a revoked member stays open, in multiples of Δ, so that the list that
-/// revokes it arrives despite packet loss (R18).
+/// Time for which the link to a revoked member stays open, in gossip times (R18). This lets the
+/// revocation list reach that member despite packet loss.
 pub(crate) const CLOSING_GOSSIP_TIMES: u32 = 2;
 
 /// Maximum number of links to revoked members that are kept open at a time. Other revoked members
 /// are disconnected immediately, and are notified when they dial again.
 pub(crate) const CLOSING_MAX: usize = 64;
-/// Maximum gossip frame size in bytes. Larger responses are split into pages.
+/// Maximum size in bytes of a frame, which is a reliable message over a link. Larger responses are
+/// split into pages.
 pub const FRAME_MAX: usize = 64 * 1024;
 /// Target size of a page of records in bytes, small enough that pages from eight links do not fill
 /// a connection window.
 pub(crate) const PAGE: usize = 16 * 1024;
-/// Maximum gossip datagram size in bytes. A datagram must fit in the smallest QUIC packet,
-/// including headers.
+/// Maximum size in bytes of a datagram, which is an unreliable message over a link. A datagram must
+/// fit in the smallest QUIC packet, including headers.
 pub const DATAGRAM_MAX: usize = 256;
-/// Rate at which a transport accepts pings and pongs from one link: a link check in each direction is 56 of them.
-/// One UDP packet can carry 40 pings, each of which needs its own pong.
+/// Rate at which a transport accepts pings and pongs from one link. One keep-alive in each
+/// direction takes 56 of them. The limit is needed because one UDP packet can carry 40 pings, each
+/// of which needs its own pong.
 pub const PING_LIMIT: RateLimit = RateLimit::per_second(128, 64);
 /// Maximum number of summaries in an `Announce` frame.
 pub const ANNOUNCE_MAX: usize = 256;
-/// Maximum number of members along a ring that a push examines to find a healthy one (R7). If half
-/// of all members are skippable, one push in 65,000 finds none and falls back to random members.
+/// Maximum number of members along a ring that a push examines to find a healthy member (R7). If
+/// half of all members are skippable, one push in 65,000 finds none and falls back to random
+/// members.
 pub(crate) const RING_SEARCH_MAX: usize = 16;
 /// Size from which a burst of new members counts as bulk: announcements are batched for longer
 /// (R7), and new ring neighbours are dialled only after the burst ends (R9).
@@ -83,8 +86,8 @@ pub(crate) const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
 /// Maximum number of signature verifications per input. The rest are deferred to the next wake,
 /// which is due immediately.
 pub const VERIFIES_PER_INPUT: u32 = 64;
-/// Number of valid accusations that keep a member skippable (R6), if it has enough rings, so that two
-/// can be invalidated at the same time. One accusation per ring would account for most of the
+/// Number of valid accusations that keep a member skippable (R6), if it has enough rings, so that
+/// two can be invalidated at the same time. One accusation per ring would account for most of the
 /// records and traffic caused by a crash.
 pub const SUPPORTS: usize = 3;
 /// Maximum number of signatures created per input; the rest are deferred. One is reserved for the
@@ -94,14 +97,15 @@ pub const SIGNS_PER_INPUT: u32 = 16;
 /// frames are rejected.
 pub(crate) const QUEUE_PER_LINK: usize = 1024;
 /// Maximum number of bytes per link awaiting signature verification: one QUIC connection window,
-/// and seven times the amount requested from one peer at a time ([`ASKED_MAX`]). Above this limit,
+/// and seven times the amount requested from one peer at a time (`ASKED_MAX`). Above this limit,
 /// the link's frames are rejected.
 pub const INBOX_BYTES_MAX: usize = 256 * 1024;
 /// Number of (payload, signature) pairs cached as invalid. If an evicted pair is received again,
 /// the link is charged for another verification.
 pub(crate) const FAILED_MEMORY: usize = 1024;
-/// Maximum number of recent dials in progress at which further links to ring neighbours wait (R1). The
-/// neighbours change with each new member while a network starts, so more would mostly be wasted.
+/// Number of recent dials in progress at which further dials to ring neighbours must wait (R1).
+/// While a network starts, each new member changes the ring neighbours, so additional dials would
+/// mostly be wasted.
 pub(crate) const MAINTENANCE_DIALS_MAX: usize = 4;
 /// Time for the accusation backoff to decay from its maximum to zero (R1). On a machine that stalls
 /// constantly, this allows about one false accusation per minute.
@@ -112,8 +116,8 @@ pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
 pub(crate) const WITNESSES: usize = 6;
 /// Number of other unresponsive monitored members that indicates a common cause (R1).
 pub(crate) const WITNESSES_SILENT: usize = 2;
-/// The round of a monitor's volley in which it pings the witnesses (R1). At 20 % packet loss in each direction,
-/// one volley in a thousand gets that far.
+/// The round of a monitor's probe train in which the monitor pings the witnesses (R1). At 20 %
+/// packet loss in each direction, one train in a thousand reaches this round.
 pub(crate) const WITNESS_ROUND: usize = TRAIN_ROUNDS / 2;
 /// Suspicion threshold that indicates a common cause (R1): one in this many non-skippable members is
 /// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
@@ -122,91 +126,108 @@ pub(crate) const SUSPECTS_SHARE: usize = 32;
 /// Number of round-trip samples needed to report a member as too distant for the preset (R1). A
 /// single slow sample may be a stall.
 pub(crate) const DISTANT_SAMPLES: u64 = 3;
-/// Number of rounds of probes in each of a test's two volleys (R11). At 20 % packet loss in each
-/// direction, all of them go unanswered less than once in a million times. It is fixed, so that no
-/// peer can lower it.
+/// Number of rounds in each of the two probe trains of a liveness check (R11). At 20 % packet loss
+/// in each direction, fewer than one train in a million goes unanswered. The number is fixed, so
+/// that no peer can lower it.
 pub const TRAIN_ROUNDS: usize = 14;
 
-/// Maximum number of tests started per second (R11). Their answers take about 40 % of a core to
-/// verify.
+/// Maximum number of liveness checks that an observer starts per second (R11). Their answers take
+/// about 40 % of a core to verify.
 pub(crate) const CHECKS_PER_SECOND: u64 = 5_000;
 
 /// Maximum number of probes answered with one signature (R10). A signature then adds about as much
 /// to each answer as the system call that sends it.
 pub(crate) const ANSWER_BATCH_MAX: usize = 64;
 
-/// Minimum interval between signatures for batches that are not full (R10): 4 % of a core.
+/// Minimum interval between the signatures for batches of answers that are not full (R10). Signing
+/// at this rate takes 4 % of a core.
 pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 
-/// Interval at which the generator of nonces is reseeded (R10): the time for which a copy of a recording predicts
-/// them. Each reseed costs one signature.
+/// Interval at which the random number generator for probe nonces is reseeded (R10). A copy of a
+/// recording predicts the nonces for at most this long. Each reseed costs one signature.
 pub(crate) const RESEED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Age up to which a run that began after the observer's is listed without a test (R13).
+/// Time for which a member counts as just started (R13). An observer reports such a member up
+/// without a liveness check, if the member started after the observer.
 pub const JUST_STARTED: Duration = Duration::from_secs(60);
 
-/// Number of consecutive answers with which a member returns in the same run (R14). At 80 % packet
-/// loss, this happens in one test in 400,000.
+/// Number of consecutive answers with which a member that is down, and has not restarted, becomes
+/// live again (R14). At 80 % packet loss, one liveness check in 400,000 gets such a streak.
 pub(crate) const RETURN_STREAK: u8 = 5;
 
-/// Number of answers in one test with which a member returns even without a streak (R14). At 20 %
-/// packet loss in each direction, 30 % of tests with 28 rounds have no streak, but 99 % have this
-/// many answers. At 80 % in each direction, fewer than one in 10⁹ do.
+/// Number of answers in one liveness check with which a member becomes live again even without a
+/// streak (R14). At 20 % packet loss in each direction, 30 % of the checks with 28 rounds have no
+/// streak, but 99 % have this many answers. At 80 % loss in each direction, fewer than one check in
+/// 10⁹ has this many answers.
 pub(crate) const RETURN_ANSWERS: u32 = 12;
 
-/// Interval between the retests of an unlisted member that is not skippable (R13). Each is one probe per
-/// route, about 100 B/s in all.
+/// Interval between the reprobes of a member that is neither live nor skippable (R13). A reprobe is
+/// one probe per route, so reprobing takes about 100 B/s in all.
 pub(crate) const REPROBE_DELAY: Duration = Duration::from_secs(5);
 
-/// Interval between the direct probes of a listed member that only a relay reaches (R17). A host that only
-/// connects outwards gets them from every other member, so they are rare: 3.4 kB/s among 1,000.
+/// Interval between the direct probes of a live member that answers only through a relay (R17). The
+/// interval is long because a host that can only connect outwards gets these probes from every
+/// other member: 3.4 kB/s among 1,000 members.
 pub(crate) const DIRECT_REPROBE_DELAY: Duration = Duration::from_secs(60);
 
-/// Number of ping periods between an observer's audits (R15). They then add a ninth to its idle traffic.
+/// Number of ping periods between an observer's periodic audits (R15). At this rate, audits add a
+/// ninth to the observer's idle traffic.
 pub(crate) const AUDIT_PING_PERIODS: u32 = 23;
-/// Factor by which a transport without packets audits less often (R15). Each audit costs it a handshake.
+/// Factor by which a transport without packets audits less often (R15). On such a transport, each
+/// audit costs a handshake.
 pub(crate) const AUDIT_DIAL_FACTOR: u32 = 10;
-/// Maximum number of checks that alarms cause per audit period, once each member has had one (R16).
-/// Naming everybody in false alarms then costs an observer 25 probes per second on a LAN.
-pub(crate) const ALARM_CHECKS_PER_PERIOD: u32 = 250;
+/// Maximum number of audits that alarms cause per audit period, after the first such audit of each
+/// member (R16). False alarms that name all members then cost an observer 25 probes per second on a
+/// LAN.
+pub(crate) const ALARM_AUDITS_PER_PERIOD: u32 = 250;
 /// Maximum number of members in one alarm frame (R16).
 pub const ALARM_MAX: usize = 256;
 
-/// Maximum number of relays in a search (R17): eight in each round of a volley.
+/// Maximum number of relays in the indirect stage of an audit (R17): eight in each round of a probe
+/// train.
 pub(crate) const INDIRECT_RELAYS_MAX: usize = 8 * TRAIN_ROUNDS;
-/// Maximum number of searches that an observer runs at a time (R17). Together they send up to 190 kB/s.
+/// Maximum number of audits that an observer has in the indirect stage at a time (R17). Together
+/// they send up to 190 kB/s.
 pub(crate) const INDIRECT_AUDITS_MAX: usize = 8;
-/// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R17):
-/// a volley of all that observer's searches.
+/// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits
+/// (R17). This covers one probe train for each audit that the observer can have in the indirect
+/// stage.
 pub const RELAYED_BURST: usize = TRAIN_ROUNDS * INDIRECT_AUDITS_MAX + 16;
-/// Number of probes per second that a relay forwards for one observer (R17): about twice what its searches send.
+/// Number of probes per second that a relay forwards for one observer (R17). This is about twice
+/// what the observer's indirect probing sends.
 pub(crate) const RELAYED_PER_SECOND: u64 = 100;
 
 /// Time after a member's return during which going down again is reported as flapping (R14).
 pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);
 
-/// Initial backoff between the rounds of dials that maintain a link (R24). Doubles up to [`DIAL_BACKOFF_MAX`].
+/// Initial backoff between the dial rounds that maintain a link (R24). A dial round tries each of a
+/// member's addresses. The backoff doubles up to `DIAL_BACKOFF_MAX`.
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
-/// Maximum backoff between those rounds (R24), and the penalty for misbehaviour (R22).
+/// Maximum backoff between the dial rounds that maintain a link (R24). Also the time for which a
+/// peer is not dialled after it has misbehaved (R22).
 pub(crate) const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Minimum interval between the rounds of dials to a member that something is waiting for (R24). A caller that
-/// retries in a loop then costs both ends a thousandth of a core.
+/// Minimum interval between the dial rounds to a member while a message or the application is
+/// waiting for the link (R24). A caller that retries in a loop then costs both ends a thousandth of
+/// a core.
 pub const DEMAND_DIAL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which the next address of a member is dialled too, as RFC 8305 recommends, unless the preset's round
-/// trip is longer.
+/// Time after which a member's next address is dialled in parallel, as RFC 8305 recommends. The max
+/// round-trip time is used instead if it is longer.
 pub const DIAL_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// Number of consecutive rounds of dials that are replaced because the member has returned or moved (R24): one
-/// for its note, and one for its `Up`. Without a limit, a member that keeps moving would never let a round fail.
+/// Number of consecutive dial rounds that may be replaced by a new round because the member has
+/// returned or changed its address (R24). A return takes two: one for the member's note, and one
+/// when it is reported up. Without a limit, a member that keeps changing its address would never
+/// let a round fail.
 pub(crate) const ROUND_REPLACEMENTS_MAX: u8 = 2;
-/// Time after which a round of dials fails. QUIC and TCP both retransmit after 1, 3 and 7 s, and a request with
-/// the usual timeout of 10 s still learns the reason.
+/// Time after which a dial round fails. This covers the retransmissions of QUIC and TCP after 1, 3
+/// and 7 s. It is also below the usual request timeout of 10 s, so that a request still learns why
+/// the dial failed.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum backoff between unproductive syncs with a peer (R8).
 pub(crate) const SYNC_SPACING_MAX: Duration = Duration::from_secs(60);
 /// Number of unproductive syncs allowed before backoff starts (R8).
 pub(crate) const SYNCS_FREE: u8 = 3;
 /// Maximum number of peers with a differing digest queued for a sync (R8). Later pings rediscover
-/// the rest, one peer per 1/R.
+/// the rest, one peer per ping period.
 pub(crate) const SYNCS_WAITING: usize = 3;
 /// Initial backoff after [`SYNCS_FREE`] unproductive syncs (R8). Doubles up to
 /// [`SYNC_SPACING_MAX`].
@@ -221,7 +242,7 @@ pub const RESERVE_RATE: u64 = 500;
 /// Time for which a member counts as a newcomer (R8). Joining takes only seconds.
 pub(crate) const NEWCOMER_TIME: Duration = Duration::from_secs(60);
 /// Time for which a peer can fetch records announced to it, regardless of its other usage (R8).
-/// Peers request them within 2Δ.
+/// Peers request them within two gossip times.
 pub(crate) const OFFER_TIME: Duration = Duration::from_secs(30);
 /// Burst size in bytes of each ring neighbour's quota (R8): enough to sync two views of 1000
 /// members that differ in every entry.
@@ -238,8 +259,8 @@ pub const SERVED_BURST_NON_NEIGHBOUR: u64 = 4 * 1024;
 /// Refill rate of a non-neighbour's quota in bytes per second (R8): a full refill takes about 15
 /// minutes.
 pub const SERVED_RATE_NON_NEIGHBOUR: u64 = 4;
-/// Number of bytes served per Δ to all peers combined, or twice the view size if that is larger.
-/// Above this limit, newcomers are referred to other members (R9).
+/// Number of bytes served per gossip time to all peers combined, or twice the view size if that is
+/// larger. Above this limit, newcomers are referred to other members (R9).
 pub(crate) const BULK_MIN: u64 = 256 * 1024;
 /// Maximum number of members to which a busy contact refers a peer (R9).
 pub(crate) const INTRODUCED_MAX: usize = 3;
@@ -258,7 +279,7 @@ pub const WILL_EVERY: Duration = Duration::from_millis(50);
 /// Interval at which one will per member bypasses the rate limit (R21). Further wills are limited
 /// like any other note.
 pub(crate) const WILL_EXEMPT_EVERY: Duration = Duration::from_secs(600);
-/// Initial time for which a ring is disabled (R4). Doubles up to [`RING_DISABLE_MAX`].
+/// Initial time for which a ring is disabled (R4). Doubles up to `RING_DISABLE_MAX`.
 pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
 /// Maximum time for which a ring is disabled (R4).
 pub(crate) const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -267,8 +288,9 @@ pub(crate) const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
 pub(crate) const RENEWAL_BURST: u8 = 2;
 /// Interval at which a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R4).
 pub(crate) const RENEW_FOR_PEER: Duration = Duration::from_secs(600);
-/// Size of each block of epochs reserved on disk, in ms (R19). The disk is therefore written at
-/// most twice a minute, and the first note after a restart is dated at most a minute ahead.
+/// Size of each block of epochs reserved on disk, in milliseconds, because epochs are timestamps
+/// (R19). The disk is therefore written at most twice a minute, and the first note after a restart
+/// is dated at most a minute ahead.
 pub const EPOCH_BLOCK: u64 = 60_000;
 /// Maximum number of seeds per member.
 pub const SEEDS_MAX: usize = 64;
@@ -282,7 +304,7 @@ pub const FRAME_WORK: u64 = 128;
 pub(crate) const MESSAGE_BYTES_PER_WORK: u64 = 32;
 
 /// Work charged per signature verification: 80 µs, twice what a fast core needs.
-pub const CHECK_WORK: u64 = 4096;
+pub const VERIFY_WORK: u64 = 4096;
 /// Work charged for locating or skipping a member on a ring: about 300 ns for a hash and a search
 /// (R23).
 pub(crate) const RING_STEP_WORK: u64 = 16;
@@ -309,20 +331,21 @@ pub(crate) const WAITING_NOTES_SHARED: usize = 4096;
 pub(crate) const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
 /// Interval between the later snapshots of a changing view, unless [`SNAPSHOT_LIMIT`] requires more.
 pub(crate) const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
-/// Bytes that periodic snapshots may write, at 1 KiB per member: 86 MB a day. The saved view only supplies
-/// contacts and saves traffic, so it may be hours old.
+/// Rate limit for the bytes that periodic snapshots write, counting 1 KiB per member. This amounts
+/// to 86 MB a day. The saved view only supplies contacts and saves traffic, so it may be hours old.
 pub(crate) const SNAPSHOT_LIMIT: RateLimit = RateLimit::per_second(1024 * 1024, 1_000);
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
 pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
-/// Maximum number of lost members that one member probes per round of healing (R9). It covers a whole
-/// cluster of this size, and limits the traffic of a member that has lost all others to 8 kB/s per address.
+/// Maximum number of skippable members that a member probes per round of healing (R9). One round
+/// thus covers a whole cluster of this size. The limit keeps the traffic of a member that has lost
+/// all others to 8 kB/s per address.
 pub(crate) const HEAL_BATCH_MAX: usize = 128;
 /// Number of members that keep dialling a seed that is unknown or skippable, on average and per retry
 /// interval (R9). It is unlikely that none of them does so within the recovery bound.
 pub(crate) const SEED_DIALERS: usize = 8;
 /// Maximum total size in bytes of one member's values, including keys (R26). Every member stores
-/// them, so serve larger data through requests and publish only its version.
+/// all values. For larger data, publish only a version number, and serve the data through requests.
 pub const VALUES_MAX: usize = 16 * 1024;
 /// Maximum size of a value's key in bytes: enough for a path with several components.
 pub const VALUE_KEY_MAX: usize = 128;
@@ -350,10 +373,10 @@ pub const VALUES_WITHDRAWABLE_MAX: usize = 16;
 pub(crate) const VALUES_PUSH_MAX: usize = 768;
 /// Maximum number of value sets in one announcement or request (R30).
 pub(crate) const VALUES_ASKED_MAX: usize = 16;
-/// Maximum number of sets requested from one peer at a time (R31). A new member fetches 1000 sets
+/// Maximum number of sets requested from one peer at a time (R31). A newcomer fetches 1000 sets
 /// from one peer in 125 round trips.
 pub const VALUES_ASKED_PER_PEER: usize = 8;
-/// Maximum number of bytes queued for a peer on the last lane when a value set is added (R30),
+/// Maximum number of bytes queued for a peer on the sync lane when a value set is added (R30),
 /// which bounds the delay for records on that lane. Large enough for all the sets that a peer
 /// requests at a time, whatever their size.
 pub(crate) const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
@@ -379,26 +402,30 @@ pub(crate) const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
 pub(crate) const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
-/// Maximum slowdown (R25), reached when the event loop waits half of the time on a LAN. It bounds
-/// what an attacker gains by keeping a member busy.
+/// Maximum factor by which a member that is short of CPU time stretches its timers (R25). On a LAN,
+/// it is reached when the event loop waits half of the time. It bounds the delay that an attacker
+/// can cause by keeping a member busy.
 pub const SLOWDOWN_MAX: u32 = 32;
 /// Maximum slowdown of timers that run one after another before a crash is reported (R25).
 pub(crate) const DETECTION_SLOWDOWN_MAX: u32 = 8;
-/// Maximum slowdown of the time between a test's volleys (R25). The busiest member of a machine is
-/// unresponsive for seconds while the others are only a few times slower.
+/// Maximum slowdown of the time between the two probe trains of a liveness check (R25). That time
+/// must grow because the busiest member on a machine can be unresponsive for seconds while the
+/// other members are only a few times slower.
 pub(crate) const PAUSE_SLOWDOWN_MAX: u32 = 4;
-/// Recent waiting time, in hops, that adds 1 to the slowdown. With less, a single hiccup would delay
-/// detection. With more, the members of a busy machine would not wait for its busiest one.
+/// Time that the event loop must have waited recently to add 1 to the slowdown, in multiples of the
+/// time for one hop of gossip. With a lower value, a single short stall would delay detection. With
+/// a higher value, the members on a busy machine would not wait long enough for its busiest member.
 pub(crate) const SLOWDOWN_HOPS: u32 = 10;
-/// Half-life of the slowdown. It is gone six seconds after the last wait.
+/// Half-life of the slowdown. The slowdown is back to 1 six seconds after the last wait.
 pub(crate) const SLOWDOWN_HALF_LIFE: Duration = Duration::from_secs(1);
-/// Time for which the slowdown must stay high before a warning. A single stall wears off sooner.
+/// Time for which the slowdown must stay high before a warning. The slowdown from a single stall
+/// decays in less time.
 pub(crate) const OVERLOAD_DELAY: Duration = Duration::from_secs(5);
-/// Interval between those warnings.
+/// Interval between the warnings about a high slowdown.
 pub(crate) const OVERLOAD_REPEAT: Duration = Duration::from_secs(60);
 
-/// Maximum size of the name and roles in a [`Grant`](crate::certificate::Grant). Every member stores
-/// every certificate.
+/// Maximum size in bytes of the name and roles in a [`Grant`](crate::certificate::Grant). Every
+/// member stores every certificate.
 pub const GRANT_MAX: usize = 256;
 
 /// Maximum length of a member name. Longer names would break table layouts.

@@ -1,10 +1,15 @@
 //! Network parameters, and the periods, bounds and quotas derived from them.
+//!
+//! An operator describes a new network with a [`NetworkSpec`]. The CA turns the spec into
+//! [`NetworkParams`], and stores them in the root certificate. Each member derives its timers, the
+//! [`Params`], from those parameters. The glossary in the repository's `docs/PROTOCOL.md` defines
+//! the terms, and numbers such as R11 refer to the rules in that document.
 
 use crate::{
     NetworkId,
     codes::{BODY_PROBE, BODY_VERSION},
     limits::{
-        ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, CHECKS_PER_SECOND,
+        ALARM_AUDITS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, CHECKS_PER_SECOND,
         DETECTION_SLOWDOWN_MAX, INDIRECT_AUDITS_MAX, NOTE_BUCKET, TRAIN_ROUNDS, VALUES_RATE,
         VALUES_RATE_MAX,
     },
@@ -25,38 +30,44 @@ pub enum Preset {
 }
 
 /// Parameters shared by all members, stored in an extension of the root certificate (PROTOCOL.md,
-/// "Identity").
+/// "Network parameters").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkParams {
     /// Unique network id.
     pub id: NetworkId,
-    /// Number of rings (k). Must be odd and between 1 and 255.
+    /// Number of rings. Must be odd and between 1 and 255.
+    ///
+    /// Each ring is a circular order of all members, in which a member is monitored by its
+    /// predecessor.
     pub rings: u8,
-    /// Expected number of members (N).
+    /// Expected number of members.
     pub members: u32,
-    /// Fraction of members that may be Byzantine (p), in parts per million.
+    /// Fraction of members that may be Byzantine, in parts per million.
     pub byzantine_ppm: u32,
-    /// Accepted probability (ε), in parts per million, that at any given time some member has
-    /// Byzantine predecessors on more than t rings.
+    /// The accepted risk, in parts per million. This is the probability that, at any given time,
+    /// some member has Byzantine predecessors on more rings than the [tolerance](Self::tolerance).
     pub epsilon_ppm: u32,
     /// Deployment environment.
     pub preset: Preset,
-    /// Longest pause that a healthy member can survive without being reported down, in milliseconds
-    /// (R11).
+    /// The patience, in milliseconds: the longest pause that a healthy member can survive without
+    /// being reported down (R11).
     pub patience_ms: u32,
-    /// Lease duration of a note, in seconds (R20).
+    /// Time for which a note is valid, in seconds (R20). A note is a member's signed description of
+    /// itself.
     pub lease_s: u32,
     /// Maximum clock skew between correct members, in seconds.
     pub max_clock_skew_s: u32,
-    /// Traffic in bytes per second that all tolerated attackers combined may cause at each member by
-    /// changing their values (R29). It determines how often every member may change its own.
+    /// Traffic in bytes per second that all tolerated attackers combined may cause at each member
+    /// by changing their values (R29). It determines how often each member may change its own
+    /// values.
     pub values_rate: u32,
 }
 
 /// A change to the parameters of a running network (R18). `None` keeps the current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParamsChange {
-    /// The new preset. It brings its default patience, unless one is given.
+    /// The new preset. If it differs from the current preset and no patience is given, the patience
+    /// changes to the new preset's default.
     pub preset: Option<Preset>,
     /// The new patience.
     pub patience: Option<Duration>,
@@ -65,23 +76,24 @@ pub struct ParamsChange {
 /// Error returned for invalid network parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParamsError {
-    /// k is even or outside the range 1 to 255.
+    /// The number of rings is even or outside the range 1 to 255.
     #[error("the number of rings must be odd and between 1 and 255")]
     Rings,
-    /// No k up to 255 satisfies the given N, p and ε.
+    /// Even 255 rings cannot keep the accepted risk for this number of members and Byzantine
+    /// fraction.
     #[error(
         "at most {max} of {members} members may be Byzantine with any number of rings: increase the member count or lower the Byzantine fraction"
     )]
     TooManyByzantine {
-        /// Expected number of members (N).
+        /// Expected number of members.
         members: u32,
         /// Number of Byzantine members that 255 rings tolerate.
         max: u32,
     },
-    /// p is not strictly between 0 and 1/2.
+    /// The Byzantine fraction is not strictly between 0 and 1/2.
     #[error("the Byzantine fraction must be above 0 and below 0.5")]
     Byzantine,
-    /// ε is not strictly between 0 and 1.
+    /// The accepted risk is not strictly between 0 and 1.
     #[error("epsilon must be above 0 and below 1")]
     Epsilon,
     /// The lease or the member count is zero.
@@ -90,7 +102,7 @@ pub enum ParamsError {
     /// The lease is so short that no clock skew would be tolerated.
     #[error("the lease must be at least {LEASE_TO_SKEW_RATIO} s")]
     Lease,
-    /// The value budget is out of range.
+    /// The value rate is out of range.
     #[error("the value rate must be between {VALUES_RATE} and {VALUES_RATE_MAX} bytes per second")]
     ValuesRate,
     /// The patience is too short for a rebuttal to reach all members, or so long that links would
@@ -101,7 +113,7 @@ pub enum ParamsError {
     Patience {
         /// Minimum patience.
         min: Duration,
-        /// Expected number of members (N).
+        /// Expected number of members.
         members: u32,
     },
 }
@@ -111,12 +123,13 @@ pub enum ParamsError {
 pub struct NetworkSpec {
     /// Expected number of members.
     pub members: u32,
-    /// Byzantine fraction in ppm. 100,000 if `rings` is set.
+    /// Fraction of members that may be Byzantine, in parts per million. Defaults to 100,000.
     pub byzantine_ppm: u32,
-    /// Accepted risk (ε) at any given time, in ppm. The risk accumulates as members are replaced,
-    /// so the default of 1 leaves room for autoscaling.
+    /// The [accepted risk](NetworkParams::epsilon_ppm) at any given time, in parts per million. The
+    /// risk accumulates as members are replaced, so the default is only 1, which leaves a margin
+    /// for autoscaling.
     pub epsilon_ppm: u32,
-    /// Number of rings (k). Computed if `None`.
+    /// Number of rings. Computed if `None`.
     pub rings: Option<u8>,
     /// Deployment environment.
     pub preset: Preset,
@@ -124,7 +137,7 @@ pub struct NetworkSpec {
     pub patience: Option<Duration>,
     /// Lease duration of a note, at least 16 s. Computed if `None`.
     pub lease: Option<Duration>,
-    /// The [value budget](NetworkParams::values_rate), in bytes per second. Defaults to [`VALUES_RATE`].
+    /// The [value rate](NetworkParams::values_rate), in bytes per second. Defaults to 2,000.
     pub values_rate: u32,
 }
 
@@ -148,8 +161,8 @@ const MAX_CLOCK_SKEW_S: u32 = 600;
 /// Minimum ratio of the lease to the max clock skew (R20). Members renew their notes with a quarter
 /// of the lease remaining, which must be well before expiry on every clock.
 const LEASE_TO_SKEW_RATIO: u64 = 16;
-/// Lease duration for up to 10⁴ members. Beyond that it scales with N, which keeps renewals at
-/// about one every 9 s (R20).
+/// Lease duration for up to 10⁴ members. Beyond that it scales with the number of members, which
+/// keeps renewals at about one every 9 s (R20).
 const LEASE_S: u32 = 24 * 3600;
 
 impl NetworkParams {
@@ -270,23 +283,28 @@ impl NetworkParams {
         self.patience() + push_time(self.members, self.preset)
     }
 
-    /// Returns Δ, the time allowed for a message to reach all correct members. It is half the
-    /// rebuttal timeout, within which both the accusation and the rebuttal must arrive. Δ is capped
-    /// so that retries and healing, which also depend on it, stay fast with a long patience.
+    /// Returns the gossip time: the time allowed for gossip to reach all correct members, including
+    /// retries.
+    ///
+    /// It is half the rebuttal timeout, because both the accusation and the rebuttal must arrive
+    /// within that timeout. It is capped so that retries and healing, which also depend on it, stay
+    /// fast with a long patience.
     pub fn gossip_time(&self) -> Duration {
         let max =
             Timings::of(self.preset).gossip_time_max.max(push_time(self.members, self.preset) * 2);
         (self.rebuttal_timeout() / 2).min(max)
     }
 
-    /// Returns t, where k = 2t + 1: the number of rings on which a member may have a Byzantine
-    /// predecessor.
+    /// Returns the tolerance: the number of rings on which a member may have a Byzantine
+    /// predecessor. It is half the number of rings, rounded down. A member may disable this many
+    /// rings.
     pub fn tolerance(&self) -> u8 {
         self.rings / 2
     }
 
-    /// Returns the largest number of Byzantine members among `members` that can hide a crash from the
-    /// rings with probability at most ε (R36). It is then found by an alarm or an audit.
+    /// Returns the largest number of Byzantine members among `members` that stays within the
+    /// accepted risk of hiding a crash from the rings (R36). A crash that is hidden from the rings
+    /// is found later, by an alarm or an audit.
     pub fn tolerated_byzantine(&self, members: u32) -> u32 {
         tolerated_byzantine(members, epsilon(self.epsilon_ppm), |attackers| {
             self.risk_with(members, attackers)
@@ -315,20 +333,22 @@ impl NetworkParams {
     }
 }
 
-/// Minimum network size used to choose k. Four members would need 99 rings, and their audits find any
-/// crash within a minute anyway (R15).
+/// Minimum network size for which the number of rings is chosen. Four members would need 99 rings,
+/// although their audits find any crash within a minute anyway (R15).
 const SIZED_FOR_MIN: u32 = 7;
 
 fn epsilon(ppm: u32) -> f64 {
     f64::from(ppm) / 1e6
 }
 
-/// Returns the smallest odd k = 2t + 1 that tolerates a Byzantine fraction of `byzantine_ppm` among
-/// `members`, and at least one Byzantine member. With this k, the probability at any given time
-/// that attackers precede some correct member on more than t rings is at most ε. Networks with
-/// fewer than seven members are sized for seven.
+/// Returns the smallest odd number of rings that tolerates a Byzantine fraction of `byzantine_ppm`
+/// among `members`, and at least one Byzantine member.
 ///
-/// Called once, by the CA. Members read k from the root certificate.
+/// With this many rings, the probability at any given time that attackers precede some correct
+/// member on more than half of the rings is at most `epsilon_ppm`. Networks with fewer than seven
+/// members are sized for seven.
+///
+/// Called once, by the CA. Members read the number of rings from the root certificate.
 pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u8, ParamsError> {
     if byzantine_ppm == 0 || byzantine_ppm >= 500_000 {
         return Err(ParamsError::Byzantine);
@@ -383,8 +403,8 @@ fn tolerated_byzantine(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) ->
 /// rings.
 ///
 /// Ids are random, so on each ring every other member is equally likely to be the predecessor.
-/// Replacing a member adds 2k + 1 trials: the departure and the join each change the predecessor of
-/// at most k members, and the newcomer is one more.
+/// Replacing a member adds `2 * rings + 1` trials. The departure and the join each change the
+/// predecessor of at most one member per ring, and the newcomer itself is one more trial.
 fn risk(rings: u8, disabled: u8, members: u32, byzantine: f64, replaced: u32) -> f64 {
     let share = byzantine / f64::from(members.max(2) - 1);
     if share > 0.5 {
@@ -439,15 +459,15 @@ fn min_patience(members: u32, preset: Preset) -> Duration {
 /// Maximum patience: half of the one-minute link timeout, because a member without links cannot
 /// rebut.
 pub(crate) const PATIENCE_MAX: Duration = Duration::from_secs(30);
-/// Minimum ratio of the patience to the ping timeout, so that the ping and the volley before an accusation take
-/// about a fifth of the patience (R1).
+/// Minimum ratio of the patience to the ping timeout, so that the ping and the probe train before
+/// an accusation take about a fifth of the patience (R1).
 const PINGS_PER_PATIENCE: u32 = 20;
 
 /// Timing values defined directly by a preset.
 struct Timings {
     /// Default patience.
     patience: Duration,
-    /// Upper limit for Δ.
+    /// Upper limit for the gossip time.
     gossip_time_max: Duration,
     /// Latency of one hop of a push.
     hop: Duration,
@@ -455,8 +475,8 @@ struct Timings {
     loss_recovery: Duration,
     /// Batching window for announcements.
     batch_window: Duration,
-    /// Maximum ping timeout.
-    ping_timeout: Duration,
+    /// The max round-trip time, which normally caps the ping timeout.
+    max_round_trip: Duration,
     /// Ping timeout when round trips are short. A member that is busy for a few of these timeouts
     /// is accused and must rebut.
     ping_timeout_min: Duration,
@@ -474,7 +494,7 @@ impl Timings {
                 hop: ms(3),
                 loss_recovery: ms(80),
                 batch_window: ms(10),
-                ping_timeout: ms(100),
+                max_round_trip: ms(100),
                 ping_timeout_min: ms(50),
                 ping_period: ms(250),
             },
@@ -484,7 +504,7 @@ impl Timings {
                 hop: ms(5),
                 loss_recovery: ms(100),
                 batch_window: ms(20),
-                ping_timeout: ms(150),
+                max_round_trip: ms(150),
                 ping_timeout_min: ms(50),
                 ping_period: ms(434),
             },
@@ -494,7 +514,7 @@ impl Timings {
                 hop: ms(150),
                 loss_recovery: ms(600),
                 batch_window: ms(250),
-                ping_timeout: ms(1000),
+                max_round_trip: ms(1000),
                 ping_timeout_min: ms(400),
                 ping_period: ms(1000),
             },
@@ -508,41 +528,45 @@ impl Timings {
 pub struct Params {
     /// Longest pause that a healthy member can survive without being reported down (R11).
     pub patience: Duration,
-    /// Time that an accused member has to rebut (R5). At least 2Δ.
+    /// Time that an accused member has to rebut (R5). At least two gossip times.
     pub rebuttal_timeout: Duration,
-    /// Time for a pushed record to reach all members, after which an accused member is tested (R12).
+    /// Time in which a pushed record normally reaches all members. After an accusation, an observer
+    /// waits this long for a rebuttal before it starts a liveness check (R12).
     pub push_time: Duration,
-    /// Interval between the rounds of probes in a volley (R11).
+    /// Interval between the rounds of a probe train (R11). A train has 14 rounds, and a liveness
+    /// check consists of two trains.
     pub probe_spacing: Duration,
-    /// Time allowed for a message to reach all correct members (Δ).
+    /// Time allowed for gossip to reach all correct members, including retries. 0.9 s by default.
     pub gossip_time: Duration,
     /// Time for a note accepted by one correct member to reach all correct members, even if its
-    /// owner keeps their rate limits exhausted (R24). Each hop adds Δ/2.
+    /// owner keeps their rate limits exhausted (R24). Each hop adds half the gossip time.
     pub note_spread: Duration,
-    /// Number of rings (k).
+    /// Number of rings.
     pub rings: u8,
-    /// Number of rings on which a member may have a Byzantine predecessor (t).
+    /// Number of rings on which a member may have a Byzantine predecessor.
     pub tolerance: u8,
-    /// Byzantine fraction (p), in parts per million.
+    /// Fraction of members that may be Byzantine, in parts per million.
     pub byzantine_ppm: u32,
     /// Lease duration of a note (R20).
     pub lease: Duration,
-    /// The [value budget](NetworkParams::values_rate), in bytes per second (R29).
+    /// The [value rate](NetworkParams::values_rate), in bytes per second (R29).
     pub values_rate: u32,
     /// Maximum clock skew between correct members (R20).
     pub max_clock_skew: Duration,
-    /// Interval between pings to a member across all its monitors, 1/R (R1).
+    /// Time between two pings to a member from any of its monitors (R1).
     pub ping_period: Duration,
-    /// Time after which an unanswered ping counts as a miss, unless the round-trip time to that
-    /// member is longer (R1).
-    pub ping_timeout: Duration,
+    /// The max round-trip time: the longest round trip that the preset allows for. An unanswered
+    /// ping counts as a miss after at most this time, unless the round-trip time to that member is
+    /// longer (R1).
+    pub max_round_trip: Duration,
     /// Ping timeout when round trips are short.
     pub ping_timeout_min: Duration,
     /// Number of contacts with which a newcomer synchronises (R9).
     pub contacts: usize,
     /// Number of members to which a record is pushed (R7).
     pub fan_out: usize,
-    /// Upper bound on the time from a crash until all members have detected it.
+    /// The detection bound: the longest time from a crash until all members have detected it, if
+    /// the crashed member has a correct monitor. [`Params::audit_bound`] applies otherwise.
     pub detection: Duration,
     /// Interval between attempts to reach members that are down.
     pub heal_period: Duration,
@@ -552,9 +576,11 @@ pub struct Params {
     pub batch_window: Duration,
     /// Time that one hop of a push is assumed to take.
     pub hop: Duration,
-    /// The factor by which a shortage of CPU time currently slows down timers (σ, R25): from 1 to
-    /// [`SLOWDOWN_MAX`](crate::limits::SLOWDOWN_MAX). The other fields assume 1, and a crash takes at
-    /// most σ times as long to detect.
+    /// The factor by which this member currently stretches its timers because it is short of CPU
+    /// time (R25). It ranges from 1 to 32.
+    ///
+    /// The other fields assume a slowdown of 1. The time to detect a crash grows by at most this
+    /// factor.
     pub slowdown: u32,
 }
 
@@ -574,8 +600,9 @@ impl Params {
             patience,
             rebuttal_timeout,
             push_time: push_time(network.members, network.preset),
-            // A volley is long enough for one member to answer all others, at 25,000 per second.
-            probe_spacing: (times.ping_timeout / 15)
+            // A probe train must be long enough for one member to answer all other members, at
+            // 25,000 answers per second.
+            probe_spacing: (times.max_round_trip / 15)
                 .max(Duration::from_micros(3) * network.members),
             gossip_time,
             note_spread: gossip_time / 2 * hops(network.members).max(2),
@@ -586,7 +613,7 @@ impl Params {
             values_rate: network.values_rate,
             max_clock_skew: network.max_clock_skew(),
             ping_period,
-            ping_timeout: times.ping_timeout,
+            max_round_trip: times.max_round_trip,
             ping_timeout_min: (patience / PINGS_PER_PATIENCE).min(times.ping_timeout_min),
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
@@ -599,15 +626,16 @@ impl Params {
         };
 
         // The detection bound depends on the other fields. Once the accusation has spread, each
-        // observer waits for a rebuttal and for its other tests.
+        // observer waits for a rebuttal and for its other liveness checks.
         let queue = Duration::from_secs(network.members.into()) / CHECKS_PER_SECOND as u32;
-        let test = params.push_time + queue + params.check_duration();
-        let detection = params.accusation_time() + gossip_time + test;
+        let check = params.push_time + queue + params.check_duration();
+        let detection = params.accusation_time() + gossip_time + check;
         Self { detection, ..params }
     }
 
-    /// Returns the number of rings whose links are opened at once, and along which records are pushed
-    /// (R7). One correct neighbour is enough for that, as is one correct contact among c (R9).
+    /// Returns the number of rings whose links are opened at once, and along which records are
+    /// pushed (R7). A push needs only one correct neighbour, as a join needs only one correct
+    /// contact (R9). Each ring supplies two neighbours, so half as many rings as contacts suffice.
     pub(crate) fn gossip_rings(&self) -> u8 {
         self.rings.min(self.contacts.div_ceil(2) as u8)
     }
@@ -622,12 +650,12 @@ impl Params {
         duration * self.slowdown.min(DETECTION_SLOWDOWN_MAX)
     }
 
-    /// Returns the longest time from the first probe of a volley until its last answer (R11).
+    /// Returns the longest time from the first probe of a probe train until its last answer (R11).
     pub fn train_duration(&self) -> Duration {
-        self.probe_spacing * TRAIN_ROUNDS as u32 + self.ping_timeout
+        self.probe_spacing * TRAIN_ROUNDS as u32 + self.max_round_trip
     }
 
-    /// Returns the longest duration of a test at an observer that is not stalled (R11).
+    /// Returns the longest duration of a liveness check at an observer that is not stalled (R11).
     pub fn check_duration(&self) -> Duration {
         self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) + self.train_duration()
     }
@@ -637,45 +665,53 @@ impl Params {
         self.ping_period * u32::from(self.rings)
     }
 
-    /// Returns the time between two audits by one observer (R15): 10 s on a LAN, or 100 s without
-    /// [packets](crate::Config::has_packets).
+    /// Returns the time between two periodic audits by one observer (R15): 10 s on a LAN, or 100 s
+    /// without [packets](crate::Config::has_packets).
     pub fn audit_period(&self, has_packets: bool) -> Duration {
         let dial_factor = if has_packets { 1 } else { AUDIT_DIAL_FACTOR };
         self.ping_period * AUDIT_PING_PERIODS * dial_factor
     }
 
-    /// Returns the minimum interval between the checks of one member that alarms cause (R16).
+    /// Returns the cooldown: the shortest time between two audits of one member that alarms cause
+    /// (R16).
     pub fn alarm_cooldown(&self, members: usize, has_packets: bool) -> Duration {
-        let members = u32::try_from(members).unwrap_or(u32::MAX).max(ALARM_CHECKS_PER_PERIOD);
-        self.audit_period(has_packets) * members / ALARM_CHECKS_PER_PERIOD
+        let members = u32::try_from(members).unwrap_or(u32::MAX).max(ALARM_AUDITS_PER_PERIOD);
+        self.audit_period(has_packets) * members / ALARM_AUDITS_PER_PERIOD
     }
 
-    /// Returns the longest time for which an observer that knows `members` can list a crashed one, whatever
-    /// the others do (R15). That is one lap of audits, and a check that a note restarts. Each time, it may
-    /// wait for one other test, and for the searches of all other members.
+    /// Returns the audit bound: the longest time that an observer needs to report a crashed member
+    /// down, whatever the other members do (R15). `members` is the number of members that the
+    /// observer knows.
+    ///
+    /// The bound covers one lap of periodic audits over all members, and then the audit of the
+    /// crashed member. That audit counts twice, because a newer note can restart it once. Each
+    /// time, the audit may wait for one other liveness check, and for the indirect probing of all
+    /// other members.
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
         let queue = Duration::from_secs(members.into()) / CHECKS_PER_SECOND as u32;
-        let searches = members.div_ceil(INDIRECT_AUDITS_MAX as u32);
-        let search =
-            self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) * 2 + self.ping_timeout;
-        let check = (queue + self.check_duration()) * 2 + self.slow_rtt() + search * searches;
+        let batches = members.div_ceil(INDIRECT_AUDITS_MAX as u32);
+        let indirect =
+            self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) * 2 + self.max_round_trip;
+        let audit = (queue + self.check_duration()) * 2 + self.slow_rtt() + indirect * batches;
 
-        self.audit_period(has_packets) * members + check * 2
+        self.audit_period(has_packets) * members + audit * 2
     }
 
-    /// Returns the longest time from a crash until a monitor accuses (R1). The worst case is a single
-    /// monitor that a last note reaches after Δ. It then waits for its turn, for a ping to time out, for the
-    /// longest delay, and for one more timeout.
+    /// Returns the longest time from a crash until a monitor accuses the member (R1).
+    ///
+    /// In the worst case, the member has a single monitor, which receives the member's last note
+    /// one gossip time after the crash. The monitor then waits for its turn to ping, for the ping
+    /// to time out, for the longest delay of an accusation, and for one more timeout.
     pub fn accusation_time(&self) -> Duration {
-        let turn = self.ping_interval() + self.ping_timeout;
-        let timeout = self.ping_timeout.max(self.slow_rtt());
+        let turn = self.ping_interval() + self.max_round_trip;
+        let timeout = self.max_round_trip.max(self.slow_rtt());
         self.gossip_time + turn + timeout * 2 + self.check_duration()
     }
 
-    /// Returns the interval between the rounds of a monitor's volley (R1), which lasts about two of the
-    /// shortest ping timeouts.
+    /// Returns the interval between the rounds of a monitor's probe train (R1). The train lasts
+    /// about two of the shortest ping timeouts.
     pub(crate) fn monitor_spacing(&self) -> Duration {
-        (self.ping_timeout_min * 3).min(self.ping_timeout) / 20
+        (self.ping_timeout_min * 3).min(self.max_round_trip) / 20
     }
 
     /// Returns the time from an unanswered ping to the accusation, if round trips are short and nothing suggests
@@ -696,21 +732,24 @@ impl Params {
     }
 
     /// Returns the round-trip time above which [`Notification::Slow`](crate::Notification::Slow) is
-    /// raised. A round trip above Δ/2 suggests that Δ is too short for the network (R5).
+    /// raised. It is half the gossip time. A longer round trip suggests that the gossip time is too
+    /// short for the network (R5).
     pub fn slow_rtt(&self) -> Duration {
         self.gossip_time / 2
     }
 
     /// Estimates the time from a crash until all members have detected it: half a ping period, the
-    /// monitor's volley, one push and one test. For display only; the bound is [`Params::detection`].
+    /// monitor's probe train, one push and one liveness check. For display only; the bound is
+    /// [`Params::detection`].
     pub fn expected_detection(&self) -> Duration {
         let accusation = self.ping_period / 2 + self.quick_accusation_time();
         accusation + self.batch_window + self.push_time + self.check_duration()
     }
 }
 
-/// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R9), so that ε bounds the risk
-/// across all N joins. In small networks, a majority of the other members suffices.
+/// Returns the number of contacts (R9). It is the smallest `c` with `members · shareᶜ ≤ risk`,
+/// where `share` is the Byzantine fraction, so that the accepted risk covers the joins of all
+/// members. In small networks, a majority of the other members suffices.
 fn contacts(network: &NetworkParams) -> usize {
     const CONTACTS_MAX: usize = 64;
 

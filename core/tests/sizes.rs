@@ -1,4 +1,4 @@
-//! Tests rings and the trie with production run sizes. Unit tests use much shorter runs.
+//! Tests rings and the trie with production chunk sizes. Unit tests use much shorter chunks.
 
 use ifrit_core::{
     MemberId, NetworkId,
@@ -89,7 +89,7 @@ fn large_trie_matches_brute_force() {
     let (ids, mut trie, mut model) = (ids(), Trie::new(), BTreeMap::new());
     for round in 0..8 {
         for i in subset(round) {
-            // Later rounds remove leaves, so that inner nodes collapse into runs.
+            // Later rounds remove leaves, so that inner nodes collapse into chunks.
             let leaf = (round < 4).then_some([round as u8; 32]);
             trie.set(&ids, i, leaf);
             match leaf {

@@ -1,5 +1,12 @@
 //! Byzantine fault-tolerant cluster membership for smol.
 //!
+//! Ifrit tells every member of a cluster which other members are live, even when some members lie. Members can also
+//! exchange requests, streams and broadcasts over QUIC. A certificate authority (CA) admits each member, and issues
+//! the certificate that identifies the member to its peers.
+//!
+//! Start a member with [`builder`], use it through a [`Client`], and serve other members with [`Handlers`]. This
+//! crate is the top of four layers:
+//!
 //! ```text
 //!        your service
 //!  ┌──────────▼─────────────────────────────────────────────────┐
@@ -13,8 +20,12 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The following example enrols with an invite from `ifrit ca invite`, joins the network, greets
-//! all peers, replies to their greetings and prints events.
+//! # Example
+//! To try the library without any set-up, run `cargo run --example hello_smol` in the repository.
+//!
+//! The following program joins an existing network, greets all peers, replies to their greetings and prints events.
+//! It needs an *invite*, which is a string that lets a new member obtain a certificate from the CA. Create an
+//! invite with `ifrit ca invite`, and put it in the environment variable `IFRIT_JOIN`.
 //!
 //! ```no_run
 //! use ifrit_smol::builder;
@@ -49,10 +60,17 @@
 //! }
 //! ```
 //!
-//! Handlers run on smol's global executor, or with [`builder_on`] on yours. Everything except the runtime
-//! integration is shared with `ifrit-tokio`, and the same tests run on both. See the `ifrit-tokio`
-//! documentation for an overview of the [`Client`]. The `ca` feature enables the `ca` and `testing`
-//! modules.
+//! # Executors
+//! The protocol runs on its own thread, and your handlers run on smol's global executor. To run the handlers on
+//! your own executor, use [`builder_on`].
+//!
+//! # Features
+//! The feature `ca` enables two modules: `ca`, an embedded certificate authority, and `testing`, which starts
+//! in-process networks for tests.
+//!
+//! # Further reading
+//! The documentation of `ifrit-tokio` has an overview of the [`Client`], which also applies to this crate. The two
+//! crates share everything except the integration with the runtime, and the same tests run on both.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -104,7 +122,7 @@ thread_local! {
     static LOOP_EXECUTOR: RefCell<Option<Rc<Executor<'static>>>> = const { RefCell::new(None) };
 }
 
-/// Runs a member's handlers on the [application's executor](builder_on), or else on smol's global one.
+/// Runs a member's handlers on the [application's executor](builder_on), or else on smol's global executor.
 #[derive(Clone, Default)]
 pub struct Smol(Option<Arc<dyn Deref<Target = Executor<'static>> + Send + Sync>>);
 

@@ -1,5 +1,12 @@
 //! Byzantine fault-tolerant cluster membership for tokio.
 //!
+//! Ifrit tells every member of a cluster which other members are live, even when some members lie. Members can also
+//! exchange requests, streams and broadcasts over QUIC. A certificate authority (CA) admits each member, and issues
+//! the certificate that identifies the member to its peers.
+//!
+//! Start a member with [`builder`], use it through a [`Client`], and serve other members with [`Handlers`]. This
+//! crate is the top of four layers:
+//!
 //! ```text
 //!        your service
 //!  ┌──────────▼─────────────────────────────────────────────────┐
@@ -13,43 +20,57 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! `cargo run --example hello_tokio` needs no set-up. To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run
-//! `cargo run --example first -- DIR`:
+//! # Example
+//! To try the library without any set-up, run `cargo run --example hello_tokio` in the repository.
+//!
+//! The following program joins an existing network, and greets each member that comes up. It needs an *invite*,
+//! which is a string that lets a new member obtain a certificate from the CA. Create an invite with
+//! `ifrit ca invite`, put it in the environment variable `IFRIT_JOIN`, and run `cargo run --example first -- DIR`.
+//! The member keeps its key and its state in the directory `DIR`.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/first.rs")]
 //! ```
 //!
+//! # Sending data
 //! | to send | use | size | delivery |
 //! |---|---|---|---|
-//! | a question to one member | [`Client::request`], [`Handlers::on_request`] | 1 MiB | a reply or a [`RequestError`](error::RequestError); unordered |
+//! | a request to one member | [`Client::request`], [`Handlers::on_request`] | 1 MiB | a reply or a [`RequestError`](error::RequestError); unordered |
 //! | events to one member | [`Client::send`], [`Handlers::on_message`] | 64 KiB | at most once, in order, confirmed |
 //! | bulk data or a connection, as for hyper | [`Client::open_stream`], [`Handlers::on_stream`] | any | in order, both ways, with back-pressure |
-//! | events to all current members | [`Client::broadcast`], [`Handlers::on_broadcast`] | 64 KiB | once, in order for each author and name |
-//! | state to all members, also future ones | [`Client::values`] | 16 KiB per member | the latest value; updates are rate-limited |
+//! | events to all current members | [`Client::broadcast`], [`Handlers::on_broadcast`] | 64 KiB | once, in order for each author and topic |
+//! | state to all current and future members | [`Client::values`] | 16 KiB per member | the latest value; updates are rate-limited |
 //! | labels that rarely change | [`Client::set_tags`] | 512 B | with the membership itself |
-//! | your own anti-entropy protocol | [`Client::set_gossip`], [`Handlers::on_gossip`] | 64 KiB | periodically, to ring neighbours; may be lost |
+//! | your own anti-entropy protocol | [`Client::set_gossip`], [`Handlers::on_gossip`] | 64 KiB | periodically, to a few peers; may be lost |
 //!
-//! The sender is always authenticated by its certificate. Under load, calls wait for their share, and
-//! [small requests stay fast](Client#isolation).
+//! The sender is always authenticated by its certificate. Under load, a call waits until there is capacity for it,
+//! and [small requests stay fast](Client#isolation).
+//!
+//! Independent components of your application can share one member. Give each component its own
+//! [topic](Client::topic), which is a name that selects the handlers on the receiving member.
 //!
 //! # The life of a member
-//! 1. **Start.** [`builder`] takes a data directory, [`Handlers`] and, on the first start, an invite. [`Builder::start`]
-//!    returns a [`Client`], which is cheap to clone and can be used from any task.
-//! 2. **Find peers.** [`Client::peers`] lists them, [`Client::watch`] tracks that list, and [`Client::owner`] assigns each
-//!    key to a member.
-//! 3. **Observe.** [`Client::events`] reports changes of membership, each lasting [`Problem`], and each [`Notice`].
-//!    [`Client::explain`] gives the reason for a member's state, with any signed evidence.
-//! 4. **Leave.** [`Client::leave`] has peers route around the member, and then finishes its work. Use it for rolling restarts.
-//!    If the last client is dropped or the process is killed, peers report the member down.
+//! 1. **Start.** [`builder`] takes a data directory, your [`Handlers`] and, on the first start, an invite.
+//!    [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
+//!    [`Client::joined`] waits until the member has joined the network.
+//! 2. **Find peers.** [`Client::peers`] returns the other live members, and [`Client::watch`] reports changes to
+//!    them. To shard data, use [`Client::owner`], which assigns each key to a live member.
+//! 3. **Observe.** [`Client::events`] reports changes of membership. It also reports each [`Problem`], which is a
+//!    fault that lasts until it is resolved, and each [`Notice`], which is a single occurrence. [`Client::explain`]
+//!    gives the reason for a member's state, with any signed evidence.
+//! 4. **Leave.** [`Client::leave`] tells peers to send their work elsewhere, finishes the work that the member has
+//!    accepted, and stops the member. Use it for rolling restarts. If you drop the last client instead, or the
+//!    process is killed, peers report the member down.
 //!
-//! Independent components share a member through [topics](Client::topic).
+//! # Threads
+//! The protocol runs on its own thread, and your handlers run on your runtime. A member therefore stays live even
+//! if its application is busy or hangs. See [`Builder::single_runtime`] for the exceptions, and for how to run the
+//! protocol on your runtime instead.
 //!
-//! The protocol runs on its own thread, and handlers on your runtime. A busy or hung application therefore stays *live*; see
-//! [`Builder::single_runtime`] for the exceptions and the alternative.
-//!
-//! Log output, including that of your handlers, has a `tracing` span that identifies the member. Restrict the target
-//! `quinn_proto` to errors, because it warns about every malformed packet, even from unknown peers.
+//! # Logging
+//! A member logs with `tracing`, inside a span that identifies the member. Your handlers run inside the same span.
+//! Restrict the target `quinn_proto` to errors, because it warns about every malformed packet, even from unknown
+//! peers.
 //!
 //! # Features
 //! | feature | adds |
@@ -57,24 +78,30 @@
 //! | `ca` | an embedded certificate authority, and in-process networks for tests |
 //! | `discovery` | `Client::services`, to offer and look up instances of services |
 //! | `metrics` | `Client::metrics`, which exports the metrics of `ifrit agent` to your Prometheus registry |
-//! | `rustls-ring` (default), `rustls-aws-lc-rs` | the provider of rustls |
+//! | `rustls-ring` (default), `rustls-aws-lc-rs` | the cryptography provider of rustls |
 //!
-//! If your application uses rustls with its default provider, disable the default features of every Ifrit dependency and
-//! enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
+//! If your application uses rustls with its default provider, disable the default features of every Ifrit
+//! dependency and enable `rustls-aws-lc-rs`. Otherwise the build contains two providers. rustls then has no default
+//! provider, and `ClientConfig::builder()` panics.
 //!
 //! # What this library does not contain
-//! - **Consensus, locks and leader election.** Views differ while updates propagate, and each side of a partition has its own.
+//! - **Consensus, locks and leader election.** Members have different views of the membership while an update
+//!   propagates, and each side of a partition has its own view.
 //! - **Serialisation, retries and load balancing.** Bodies are bytes, and a request runs at most once.
 //! - **Durable delivery.** Messages, broadcasts and values are kept only in memory.
 //! - **NAT traversal.** Members must reach each other over UDP.
-//! - **Health checks, DNS and an HTTP API.** Those are in the agent, `ifrit agent`.
+//! - **Health checks, DNS and an HTTP API.** The agent, `ifrit agent`, provides these.
 //!
-//! For the first two, the repository's `driver-tokio/examples/integrations` runs openraft and tonic on this library.
+//! You can build consensus and load balancing on top. The repository's `driver-tokio/examples/integrations` shows
+//! how, with openraft and tonic.
 //!
 //! # Further reading
-//! See [`ifrit_core`](low_level::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_driver`].
-//!
-//! If you are coming from the Go library, start with the [`migration`] guide.
+//! - [`ifrit_core`](low_level::ifrit_core#guarantees) states the guarantees in the presence of Byzantine members,
+//!   and the assumptions behind them.
+//! - [`ifrit_driver`] contains everything except the integration with tokio. `ifrit-smol` shares that code.
+//! - The [`migration`] guide is the place to start if you are coming from the Go library.
+//! - The repository's `docs/PROTOCOL.md` specifies the protocol, and has a glossary. Numbers such as R9 refer to
+//!   its rules.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 

@@ -1,5 +1,8 @@
-//! Everything around a sans-IO [`Node`](ifrit_node::Node) that performs I/O. Most applications use it through
-//! `ifrit-tokio` or `ifrit-smol`, which export the module `client`.
+//! The I/O around a sans-IO [`Node`](ifrit_node::Node): files, enrolment with the certificate authority (CA), and
+//! an event loop for any async runtime.
+//!
+//! Most applications do not depend on this crate directly. They use `ifrit-tokio` or `ifrit-smol`, which re-export
+//! the contents of the module `client`. Use this crate to write your own event loop, or to support another runtime.
 //!
 //! | | contents | I/O |
 //! |---|---|---|
@@ -12,7 +15,8 @@
 //! The feature `metrics` adds Prometheus metrics.
 //!
 //! # Custom event loops
-//! A [custom event loop](ifrit_node#custom-event-loops) needs only the first two modules, and a [`Clock`]:
+//! A [custom event loop](ifrit_node#custom-event-loops) needs only [`store`], [`enrol`] and a [`Clock`]. The
+//! following example is a complete member on mio:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/embed.rs")]

@@ -7,7 +7,8 @@
 //! ifrit/passing/NAME/PORT   1 while the instance is healthy; otherwise empty or absent
 //! ```
 //!
-//! The second key is withdrawable (R29), so a failure never waits for the member's budget.
+//! The second key is *withdrawable* (R29): clearing it does not wait for the member's budget of value changes. A
+//! failure is therefore published at once.
 
 #[doc(inline)]
 pub use crate::internals::ROUTES_ROLE;
@@ -39,8 +40,10 @@ const TAGS_MAX: usize = 16;
 /// Maximum length of a tag in bytes: enough for a routing rule.
 const TAG_MAX: usize = 255;
 
-/// An instance that a member offers, identified by its name and port. Of a member's instances of one service,
-/// readers list only the newest that passes, so that no member attracts more than its share of the traffic.
+/// An instance of a service that a member offers, identified by its name and port.
+///
+/// If a member offers several instances of one service, other members use only the newest passing instance. A
+/// member therefore cannot attract more than its share of the traffic.
 ///
 /// ```
 /// let web = ifrit_driver::service::ServiceDefinition::new("web", 8080).with_tag("v2");
@@ -92,8 +95,8 @@ pub struct Instance {
     pub service: String,
     /// The member that offers the instance and has signed this record.
     pub member: MemberId,
-    /// The name in the member's certificate, or else its id. Never a declared name, under which
-    /// a member could displace another's instance in a proxy.
+    /// The name in the member's certificate, or else the member's id. This is never a declared name, because a
+    /// member could declare another member's name to displace that member's instance in a proxy.
     pub node: String,
     /// The instance's address, and possibly a second one of the other family.
     pub addrs: Vec<SocketAddr>,
@@ -229,8 +232,10 @@ impl ServiceDefinition {
         self.changes(health, false, view)
     }
 
-    /// Like [`publish`](Self::publish), for an instance of an earlier run. It succeeds even if a role or
-    /// an address has been withdrawn since. Readers ignore what the member may not publish.
+    /// Like [`publish`](Self::publish), but for an instance that the member offered before its restart.
+    ///
+    /// This method succeeds even if the member has since lost a role or an address. Other members ignore whatever
+    /// the member is not permitted to publish.
     ///
     /// # Errors
     /// Fails if the definition is invalid, or the member has too many instances.
@@ -392,7 +397,7 @@ fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// One of a member's instances, which competes with its others of the same service to be listed.
+/// One of a member's instances. Only one candidate per member and service is accepted.
 struct Candidate {
     instance: Instance,
     /// Whether the instance's passing key is set, whatever the member's state.

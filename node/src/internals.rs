@@ -1,4 +1,5 @@
-//! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
+//! Items shared with Ifrit's other crates, which pin this crate's exact version. They are exempt
+//! from semver.
 
 pub use crate::{
     app::AppSigner,

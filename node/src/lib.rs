@@ -18,33 +18,78 @@
 //! └────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! This crate depends on no file, socket or HTTP crate. `ifrit-driver` has the files, enrolment and the
-//! async API, and `ifrit-ca` the certificate authority.
+//! This crate depends on no file, socket or HTTP crate. `ifrit-driver` provides file storage,
+//! enrolment and the async API. `ifrit-ca` provides the certificate authority (CA).
 //!
-//! The features `testing` and `raw-frames` add hooks that violate the protocol. `rustls-ring` (the default) or `rustls-aws-lc-rs`
-//! selects the provider of rustls: choose the one that the application uses.
+//! # Features
+//!
+//! - `rustls-ring` (the default) and `rustls-aws-lc-rs` select the crypto provider of rustls.
+//!   Choose the provider that your application uses.
+//! - `testing` and `raw-frames` add hooks that violate the protocol.
+//!
+//! # Terms
+//!
+//! - A *link* is a QUIC connection on which both members have proved their identity.
+//! - A member is *live* if the local member's application sees it as up.
+//! - A *correct* member follows the protocol. A *Byzantine* member may deviate from it in any way.
+//! - The *rings* are circular orders of all members. A member's *ring neighbours* are its
+//!   predecessors and successors on these rings.
+//! - A *generation* is the life of a member's process, from one start to the exit.
+//! - The *gossip time* is the time allowed for gossip to reach all members: 0.9 s by default.
+//!
+//! The glossary in `docs/PROTOCOL.md` defines all terms. Numbers such as R19 refer to the rules in
+//! that document.
 //!
 //! # Delivery guarantees
 //!
-//! | | ordering | delivery | duplicates |
-//! |---|---|---|---|
-//! | one-way message | in order, per recipient | success means that the recipient has accepted it; after [`SendError::Lost`](ifrit_core::SendError::Lost), it may have been delivered | none |
-//! | request | none | completes exactly once; after an error, see [`RequestError::may_have_run`] | the handler runs at most once |
-//! | message stream | in order, per direction | complete while the link is up. If the link is lost, both ends get an error, and the last messages may be lost. After a successful finish, the peer's transport has received everything | none |
-//! | gossip | none; only the current content is sent | once per interval (Δ by default) to the current ring neighbours, without retries; late replies are dropped | the same content is sent again in every round |
-//! | broadcast | in order, per topic and run of an author | to every correct member that has joined and is connected through correct members, while one of its ring neighbours stores the broadcast (in memory, so not across a restart: 10 minutes, 4 MiB and 4 runs per author). A gap is reported when a later broadcast of the same topic and run arrives, so the loss of the last ones is not. If an author equivocates, members may receive different payloads | none, unless the receiver crashes, or restarts without storage and asks for history: it then receives the stored broadcasts again |
+//! | | ordering | duplicates |
+//! |---|---|---|
+//! | one-way message | in order, per recipient | none |
+//! | request | none | the handler runs at most once |
+//! | message stream | in order, per direction | none |
+//! | gossip | none | the same content is sent in every round |
+//! | broadcast | in order, per series | only after a crash or restart, see below |
+//!
+//! **One-way messages.** Success means that the recipient has accepted the message. After
+//! [`SendError::Lost`](ifrit_core::SendError::Lost), the message may or may not have been
+//! delivered.
+//!
+//! **Requests.** Each request completes exactly once. After an error,
+//! [`RequestError::may_have_run`] says whether the handler may have run.
+//!
+//! **Message streams.** All messages arrive as long as the link is up. After a successful finish,
+//! the peer's transport has received everything. If the link is lost, both ends get an error, and
+//! the last messages may be lost.
+//!
+//! **Gossip.** The current content is sent to the current ring neighbours once per interval, which
+//! is one gossip time by default. Lost gossip is not retransmitted, and late replies are dropped.
+//!
+//! **Broadcasts.** A *series* consists of the broadcasts that one author sends on one topic in one
+//! generation. A broadcast reaches every correct member that has joined and is connected through
+//! correct members, as long as one of that member's ring neighbours stores the broadcast. These
+//! limitations apply:
+//!
+//! - Members store broadcasts in memory, so a restart discards them. A member stores broadcasts for
+//!   10 minutes, and at most 4 MiB and 4 generations per author.
+//! - A gap is reported when a later broadcast of the same series arrives. The loss of the last
+//!   broadcasts of a series is therefore not reported.
+//! - If an author equivocates, by signing two payloads with the same sequence number, members may
+//!   receive different payloads.
+//! - A receiver gets the stored broadcasts a second time if it crashes, or if it restarts without
+//!   storage and asks for [history](NodeConfig::broadcast_history).
 //!
 //! # Custom event loops
 //!
-//! A loop that performs every [`NodeOutput`] is a complete member: the node itself schedules
-//! certificate renewal, CA check-ins and revocation fetches. If the outcome of an output is never
-//! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`NodeInput::Persisted`]
-//! only after the data is on disk, so that an epoch is never reused (R19).
+//! An event loop that performs every [`NodeOutput`] is a complete member. The node itself schedules
+//! certificate renewals, check-ins with the CA and the fetching of revocations. If the loop never
+//! reports the result of an output, the node logs a warning and emits [`NodeEvent::Unreported`].
+//! Send [`NodeInput::Persisted`] only after the data is on disk, so that the member never reuses an
+//! epoch, which is the version number of its signed note (R19).
 //!
-//! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The example
-//! `embed` of `ifrit-driver` adds files, enrolment and renewal.
+//! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The
+//! example `embed` of `ifrit-driver` adds files, enrolment and renewal.
 //!
-//! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`NodeLimits`].
+//! No packet can make [`Node::handle`] fail, panic, block or exceed the [`NodeLimits`].
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 

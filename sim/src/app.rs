@@ -2,8 +2,8 @@
 //! packet loss and with members that crash, stall or turn Byzantine.
 //!
 //! Make the function that starts your service generic over
-//! [`Runtime`](ifrit_driver::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
-//! let a [`Network`] supply the builder in tests:
+//! [`Runtime`](ifrit_driver::driver::Runtime), and let it take a [`Builder`]. In production, pass
+//! it `ifrit_tokio::builder()`. In tests, a [`Network`] supplies the builder:
 //!
 //! ```
 //! use ifrit_driver::{Builder, Client, driver::Runtime, error::StartError};
@@ -36,9 +36,10 @@
 //! # Supported APIs
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
 //! The following work unchanged:
-//! - the entire [`Client`] and [`Builder`] API. [`Network::start_with`] takes a [`Grant`] of names and roles.
-//!   Each member has a [disk](Network::disk) for its data directory, and a [directory](Virtual::dir) for your files;
-//! - enrolment and renewal, in a network [with the real CA](Network::with_ca);
+//! - the entire [`Client`] and [`Builder`] API. To give members a name and roles, pass a [`Grant`] to
+//!   [`Network::start_with`]. Each member has a simulated [disk](Network::disk) for its data directory, and a real
+//!   [directory](Virtual::dir) for your own files;
+//! - enrolment and certificate renewal, in a network [with the real CA](Network::with_ca);
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
 //!
@@ -53,16 +54,18 @@
 //!   member is busy.
 //!
 //! # Time and its cost
-//! Virtual time jumps from one packet or timer to the next. An idle member costs about 0.2 ms of CPU
-//! time per virtual second, or about 1 ms if it runs tasks of your own. Days in which all members have
-//! crashed or stopped cost next to nothing. A task that the test or another member spawns or wakes
-//! runs within a millisecond.
+//! Virtual time jumps from one packet or timer to the next. An idle member costs about 0.2 ms of CPU time per
+//! virtual second, or about 1 ms if it runs tasks of your own. While all members are crashed or stopped, even days
+//! of virtual time cost almost no CPU time. If the test or another member spawns or wakes a member's task, that
+//! task runs within a millisecond of virtual time.
 //!
-//! tokio does not reveal its next timer. A member that runs tasks of your own, including handlers, is
-//! therefore also polled: every millisecond at first, and every 4 ms once its event loop has been idle
-//! for 16 ms. **Its `tokio::time` timers may fire that much late**, which adds up in a loop of short
-//! sleeps. After the member has stopped, they may be late by 1/256 of the time since then. The timers
-//! of the test itself are exact, and so is [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
+//! tokio does not expose the deadline of its next timer. The simulator therefore polls each member that runs tasks
+//! of your own, including handlers. It polls every millisecond at first, and every 4 ms once the member's event
+//! loop has been idle for 16 ms.
+//!
+//! **The `tokio::time` timers of such a member may fire up to one polling interval late.** These delays add up in a
+//! loop of short sleeps. After the member has stopped, its timers may be late by 1/256 of the time since the stop.
+//! The timers of the test itself are exact, and so is [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
 //!
 //! Unoptimised dependencies are far slower. To optimise them, add this to your `Cargo.toml`:
 //!
@@ -100,8 +103,8 @@ use std::{
 };
 use tokio::{runtime::Runtime, time::Instant};
 
-/// Strategies accepted by [`Network::lie`], each described in [`adversary`]. Strategies that modify
-/// a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
+/// Strategies accepted by [`Network::lie`], each described by `ifrit-sim list`. Strategies that
+/// modify a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
 pub use crate::world::quic::SENDING_STRATEGIES as LIES;
 
 /// Maximum number of members in a [`Network`]. Larger networks would be too slow with real
@@ -132,13 +135,14 @@ pub struct Network {
 impl Network {
     /// Creates an empty network with a latency of 0.5 to 5 ms and no packet loss.
     ///
-    /// Its members are handed certificates that last a year, and have each other as seeds.
+    /// The network has no CA server. Each member receives a certificate that is valid for a year,
+    /// and has other members as its seeds.
     pub fn new(seed: u64) -> Self {
         Self::create(seed, None)
     }
 
     /// Like [`Network::new`], but members enrol with the real CA, get their contacts from it, and renew their
-    /// certificates. That costs a few milliseconds of CPU time per virtual second.
+    /// certificates. The CA costs a few milliseconds of CPU time per virtual second.
     ///
     /// ```
     /// # use {ifrit_sim::app::{CaSetup, Network}, std::time::Duration};
@@ -146,7 +150,7 @@ impl Network {
     /// let members = net.start(3, |builder| builder.start());
     /// net.run_for(Duration::from_secs(5));
     ///
-    /// // The members return a revocation that the CA has lost in a restore.
+    /// // Restoring the backup makes the CA lose a revocation, which it then recovers from the members.
     /// let backup = net.ca().backup()?;
     /// net.revoke(2);
     /// net.run_for(Duration::from_secs(10));
@@ -203,7 +207,8 @@ impl Network {
     /// Like [`Network::start`], but the CA attests the name and roles in `grant`, and `program` also
     /// returns a value of your choice, such as the state of your service.
     ///
-    /// With the real CA, only a member that has an invite of its own gets this grant.
+    /// With the real CA, the grant applies only if each member has an invite of its own (see
+    /// [`AdmissionMethod`]).
     ///
     /// # Panics
     /// Also panics if `grant` is invalid, or the CA refuses to create an invite.
@@ -264,7 +269,7 @@ impl Network {
         downcast(self.reboot(member))
     }
 
-    /// Returns the real CA, for its commands and faults.
+    /// Returns the real CA, on which you can run an operator's commands and inject faults.
     ///
     /// # Panics
     /// Panics unless the network was created [with a CA](Network::with_ca).
@@ -272,7 +277,8 @@ impl Network {
         self.world.ca_mut().expect("the network has no CA: create it with `Network::with_ca`")
     }
 
-    /// Returns the disk with a member's data directory, which can be filled, backed up and restored.
+    /// Returns the simulated disk that holds a member's data directory. You can fill the disk, back it up and
+    /// restore it.
     pub fn disk(&mut self, member: usize) -> &Disk {
         self.world.clients.disk(member)
     }
@@ -283,8 +289,10 @@ impl Network {
         self.world.lose_power(member);
     }
 
-    /// Revokes a member's certificate. Members fetch the list from the real CA. Without that, the first other
-    /// member that is running gets the list, and passes it on.
+    /// Revokes a member's certificate.
+    ///
+    /// If the network has the real CA, members fetch the new revocation list from the CA. Otherwise, the first
+    /// other member that is running receives the list, and gossips it to the rest.
     ///
     /// # Panics
     /// Panics if the CA fails, or if no other member accepts the list.
@@ -308,8 +316,8 @@ impl Network {
         assert!(is_accepted, "no other member is running");
     }
 
-    /// Sets a member's wall clock ahead by `millis`, or behind if that is negative. The member need
-    /// not have started yet.
+    /// Sets a member's wall clock ahead by `millis`, or behind if `millis` is negative. The member
+    /// need not have started yet.
     pub fn skew(&mut self, member: usize, millis: i64) {
         self.enrol(member + 1);
         self.world.skew(member, millis);
@@ -328,7 +336,7 @@ impl Network {
         self.world.change_address(member);
     }
 
-    /// Crashes a member, and empties its [directory](Virtual::dir). It keeps its identity.
+    /// Crashes a member, and empties its [directory](Virtual::dir). The member keeps its identity.
     ///
     /// # Panics
     /// Panics if the directory cannot be removed.
@@ -338,7 +346,7 @@ impl Network {
     }
 
     /// Drops all further packets of a member's current connections, without telling either end,
-    /// like a firewall that has lost its state. Probes and new connections work.
+    /// like a firewall that has lost its state. Probes and new connections still work.
     pub fn sever(&mut self, member: usize) {
         self.world.sever(member);
     }
@@ -386,8 +394,8 @@ impl Network {
             .expect("default parameters are valid");
     }
 
-    /// Lets the test continue when a task or handler panics, as a production member would. Use it
-    /// to test how a service copes with panics.
+    /// Lets the test continue when a task or handler panics, just as a member continues in
+    /// production. Use this method to test how a service copes with panics.
     pub fn allow_panics(&mut self) {
         self.world.clients.allows_panics = true;
     }
@@ -524,7 +532,7 @@ impl TestRuntime {
             let shared = Arc::clone(&shared);
             move || shared.set_now(Mono(0) + origin.get_or_init(Instant::now).elapsed())
         };
-        // It must not jump while a member has work to do.
+        // The runtime's clock must not jump while a member has work to do.
         let check = {
             let shared = Arc::clone(&shared);
             move || shared.wake_runnable()

@@ -11,8 +11,12 @@
 //!                      └── interceptor of a Byzantine member ◄─┘
 //! ```
 //!
-//! [`run`] executes a [`Scenario`] and returns its [`Outcome`]. A [`World`] can also be driven
-//! directly.
+//! A *scenario* describes a cluster, the faults and attacks that it suffers, and the expected
+//! results. [`run`] executes a [`Scenario`] with one seed and returns its [`Outcome`]. A [`World`]
+//! holds the simulated members and the network between them, and a test can also drive it directly.
+//!
+//! The glossary of the repository's `docs/PROTOCOL.md` defines the protocol's terms, such as note,
+//! accusation and patience. Numbers such as R5 refer to the rules in that document.
 //!
 //! | module | contents |
 //! |---|---|
@@ -50,21 +54,24 @@
 //! # Ok::<(), ifrit_sim::scenario::Error>(())
 //! ```
 //!
-//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE
-//! --seed N` then writes a minimised scenario that fails in the same way. Add it to
+//! A run fails if it does not meet one of the scenario's expectations, or if it violates an
+//! *invariant*, which is a property that must hold in every run. `ifrit-sim shrink FILE --seed N`
+//! then writes a minimised scenario that fails in the same way. Add that scenario to
 //! `tests/regressions/`.
 //!
 //! # Add a strategy
-//! Create a file in `sim/src/adversary/strategies/` that defines a `STRATEGY`, and add it to
+//! A *strategy* is the behaviour of a Byzantine member. Create a file in
+//! `sim/src/adversary/strategies/` that defines a `STRATEGY`, and add it to
 //! [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an
 //! [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member
-//! sends and receives, and can inject messages signed with the member's key. Begin the file with
-//! the attacker's goal and the rule that defeats the attack. Test that the strategy actually
-//! attacks, because an inert strategy proves nothing.
+//! sends and receives, and can inject messages signed with the member's key.
+//!
+//! Begin the file with the attacker's goal and the rule that defeats the attack. Test that the
+//! strategy actually attacks, because an inert strategy proves nothing.
 //!
 //! # Search for attacks
-//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a
-//! guarantee is broken. Run it after every change to a rule about notes, accusations or their ages:
+//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a guarantee
+//! is broken. Run the search after every change to a rule about notes, accusations or their ages:
 //!
 //! ```text
 //! cargo run --release --bin ifrit-sim -- search --for 1h --seed 7        # stops at the first counterexample
@@ -73,21 +80,25 @@
 //! ifrit-sim run find-7-1234.toml                                         # explains a counterexample
 //! ```
 //!
-//! Any new record type must be added to [`scenario::attack`] and [`search`].
+//! If you add a record type to the protocol, also add it to [`scenario::attack`] and [`search`], so
+//! that the search can send it.
 //!
 //! # Use several machines
-//! `--shard I/N` runs one of N shards of a sweep. It exits with status 1 if a check fails.
+//! `ifrit-sim sweep` runs scenarios with many seeds. With `--shard I/N`, it divides the runs into N
+//! shards and executes only shard I, counted from 0. It exits with status 1 if a check fails.
 //!
 //! # Add an invariant
-//! Create a file in `sim/src/invariant/` with a type that implements
-//! [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant
-//! receives a [`WorldSnapshot`](world::WorldSnapshot) on every notification, every virtual second, and at the
-//! end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the
-//! invariant can fail, plant a bug that it catches (`sim/tests/bugs/names.rs`).
+//! Create a file in `sim/src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add
+//! it to [`all`](invariant::all). The invariant receives a [`WorldSnapshot`](world::WorldSnapshot) on every
+//! notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to
+//! 10,000 members.
+//!
+//! To show that the invariant can fail, plant a bug that it catches. A *planted bug* is a deliberate defect that
+//! only a special test build contains. `sim/tests/bugs/names.rs` lists these bugs.
 //!
 //! # Test your service
-//! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they
-//! do with `ifrit-tokio`. The repository's `tests/examples/shards.rs` uses it to find a bug in a sharded service.
+//! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they do with
+//! `ifrit-tokio`. The repository's `tests/examples/shards.rs` uses this module to find a bug in a sharded service.
 //!
 //! # Test the protocol
 //! Use a [`World`] directly:

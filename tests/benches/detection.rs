@@ -5,10 +5,10 @@
 //!
 //! | case | what happens |
 //! |---|---|
-//! | `crash` | NUMBER members crash, or one |
+//! | `crash` | NUMBER members crash (one by default) |
 //! | `no-accusations`, `no-gossip` | the same, but all members drop every accusation, or every frame |
-//! | `monitors`, `random` | one crashes, and NUMBER % forward nothing: all its monitors, or random members |
-//! | `notes` | one crashes, and an attacker releases one of its withheld notes every NUMBER ms |
+//! | `monitors`, `random` | one member crashes, and NUMBER % forward nothing: all its monitors, or random members |
+//! | `notes` | one member crashes, and an attacker releases one of its withheld notes every NUMBER ms |
 //! | `false-alarms` | NUMBER attackers name everybody in an alarm every 5 s |
 //! | `idle` | nothing |
 //! | `pair`, `flapping-pair` | one member cannot reach two others, always or for 30 s out of 40 |

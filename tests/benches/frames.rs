@@ -13,8 +13,8 @@
 //! | request for 1 | 26 | 2 | 13 | 0.077 |
 //! | request for 256 | 5127 | 19 | 4 | 0.004 |
 //! | no-updates response for 256 | 2055 | 5 | 2 | 0.002 |
-//! | walk request, 16 nodes | 258 | 24 | 64 | 0.095 |
-//! | walk request, 32 nodes | 492 | 10 | 16 | 0.020 |
+//! | sync request, 16 nodes | 258 | 24 | 64 | 0.095 |
+//! | sync request, 32 nodes | 492 | 10 | 16 | 0.020 |
 
 mod clock;
 #[path = "../tests/attacks/frames.rs"]

@@ -32,10 +32,10 @@ async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
     runtime.sleep_until(runtime.now() + Duration::from_secs(seconds.into())).await;
     let after = threads();
     let rate = |column: usize| {
-        let deltas = after
+        let increases = after
             .iter()
             .map(|(id, now)| now[column] - before.get(id).map_or(0.0, |then| then[column]));
-        deltas.sum::<f64>() / f64::from(members * seconds)
+        increases.sum::<f64>() / f64::from(members * seconds)
     };
     println!(
         "per member: {:.1} ms of CPU per minute, {:.1} wake-ups per second",

@@ -1,8 +1,8 @@
 //! Measures the cost of a real member: bytes per known member, and the CPU time of a join relative
 //! to its signature checks.
 //!
-//! Run with `cargo bench --bench member [N] [memory] [rings=K]`. Passing `memory`
-//! skips the join, which is useful for large N.
+//! Run with `cargo bench --bench member [MEMBERS] [memory] [rings=RINGS]`. Passing `memory`
+//! skips the join, which is useful for large networks.
 
 mod clock;
 mod counting;

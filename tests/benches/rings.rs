@@ -22,14 +22,14 @@ fn main() {
     let mut rings = Rings::new(NetworkId([1; 32]), K);
     let (_, built, _) = cost(|| rings.insert_batch(&ids, &all));
     let per_entry = || (live() - before) as f64 / f64::from(N) / f64::from(K);
-    println!("N = {N}, k = {K}");
+    println!("{N} members, {K} rings");
     println!("built in one batch        {built:?}, {:.2} bytes per member and ring", per_entry());
 
     let copy = size_of::<[u16; 3]>() * N as usize * usize::from(K);
     let flat: Vec<[u16; 3]> = vec![[7; 3]; N as usize * usize::from(K)];
     let (_, copied, _) = cost(|| black_box(flat.clone()));
     drop(flat);
-    println!("copying k whole rings     {copied:?}, {copy} bytes");
+    println!("copying all rings         {copied:?}, {copy} bytes");
 
     let (_, changed, bytes) = cost(|| change(&mut rings, &ids));
     report("insert + remove", changed / CHANGES, bytes / CHANGES as usize, copied, copy);

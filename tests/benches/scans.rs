@@ -122,7 +122,8 @@ impl Cluster {
         self.gossip(Bundle::of(self.ids[n]).note(&note))
     }
 
-    /// Has members return until the accusations against another one, which skip them, are invalid (R3).
+    /// Has members return until the accusations against another member are invalid, because those
+    /// accusations skip the members that have returned (R3).
     /// Returns the longest time that one of their notes takes.
     fn withdraw_support(&mut self) -> Duration {
         let view = self.victim.member.view();
@@ -230,7 +231,7 @@ fn measure_member(members: u32) -> Times {
         let from = ([192, 0, 2, 2], 7000).into();
         let input = NodeInput::Packet { from, local: None, ecn: None, bytes: b"garbage" };
         timed(|| {
-            node.handle(now, input).expect("a datagram is never rejected");
+            node.handle(now, input).expect("a packet is never rejected");
             drain(&mut node, now);
         })
     });

@@ -1,4 +1,4 @@
-//! Benchmarks the trie: memory, updates, digests and walks. Run with `cargo bench
+//! Benchmarks the trie: memory, updates, digests and syncs. Run with `cargo bench
 //! --bench trie`.
 //!
 //! Timings vary between machines; only the byte counts and ratios are meaningful.
@@ -24,7 +24,7 @@ fn main() {
         let before = live();
         let trie = build(&ids, count);
         println!(
-            "N = {count:>6}: {:.1} bytes per member",
+            "{count:>6} members: {:.1} bytes per member",
             (live() - before) as f64 / f64::from(count)
         );
         drop(trie);
@@ -56,7 +56,7 @@ fn main() {
             "{SYNC_MAX} nodes at depth {depth}: respond {respond_time:?}, {bytes} bytes; compare {compared:?}"
         );
     }
-    walk(&ids, &trie);
+    sync(&ids, &trie);
 }
 
 fn build(ids: &[MemberId], count: u32) -> Trie {
@@ -76,8 +76,8 @@ fn change(trie: &mut Trie, ids: &[MemberId], i: u32, settle: bool) {
     }
 }
 
-/// Measures the number of bytes needed to find `d` differences.
-fn walk(ids: &[MemberId], mine: &Trie) {
+/// Measures the number of bytes that a sync needs per difference, for several numbers of differences.
+fn sync(ids: &[MemberId], mine: &Trie) {
     for d in [1, 10, 100, 1_000] {
         let mut theirs = mine.clone();
         for i in 0..d {

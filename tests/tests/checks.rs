@@ -1,4 +1,4 @@
-//! Checks that everything exists to which the table of flaws in `sim/src/invariant/checks.md` refers.
+//! Checks that every item named by the table of flaws in `sim/src/invariant/checks.md` exists.
 //! `sim/tests/bugs` verifies that the planted bugs are caught.
 
 use ifrit_sim::adversary;

@@ -44,7 +44,8 @@ fn golden(name: &str, text: &str) {
 /// Creates a converged network of five members on three rings.
 fn five_members(seed: u64) -> World {
     let mut world = World::bootstrapped(Setup::new(5, seed).rings(3));
-    // Run for longer than 4Δ, so that no member counts as recently unknown or non-live (R4).
+    // Run for longer than four gossip times, so that no member counts as recently unknown or not
+    // live (R4).
     world.run_for(s(5));
     world
 }
@@ -57,7 +58,7 @@ fn r9_join() {
         &world,
         "R9: joining",
         "A has no contacts, so it joins immediately. B and C know only A: they join with the contacts that respond, report this,
-         and keep retrying. D has three contacts, at least one of which is correct except with probability ε: it joins once it
+         and keep retrying. D has three contacts, at least one of which is correct except for the accepted risk: it joins once it
          has synchronised with each of them. E again knows only A.",
     );
     transcript.annotate(&world, "A, B and C start");
@@ -116,8 +117,8 @@ fn r4_false_accusation_disables_ring() {
     let mut transcript = Transcript::new(
         &world,
         "R4: a false accusation costs the accuser its ring",
-        "Each valid accusation that A rebuts disables the accuser's ring. At most t rings are disabled at a time, and at most t
-         predecessors on the other t + 1 rings can be Byzantine. The same accusation on a disabled ring is invalid in every view.",
+        "Each valid accusation that A rebuts disables the accuser's ring. At most two rings are disabled at a time, and at most two
+         predecessors on the other three rings can be Byzantine. The same accusation on a disabled ring is invalid in every view.",
     );
     for ring in [0, 1, 0] {
         let attacker = world.along(ring, victim, -1);
@@ -379,9 +380,9 @@ fn r8_sync() {
     world.corrupt(4, Box::new(DropAnnouncements));
     let mut transcript = Transcript::new(
         &world,
-        "R8: a walk finds what a push missed",
-        "E misses all announcements. Pings and pongs carry the view digest, and the first mismatching pong starts a walk down the
-         hash trie. The walk ends at the one member whose records differ, and only those records are requested.",
+        "R8: a sync finds what a push missed",
+        "E misses all announcements. Pings and pongs carry the view digest, and the first mismatching pong starts a sync down the
+         Merkle tree. The sync ends at the one member whose records differ, and only those records are requested.",
     );
     transcript.include_messages(
         &mut world,
@@ -518,7 +519,7 @@ fn r14_flapping() {
     let mut transcript = Transcript::new(
         &world,
         "R14: a flapping member",
-        "C pauses twice for longer than the patience. Each time, it is listed again as soon as it answers. The second
+        "C pauses twice for longer than the patience. Each time, it is live again as soon as it answers. The second
          time, each observer also reports that it is flapping.",
     );
     for _ in 0..2 {

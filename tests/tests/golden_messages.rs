@@ -65,8 +65,8 @@ impl Messages {
             return Some(format!("no updates for {}", letters_for_prefixes(world, &ids)));
         }
         match tag {
-            FRAME_SYNC_REQUEST => Some("walk request".into()),
-            FRAME_SYNC_RESPONSE => Some("walk response with hashes".into()),
+            FRAME_SYNC_REQUEST => Some("sync request".into()),
+            FRAME_SYNC_RESPONSE => Some("sync response with hashes".into()),
             FRAME_LIST_VERSIONS => Some("revocation list version".into()),
             FRAME_REVOCATIONS => Some("revocation list".into()),
             _ => None,
@@ -77,7 +77,7 @@ impl Messages {
         match tag {
             DATAGRAM_PING | DATAGRAM_QUIET_PING => {
                 // Pings are only this close together if the previous ping went unanswered.
-                let soon = world.params().ping_timeout * 2;
+                let soon = world.params().max_round_trip * 2;
                 let pair = (message.from, message.to);
                 let before = self.pings.get(&pair).filter(|(at, _)| message.at.since(*at) < soon);
                 let missed = before.map_or(0, |(_, missed)| missed + 1);

@@ -628,7 +628,7 @@ fn r18_rotations_do_not_overlap_and_survive_restart() {
     let revoked = ca.revoke(&parse(&ca, &second).id, "", NOW).expect("revocation succeeds");
     let rotated = ca.rotate(HOUR, NOW).expect("first rotation succeeds");
     let root = ca.root();
-    assert_eq!((root.params, root.generation), (old.params, 2));
+    assert_eq!((root.params, root.serial), (old.params, 2));
     assert!(root.key != old.key && rotated.list.sequence() > revoked.sequence());
     assert!(rotated.list.signed().verify(&P256Verifier, &root.key));
     assert_eq!(rotated.list.entries().len(), 1, "list should keep existing revocations");
@@ -659,7 +659,7 @@ fn r18_rotations_do_not_overlap_and_survive_restart() {
 
     let end = NOW + HOUR + margin + HOUR;
     let later = ca.rotate(HOUR, end).expect("the overlap is over");
-    assert_eq!(later.root.generation, 3);
+    assert_eq!(later.root.serial, 3);
     assert_eq!(Certificate::parse(&first, &ca.root()), Err(CertificateError::UnknownRoot));
     let rows = ca.certificates(0, 9, end).expect("read succeeds");
     let states: Vec<_> = rows.iter().map(|row| (row.state, row.former)).collect();

@@ -107,12 +107,12 @@ func greet(agent *Agent) error {
 	if _, err := agent.call("POST", "sign", "a contract", &signed); err != nil {
 		return err
 	}
-	var verified struct{ Verdict string }
+	var verified struct{ Status string }
 	path := "verify?member=" + signed.Member + "&signature=" + signed.Signature
 	if _, err := agent.call("POST", path, "a contract", &verified); err != nil {
 		return err
 	}
-	fmt.Println("signature:", verified.Verdict)
+	fmt.Println("signature:", verified.Status)
 	return nil
 }
 

@@ -84,7 +84,7 @@ pub(crate) enum Change {
 struct Entry {
     own: Own,
     /// Whether the settings have moved the service to another port. The instance on the old port
-    /// stays listed until the new one passes.
+    /// stays in lookups until the new one passes.
     is_obsolete: bool,
     /// Runs the check, or waits for the TTL to expire.
     task: Option<Task>,
@@ -194,7 +194,7 @@ impl State {
         }
     }
 
-    /// Returns the contents of the file. An outcome is included only if another run may use it.
+    /// Returns the contents of the file. An outcome is included only if the agent may use it after a restart.
     fn to_saved(&self) -> Saved {
         let instance = |Entry { own, .. }: &Entry| Own {
             outcome: own.valid_until.and_then(|_| own.outcome.clone()),
@@ -323,7 +323,7 @@ impl Registry {
             }
         }
 
-        // An abandoned port could otherwise pass later, and be listed as the newest instance.
+        // An abandoned port could otherwise pass later, and lookups would return it as the newest instance.
         while let Some(index) = state.entries.iter().position(Entry::is_abandoned) {
             self.remove(&mut state, index).await?;
         }

@@ -1,4 +1,4 @@
-//! `services.json`: the agent's instances and their results, for its next run.
+//! `services.json`: the agent's instances and their results, for use after a restart.
 
 use super::check::Outcome;
 use crate::settings::service::{Plan, Registration};
@@ -37,7 +37,7 @@ pub(super) struct Own {
     pub(super) is_configured: bool,
     /// `None` until there is a result.
     pub(super) outcome: Option<Outcome>,
-    /// The time until which another run may use the outcome.
+    /// The time until which the agent's next generation may use the outcome.
     pub(super) valid_until: Option<SystemTime>,
 }
 
@@ -101,13 +101,13 @@ impl Saved {
             }
         }
 
-        // The settings may have changed, so a configured instance is resumed only if it is still
-        // listed. The others wait until the settings are applied.
+        // The settings may have changed, so a configured instance is resumed only if it is still in lookups. The
+        // others wait until the settings are applied.
         saved.instances.retain(|own| !own.is_configured || own.valid_until.is_some());
         saved
     }
 
-    /// Returns the instances that must stay listed across the restart.
+    /// Returns the instances that must stay in lookups across the restart.
     pub(crate) fn offers(&self) -> impl Iterator<Item = (ServiceDefinition, Health)> {
         self.instances
             .iter()

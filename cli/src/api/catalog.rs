@@ -82,9 +82,9 @@ pub(crate) struct Feed(watch::Sender<Catalog>);
 impl Feed {
     /// Publishes every catalog until the member stops.
     ///
-    /// The first usable catalog is held back until it has instances of all of the previous run's
-    /// `providers`, which may be restarting too. They get one `patience` to start, and one to
-    /// rejoin.
+    /// `providers` are the members that had passing instances before this agent restarted. They may be restarting
+    /// too, so the first usable catalog is held back until it has instances of all of them. They get one `patience`
+    /// to start, and another to rejoin.
     pub(crate) async fn run(
         self,
         mut watch: ServiceWatch,
@@ -114,7 +114,7 @@ impl Feed {
             let previous = self.0.send_replace(catalog.clone());
             report_problems(&previous, &catalog, &events);
 
-            // An incomplete catalog is not served, so its changes are not news.
+            // An incomplete catalog is not served, so its changes cause no events.
             if catalog.completeness() != Completeness::Incomplete
                 && let Some(served) = served.replace(catalog.clone())
             {

@@ -119,13 +119,13 @@ impl Dns {
         });
 
         let udp = async {
-            // The kernel may coalesce datagrams.
+            // The kernel may coalesce packets.
             let mut buffer = vec![0; u16::MAX.into()];
             loop {
-                // Errors concern single datagrams, and the client retries.
+                // Errors concern single packets, and the client retries.
                 if let Err(error) = exchange(&self.udp, &self.udp_state, &mut buffer, &zones).await
                 {
-                    tracing::trace!(%error, "DNS datagram failed");
+                    tracing::trace!(%error, "DNS packet failed");
                 }
             }
         };
@@ -152,8 +152,8 @@ async fn exchange(
         None => socket.local_addr()?.ip(),
     };
 
-    let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
-    for query in datagrams.filter(|query| query.len() <= UDP_MAX.into()) {
+    let packets = buffer[..meta.len].chunks(meta.stride.max(1));
+    for query in packets.filter(|query| query.len() <= UDP_MAX.into()) {
         let Some(contents) = &respond(query, zones, local, false) else { continue };
         let response = Transmit {
             destination: meta.addr,

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 /// A bounded log shared by all subscribers, so a slow one holds no events of its own.
 #[derive(Clone)]
 pub(crate) struct EventLog {
-    /// Distinguishes this process's event ids from those of earlier runs.
-    run: Arc<str>,
+    /// A random prefix that distinguishes this process's event ids from those of the agent's earlier generations.
+    id_prefix: Arc<str>,
     capacity: usize,
     ring: watch::Sender<Ring>,
 }
@@ -24,16 +24,16 @@ struct Ring {
 
 /// A position in the log.
 pub(crate) struct Cursor {
-    run: Arc<str>,
+    id_prefix: Arc<str>,
     ring: watch::Receiver<Ring>,
-    /// Number of events before this position, or `None` if it belongs to another run.
+    /// Number of events before this position, or `None` if it belongs to another generation.
     position: Option<u64>,
 }
 
 impl EventLog {
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            run: hex(&pki::random::<8>()).into(),
+            id_prefix: hex(&pki::random::<8>()).into(),
             capacity: capacity.max(1),
             ring: watch::Sender::default(),
         }
@@ -53,12 +53,12 @@ impl EventLog {
     pub(crate) fn cursor(&self, last: Option<&str>) -> Cursor {
         let end = self.ring.borrow().end;
         let parse = |id: &str| {
-            let position = id.strip_prefix(&*self.run)?.strip_prefix('-')?;
+            let position = id.strip_prefix(&*self.id_prefix)?.strip_prefix('-')?;
             position.parse().ok().filter(|position| *position <= end)
         };
 
         Cursor {
-            run: self.run.clone(),
+            id_prefix: self.id_prefix.clone(),
             ring: self.ring.subscribe(),
             position: last.map_or(Some(end), parse),
         }
@@ -68,7 +68,7 @@ impl EventLog {
 impl Cursor {
     /// Returns the id from which a subscriber can resume at this position.
     pub(crate) fn id(&self) -> Option<String> {
-        self.position.map(|position| format!("{}-{position}", self.run))
+        self.position.map(|position| format!("{}-{position}", self.id_prefix))
     }
 
     /// Waits for the next event. Reports a gap as `lagged`. Returns `None` once the log is gone.
@@ -115,7 +115,8 @@ mod tests {
         push("b");
         push("c");
         assert_eq!(read(after_a, 2).await, ["b", "c"]);
-        for id in [start, EventLog::new(2).cursor(None).id(), Some(format!("{}-4", log.run))] {
+        for id in [start, EventLog::new(2).cursor(None).id(), Some(format!("{}-4", log.id_prefix))]
+        {
             assert_eq!(read(id, 3).await, ["lagged", "b", "c"]);
         }
     }

@@ -208,10 +208,10 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
     }
 }
 
-/// The revoked members. The view does not list them any more.
+/// Returns the revoked members, which [`View::members`] omits.
 fn revoked(view: &View<'_>) -> Vec<MemberView> {
-    let listed = view.revocations().entries().into_iter();
-    listed
+    let entries = view.revocations().entries().into_iter();
+    entries
         .filter(|entry| entry.id != view.me())
         .filter_map(|entry| view.member(&entry.id))
         .collect()
@@ -320,7 +320,7 @@ fn pick(text: &str, found: &[MemberId]) -> Result<MemberId, ApiError> {
             }
 
             Err(ApiError::bad_request(format!(
-                "{text} fits several members, so give the id of one, or enough of its beginning:\n  {}",
+                "{text} matches several members: use one of these ids, or a unique prefix of it:\n  {}",
                 names.join("\n  ")
             )))
         }

@@ -28,7 +28,7 @@ impl RunningAgent {
     }
 }
 
-/// Deployment environment of a network.
+/// The kind of network, which determines its timing defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Preset {
     /// Single data centre: round trips of a few ms

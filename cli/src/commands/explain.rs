@@ -22,7 +22,12 @@ const EVENTS_MAX: usize = 8;
 Examples:
   ifrit explain --dir node1 web-1
   ifrit explain --dir node1 m-kq5hzg3x --verbose
-  ifrit explain --dir node1 web-1 --json | jq '.accusations[] | {ring, accuser}'")]
+  ifrit explain --dir node1 web-1 --json | jq '.accusations[] | {ring, accuser}'
+
+Members are arranged on several rings. A member's predecessor on a ring is its monitor, which pings it, and accuses it \
+if it does not respond. A running member rebuts an accusation by signing a new note: a description of itself, whose \
+version number is called the epoch. An accusation alone never makes this agent report a member down. The agent \
+first probes the member itself.")]
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
@@ -42,7 +47,7 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
 
         let row = get(&format!("declared:{}", args.member)).map_err(|_| error)?;
         warn(format_args!(
-            "no certificate has the name {}; this member only declares it",
+            "the CA has not attested the name {}: this member has only declared it, and any member can declare any name",
             args.member
         ));
         Ok(row)
@@ -65,7 +70,7 @@ fn describe(row: &ExplainRow, is_verbose: bool) -> String {
         ("tags", tags(member)),
     ];
     if let Some(ms) = row.down_in_ms {
-        let timer = format!("goes down in {} unless it answers or rebuts", format_ms(ms));
+        let timer = format!("goes down in {} unless it answers a probe or rebuts", format_ms(ms));
         fields.push(("timer", timer));
     }
 
@@ -155,7 +160,9 @@ fn accusation(row: &AccusationRow) -> String {
     let validity = match (row.valid, row.valid_for_ms) {
         (true, Some(ms)) => paint(BAD, format!("became valid {} ago", format_ms(ms))),
         (true, None) => paint(BAD, "valid"),
-        (false, _) => paint(DIM, "not valid: there is a live member between accuser and accused"),
+        (false, _) => {
+            paint(DIM, "not valid: a live member lies between the accuser and the accused")
+        }
     };
 
     format!(

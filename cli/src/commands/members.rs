@@ -24,24 +24,31 @@ Examples:
   ifrit members --dir node1 --role db --tag zone=eu
   ifrit members --dir node1 --json | jq -r 'select(.state == \"down\").id'
 
-States: `live`; `accused` (still live, and being probed); `down`; `left`; `expired`; \
-`revoked`; `remembered` (known, but has not answered this agent yet).
+States:
+  live         this agent considers the member running
+  accused      still live, but a peer has accused it of not responding, and this agent is probing it
+  down         it did not answer this agent's probes, or its host has reported that its process exited
+  left         it has left the network
+  expired      its certificate has expired
+  revoked      the CA has revoked it
+  remembered   known, but it has not answered this agent yet
 
-The CA attests roles and names. A name in quotes and all tags are only the member's own claims.
+The CA attests roles, and the names that are shown without quotes. A name in quotes and all tags are only the \
+member's own claims.
 
-HEARD is when this agent last received anything from the member, and LOSS the share of its last 20 pings that \
-it missed. `via NAME` means that it answers only through that relay. In a large network, an agent is in contact \
-with few members: use `ifrit ping` for the others.")]
+HEARD is the time since this agent last received anything from the member. LOSS is the share of this agent's last 20 \
+pings that the member missed. `via NAME` means that the member answers only through that relay, a third member that \
+forwards probes. In a large network, an agent is in contact with few members: use `ifrit ping` for the others.")]
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// Include the members that have been gone for longer than the agent's --hide-after, as --state does.
+    /// Also print the members that have been gone for longer than the agent's --hide-after. --state implies this.
     #[arg(long)]
     pub(crate) all: bool,
     /// Print full member ids.
     #[arg(long)]
     pub(crate) full: bool,
-    /// Also print each member's epoch.
+    /// Also print each member's epoch, the version number of its signed description of itself.
     #[arg(long, short)]
     pub(crate) verbose: bool,
     /// Print only members in these states (comma-separated).

@@ -22,6 +22,9 @@ Examples:
   ifrit plan --members 100 --byzantine 0.1
   ifrit plan --members 1000 --byzantine 0.2 --preset wan --json | jq .detection_bound_ms
 
+Members are arranged on several rings, in a different order on each. A member's predecessor on a ring is its \
+monitor, which pings it. More rings tolerate more Byzantine monitors.
+
 To create the planned network, run `ifrit ca init` with the same flags.")]
 pub(crate) struct PlanArgs {
     /// Expected number of members.
@@ -31,18 +34,20 @@ pub(crate) struct PlanArgs {
     /// Fraction of members that may be Byzantine, below 0.5.
     #[arg(long, value_name = "SHARE", default_value = "0.10", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
-    /// Acceptable probability that a member has too many Byzantine monitors.
+    /// Accepted risk: the probability that some member has so many Byzantine monitors that they can delay the
+    /// detection of its crash.
     #[arg(long, value_name = "SHARE", default_value = "1e-6", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
-    /// Deployment environment.
+    /// Kind of network. Together with the patience, it determines all timeouts.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
     /// Maximum time a healthy member can pause without being reported down [default: depends on the
     /// preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Budget for value changes: the bytes per second that all Byzantine members combined can cause at
-    /// each member. A higher rate lets every member change its values more often. From 2000 to 1000000.
+    /// Value rate, which limits how often members can change the key-value pairs that they publish. It is the most
+    /// traffic, in bytes per second, that all tolerated attackers together can cause at each member with such
+    /// changes. From 2000 to 1000000.
     #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
     pub(crate) values_rate: u32,
 }
@@ -54,7 +59,7 @@ const PING_BYTES: f64 = 150.0;
 /// Combined size of a probe and its answer, including IPv4 and UDP headers.
 const AUDIT_BYTES: f64 = 366.0;
 /// Memory per known member, excluding the per-ring cost. Measured with `cargo bench
-/// --bench member 10000 memory rings=K`: 997, 1124, 1300 and 1632 B for 3, 23, 51 and 101 rings.
+/// --bench member 10000 memory rings=COUNT`: 997, 1124, 1300 and 1632 B for 3, 23, 51 and 101 rings.
 const MEMBER_BYTES: f64 = 975.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 6.5;
@@ -251,10 +256,13 @@ impl Plan {
             parts.push(self.tolerance_table(&smaller_sizes));
         }
 
-        let accuracy = "No number of Byzantine members can hide a crash (completeness) while keys and recordings stay \
-                        secret, or get a correct member reported down (accuracy) while round trips stay within the ping \
-                        timeout and loss within 20 %. More than the limits above can delay a detection, and force \
-                        members to keep rebutting.";
+        let accuracy = "Two guarantees hold with any number of Byzantine members:\n\
+                        - Completeness: they cannot hide a crash, as long as keys and recordings stay secret.\n\
+                        - Accuracy: they cannot get a correct member reported down, as long as its pauses stay within \
+                        the patience,\n  its round trips within the preset's max round-trip time, and its packet loss \
+                        within 20 %.\n\
+                        More attackers than shown above can delay the detection of a crash, and can force members to \
+                        keep rebutting\nfalse accusations.";
         parts.push(accuracy.to_owned());
         parts.push(paint(
             DIM,
@@ -273,23 +281,23 @@ impl Plan {
             row(
                 "attackers",
                 network.byzantine_max().to_string(),
-                "Byzantine members do not delay a detection; more can, but never prevent it"
+                "tolerated Byzantine members; more can delay the detection of a crash, but not prevent it"
                     .to_owned(),
             ),
             row(
                 "risk",
                 parameters::odds(network.risk(0)),
-                "at any given time that these attackers could delay a detection".to_owned(),
+                "probability that these attackers can delay a detection, at any given time".to_owned(),
             ),
             row(
                 "",
                 parameters::odds(network.risk(self.members)),
-                "over a full turnover of the membership".to_owned(),
+                "the same probability, while every member is replaced once".to_owned(),
             ),
             row(
                 "monitors",
                 format!("{:.1}", self.monitors()),
-                "distinct monitors per member".to_owned(),
+                "average number of different members that ping each member".to_owned(),
             ),
             row(
                 "patience",
@@ -297,10 +305,10 @@ impl Plan {
                 "maximum time a member can pause without being reported down".to_owned(),
             ),
             row(
-                "pinged every",
+                "ping period",
                 format_duration(params.ping_period),
                 format!(
-                    "by its monitors in turn; once per ring every {}",
+                    "time between two pings to a member; its monitors take turns, each pinging every {}",
                     format_duration(params.ping_interval())
                 ),
             ),
@@ -328,14 +336,14 @@ impl Plan {
                 "value changes",
                 format_duration(self.value_change_interval()),
                 format!(
-                    "between a member's small changes, after a burst, with --values-rate {}",
+                    "time between a member's small changes once it has used up its burst, with --values-rate {}",
                     network.values_rate
                 ),
             ),
             row(
                 "",
                 format!("{:.1} kB/s", self.value_bytes_max() / 1e3),
-                "received by each member if all change their values that often".to_owned(),
+                "received by each member if all members change their values as often as they may".to_owned(),
             ),
             row(
                 "memory",
@@ -366,7 +374,7 @@ impl Plan {
             let share = f64::from(attackers) * 100.0 / f64::from(members);
             [
                 members.to_string(),
-                "members: no delay with".to_owned(),
+                "members tolerate".to_owned(),
                 attackers.to_string(),
                 format!("Byzantine ({share:.1} %)"),
                 format!("risk {}", parameters::odds(self.network.risk_with(members, attackers))),
@@ -441,7 +449,7 @@ mod tests {
             assert_eq!(plan.json()["attackers"], json!(attackers), "{members}");
         }
         let text = |members| plan(members, 100_000, Preset::Lan).expect("valid plan").text();
-        assert!(text(5).contains("no delay with") && !text(3).contains("With fewer"));
+        assert!(text(5).contains("members tolerate") && !text(3).contains("With fewer"));
     }
 
     #[test]

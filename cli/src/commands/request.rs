@@ -16,12 +16,13 @@ use std::time::{Duration, Instant};
 Examples:
   ifrit request --dir node1 m-kq5hzg3x hello
 
-An agent posts the request to the URL in its `app` setting, and fails it if there is none. To test the \
-connection alone, use `ifrit ping`.")]
+The receiving agent posts the request to the URL in its `app` setting. Without that setting, the request fails. To \
+check only the connection, use `ifrit ping`.")]
 pub(crate) struct RequestArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's attested name, declared:NAME, id or id prefix.
+    /// The member's id, an id prefix, the name in its certificate, or declared:NAME for a name that it has only
+    /// declared.
     pub(crate) member: String,
     /// The request body.
     pub(crate) text: String,

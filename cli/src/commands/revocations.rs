@@ -24,7 +24,7 @@ Examples:
   ifrit revocations --dir node1 --import revoked.pem
 
 Agents fetch the list from `ifrit ca serve` automatically. Use --import if the CA service is not running. \
-The agent verifies the CA's signature, removes the listed members immediately, and forwards the list to its \
+The agent verifies the CA's signature, removes the revoked members immediately, and forwards the list to its \
 peers.")]
 pub(crate) struct RevocationsArgs {
     #[command(flatten)]
@@ -70,7 +70,7 @@ pub(crate) fn print(row: &RevocationsRow, out: Out) -> anyhow::Result<()> {
     let plural = if count == 1 { "" } else { "s" };
     let mut lines = vec![format!("list {}: {count} member{plural}", row.sequence)];
     for entry in &row.members {
-        let until = paint(DIM, format!("listed until {}", timestamp(entry.until_ms)));
+        let until = paint(DIM, format!("on the list until {}", timestamp(entry.until_ms)));
         lines.push(format!("{}  {until}", paint(BAD, &entry.id)));
     }
     out.print(row, lines.join("\n"))

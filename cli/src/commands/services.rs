@@ -26,9 +26,17 @@ Examples:
   ifrit services --dir node1
   ifrit services --dir node1 web --passing --json | jq -r .addr
 
-Health: `pending` (not checked yet); `passing`; `critical` (its check fails); `maintenance`; `down` (its member \
-is); `unknown` (its member's latest report is missing); `stale` (passing when this agent was cut off). Only members whose \
-certificate has a role with the same name as the service are listed. The result of a check is shown only by its own agent.")]
+Health of an instance:
+  pending       its health check has no result yet
+  passing       it should receive traffic
+  critical      its health check fails
+  maintenance   it was taken out of lookups with `ifrit maintenance`
+  down          its member is down
+  unknown       its member's latest report has not arrived
+  stale         it was passing when this agent was cut off from the other members
+
+An instance appears only if its member's certificate has a role with the same name as the service. The column CHECK \
+shows the result of a health check only for this agent's own instances.")]
 pub(crate) struct ServicesArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
@@ -89,7 +97,7 @@ fn table_row(row: &InstanceRow, about: &AboutRow, own: &[LocalService]) -> ([Str
     (cells, style)
 }
 
-/// Describes this agent's instances whose service is listed with another of its ports.
+/// Describes this agent's instances that lookups omit, because they return another port of the same service.
 fn describe_unlisted(rows: &[InstanceRow], about: &AboutRow, own: &[LocalService]) -> String {
     let mut text = String::new();
     for LocalService { name, registration, health, output, .. } in own {

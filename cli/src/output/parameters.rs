@@ -46,7 +46,7 @@ pub(crate) fn preset(preset: Preset) -> &'static str {
 /// Describes the fault tolerance provided by the network's rings.
 pub(crate) fn describe_tolerance(network: &NetworkParams) -> String {
     format!(
-        "a crash is detected quickly as long as the member has Byzantine monitors on at most {} of them",
+        "a crash is detected quickly unless the member has Byzantine monitors on more than {} rings",
         network.rings - 1 - Params::derive(network).tolerance
     )
 }
@@ -76,7 +76,7 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             key: "preset",
             value: json!(preset),
             text: preset.to_owned(),
-            description: "deployment environment; determines all timeouts",
+            description: "kind of network; with the patience, it determines all timeouts",
         },
         number("members", network.members, "expected number of members"),
         share("byzantine", network.byzantine_ppm, "fraction of members that may be Byzantine"),
@@ -84,7 +84,7 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             key: "epsilon",
             value: json!(f64::from(network.epsilon_ppm) / 1e6),
             text: (f64::from(network.epsilon_ppm) / 1e6).to_string(),
-            description: "acceptable probability that a member has too many Byzantine monitors",
+            description: "accepted risk that Byzantine monitors can delay the detection of a crash",
         },
         number("rings", network.rings, "number of rings; a member has one monitor per ring"),
         time(
@@ -95,18 +95,18 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
         time(
             "lease_ms",
             Duration::from_secs(network.lease_s.into()),
-            "time after which a silent member is removed",
+            "time within which a member that does not return is removed from all views",
         ),
         Derived {
             key: "values_rate",
             value: json!(network.values_rate),
             text: format!("{} B/s", network.values_rate),
-            description: "budget for value changes; `ifrit plan` shows its effect",
+            description: "value rate, which limits changes of values; `ifrit plan` shows its effect",
         },
         time(
             "max_clock_skew_ms",
             Duration::from_secs(network.max_clock_skew_s.into()),
-            "maximum clock skew",
+            "largest tolerated difference between the clocks of correct members",
         ),
     ]
 }
@@ -120,23 +120,31 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             params.tolerance,
             "a crash is detected quickly with Byzantine monitors on at most this many rings",
         ),
-        time("ping_period_ms", params.ping_period, "interval between pings to a member"),
-        time("ping_interval_ms", params.ping_interval(), "interval between pings on the same ring"),
+        time("ping_period_ms", params.ping_period, "time between two pings to a member"),
+        time(
+            "ping_interval_ms",
+            params.ping_interval(),
+            "time between two pings to a member from the same monitor",
+        ),
         time(
             "ping_timeout_ms",
             params.ping_timeout_min,
-            "ping timeout; a missed ping starts a volley of probes",
+            "shortest ping timeout; after a missed ping, the monitor sends probes",
         ),
-        time("ping_timeout_max_ms", params.ping_timeout, "ping timeout on high-latency links"),
+        time(
+            "ping_timeout_max_ms",
+            params.max_round_trip,
+            "max round-trip time, and the longest ping timeout except for distant members",
+        ),
         time(
             "rebuttal_timeout_ms",
             params.rebuttal_timeout,
-            "rebuttal timeout for an accused member",
+            "time that an accused member has to rebut the accusation",
         ),
         time(
             "gossip_time_ms",
             params.gossip_time,
-            "Delta: time within which a message must reach every correct member",
+            "time allowed for gossip to reach all members, including retries",
         ),
         time(
             "expected_detection_ms",
@@ -148,7 +156,11 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             params.detection,
             "worst-case crash detection time, with a correct monitor and enough CPU time",
         ),
-        time("slow_ms", params.slow_rtt(), "round-trip time that triggers a warning (Delta / 2)"),
+        time(
+            "slow_ms",
+            params.slow_rtt(),
+            "round-trip time that triggers a warning: half the gossip time",
+        ),
         time(
             "batch_window_ms",
             params.batch_window,
@@ -158,14 +170,22 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         time(
             "note_spacing_ms",
             params.gossip_time / 2,
-            "minimum interval between a member's notes",
+            "minimum time between two notes, in which a member describes itself",
         ),
-        time("renewal_after_ms", params.lease / 2, "earliest renewal of an unchanged note"),
-        number("contacts", params.contacts, "number of contacts that confirm a join"),
+        time(
+            "renewal_after_ms",
+            params.lease / 2,
+            "earliest time at which a member renews an unchanged note",
+        ),
+        number(
+            "contacts",
+            params.contacts,
+            "number of members from which a newcomer obtains its view",
+        ),
         time(
             "seed_wait_ms",
             params.seed_backoff,
-            "backoff between attempts to reach a seed, doubling up to the heal period",
+            "first backoff between attempts to reach a seed; doubles up to the heal period",
         ),
         time(
             "heal_period_ms",
@@ -176,13 +196,13 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             key: "sync_bytes_per_hour",
             value: json!(SERVED_MIN),
             text: format!("{} KiB", SERVED_MIN / 1024),
-            description: "hourly quota of records that a joining member can request from a peer",
+            description: "minimum hourly quota of records that a peer serves to a newcomer",
         },
         Derived {
             key: "sync_bytes_per_s",
             value: json!(SERVED_RATE),
             text: format!("{SERVED_RATE} B/s"),
-            description: "rate limit for additional records, per ring neighbour",
+            description: "rate at which a member serves further records to each ring neighbour",
         },
     ]
 }

@@ -91,7 +91,10 @@ pub(crate) struct AgentSettings {
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = "Network")]
     pub(crate) seed_addr: Vec<HostPort>,
 
-    /// Human-readable name, such as web-1; members are identified only by id
+    /// Name that the member declares for itself, such as web-1
+    ///
+    /// Any member can declare any name, so only the id identifies a member, and tools show a declared name in
+    /// quotes. For a name that the CA attests, use `ifrit ca invite --name`.
     ///
     /// May contain ASCII letters, digits, `-`, `_` and `.`, and must not start with `m-`.
     #[arg(long, help_heading = "Metadata")]
@@ -154,7 +157,7 @@ pub(crate) struct AgentSettings {
     pub(crate) write_token_file: Option<PathBuf>,
     /// URL to which requests and broadcasts from other members are posted
     ///
-    /// Without it, requests fail and broadcasts are only relayed.
+    /// Without it, requests fail, and the agent only forwards broadcasts to other members.
     #[arg(long, value_name = "URL", help_heading = "API")]
     pub(crate) app: Option<HttpUrl>,
     /// Path of the Unix socket for the API and `ifrit members`, instead of control.sock in the
@@ -198,12 +201,11 @@ pub(crate) struct AgentSettings {
     pub(crate) log_format: LogFormat,
     /// Record all input to a file, for `ifrit-sim replay`
     ///
-    /// Recordings of earlier runs become FILE.1, FILE.2 and so on, up to 1 GiB in total. If the disk
-    /// is full or too slow, recording stops and the agent keeps running.
+    /// Recordings from before a restart become FILE.1, FILE.2 and so on, up to 1 GiB in total. If the disk is full
+    /// or too slow, recording stops and the agent keeps running.
     ///
-    /// Keep a recording secret. It has no private key, but contains the payloads of one-way messages.
-    /// Its holder can hide a crash from this agent until the recorded run ends, and can join an open
-    /// network.
+    /// Keep a recording secret. It has no private key, but contains the payloads of one-way messages. Whoever holds
+    /// it can hide a crash from this agent until the recorded process exits, and can join an open network.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 

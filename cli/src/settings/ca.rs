@@ -42,7 +42,7 @@ pub(crate) struct CaSettings {
     /// File with the rules by which workloads enrol with a platform's token; read again every 30 s
     #[arg(long, value_name = "FILE")]
     pub(crate) trust: Option<PathBuf>,
-    /// Kubernetes ConfigMap in the CA's namespace to which to write its fingerprint
+    /// Kubernetes ConfigMap to which the CA writes its fingerprint; must be in the CA's namespace
     #[arg(long, value_name = "NAME")]
     pub(crate) config_map: Option<String>,
     /// Serve /metrics and /healthz over HTTP; a port alone means 127.0.0.1:PORT

@@ -19,16 +19,17 @@ pub(super) enum Origin {
     Seed(u16),
 }
 
-/// Identifies the connections that a member has offered to a peer without a moment at which it had
-/// none. They are duplicates of each other, whereas a new session replaces the link.
+/// Identifies a group of connections that a member has offered to a peer. A session lasts for as
+/// long as at least one of its connections is open. Connections of the same session are duplicates,
+/// whereas a connection of a new session replaces the link.
 pub(super) type Session = [u8; 16];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// TLS has not authenticated the peer yet.
     Handshake,
-    /// The members have not agreed yet whether this is their link. Only the one with the higher id
-    /// knows the session, which it has offered.
+    /// The members have not agreed yet whether this is their link. Only the member with the higher
+    /// id knows the session, because that member has offered it.
     Candidate {
         peer: MemberId,
         certificate: Vec<u8>,
@@ -52,7 +53,8 @@ pub(super) struct Connection {
     writer: Writer,
     /// Whether the transport is still writing the last chunk.
     is_writing: bool,
-    /// Why the transport has lost the connection. What it has received is still delivered.
+    /// Why the transport has lost the connection. The bytes that were received before the loss are
+    /// still delivered.
     error: Option<LinkError>,
     pings: TokenBucket,
 }

@@ -8,7 +8,8 @@
 //!
 //! 1. Pass in what has arrived: [`accept`], [`on_authenticated`], [`on_received`], [`on_closed`]
 //!    and [`on_packet`]. Read each connection for as long as [`wants_read`] is `true`.
-//! 2. Call [`wake`]. A member is reported down only then, so never while its answer is waiting in a socket.
+//! 2. Call [`wake`]. Only this step can report a member down. It follows step 1 so that no member is
+//!    reported down while its answer to a probe is waiting in a socket.
 //! 3. Call [`poll`] and perform each [`StreamOutput`], until it returns [`StreamOutput::Wait`].
 //! 4. Sleep until that deadline, or until a socket is ready.
 //!
@@ -38,8 +39,9 @@
 //! - Listen for TCP and UDP on the same [advertised address](crate::Config::addrs), and set `TCP_NODELAY`.
 //! - `ifrit_node::TlsConfigs` provides the rustls configurations, and describes how to follow a rotation of the root.
 //!   Pass the peer's first certificate to [`on_authenticated`] before any of its bytes.
-//! - `ifrit_driver::store::Store` loads the identity and saves the state. Each [`Persist`] has a `Save` of the same name.
-//!   For tests without a CA, the example `udp` of `ifrit-node` creates identities in memory.
+//! - `ifrit_driver::store::Store` loads the identity and saves the state. Each variant of [`Persist`]
+//!   corresponds to the variant of `ifrit_node::Save` with the same name. For tests without a CA, the
+//!   example `udp` of `ifrit-node` creates identities in memory.
 //! - A message can arrive before this member has joined, and before its sender is reported up.
 //!
 //! The example `tls` of `ifrit-driver` is a complete member, which also renews its certificate and leaves.
@@ -47,10 +49,11 @@
 //! # Limitations
 //!
 //! - Both ends must use the adapter. It does not interoperate with the QUIC of `ifrit-node`.
-//! - All lanes share one stream, so pings wait behind retransmissions, and behind a frame that is held
-//!   back. The probes over UDP keep that from causing a false report.
-//! - A run cannot be [recorded](crate::recorder), and takes neither [`Input::NeedLink`] nor
-//!   [`Input::RunQueueDelay`].
+//! - All lanes share one stream, which causes head-of-line blocking: pings wait behind retransmissions,
+//!   and behind a frame that has met back-pressure. A late ping does not get a member reported down,
+//!   because probes travel over UDP.
+//! - A member that uses the adapter cannot be [recorded](crate::recorder).
+//! - The adapter does not support [`Input::NeedLink`] or [`Input::RunQueueDelay`].
 //!
 //! [`accept`]: StreamAdapter::accept
 //! [`on_authenticated`]: StreamAdapter::on_authenticated
@@ -107,28 +110,31 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum StreamOutput {
-    /// Connect to `addr` without blocking, and start a TLS handshake as the client. Report the result with
-    /// [`StreamAdapter::on_authenticated`] or [`StreamAdapter::on_closed`]. The adapter checks who has
-    /// responded, and closes the connection if that takes more than 8 s.
+    /// Connect to `addr` without blocking, and start a TLS handshake as the client. Report the
+    /// result with [`StreamAdapter::on_authenticated`] or [`StreamAdapter::on_closed`].
+    ///
+    /// The adapter checks that the right member has responded. It closes the connection if the
+    /// handshake takes more than 8 s.
     Connect {
         /// The new connection.
         id: ConnectionId,
         /// The address.
         addr: SocketAddr,
     },
-    /// Like [`StreamOutput::Connect`], for one of the [`Seeds`](crate::Seeds). Resolve its name again.
+    /// Like [`StreamOutput::Connect`], for one of the [`Seeds`](crate::Seeds). Resolve the seed's
+    /// name each time.
     ConnectSeed {
         /// The new connection.
         id: ConnectionId,
         /// Index of the seed in your list.
         seed: u16,
     },
-    /// Write `bytes` through TLS, and call [`StreamAdapter::on_flushed`] once the socket has taken them
-    /// all. The connection gets no other `Write` until then.
+    /// Write `bytes` through TLS, and call [`StreamAdapter::on_flushed`] once the socket has
+    /// accepted all of them. The connection gets no other `Write` until then.
     Write {
         /// The connection.
         id: ConnectionId,
-        /// The bytes: about 16 KiB, or one large frame more.
+        /// The bytes to write. They are up to about 16 KiB, but a large frame can exceed that size.
         bytes: Vec<u8>,
     },
     /// Drop the connection, if it still exists. This is the last output for every id.
@@ -154,8 +160,10 @@ pub enum StreamOutput {
     },
     /// Notify the application.
     Notify(Notification),
-    /// There is nothing to do until `until`, or until a socket is ready. The deadline has already
-    /// passed if a connection [wants to be read](StreamAdapter::wants_read) again.
+    /// There is nothing to do until `until`, or until a socket is ready.
+    ///
+    /// If a connection [wants to be read](StreamAdapter::wants_read) again, `until` is the current
+    /// time, so that the event loop reads the connection without sleeping.
     Wait {
         /// Time of the next turn of the event loop, or `None` if no timer is pending.
         until: Option<Mono>,
@@ -171,7 +179,8 @@ pub struct StreamAdapter {
     connections: ConnectionTable,
     /// The seeds at which a member was found, until it has a link.
     seeds: BTreeMap<MemberId, BTreeSet<u16>>,
-    /// The epoch at which this run started, which no other run shares (R19).
+    /// The epoch at which this process started. No other generation of this member has the same
+    /// value (R19), so sessions are unique across restarts.
     generation: u64,
 
     /// Inputs for the core. Each waits until the actions of the previous one have been performed.
@@ -188,7 +197,7 @@ pub struct StreamAdapter {
 }
 
 impl StreamAdapter {
-    /// Takes over a member that has just been created.
+    /// Wraps a `protocol` that has just been created.
     pub fn new(protocol: Protocol) -> Self {
         Self {
             generation: protocol.view().epoch(),
@@ -218,8 +227,9 @@ impl StreamAdapter {
     /// Sends a one-way message. See [`Input::Send`] for the guarantees.
     ///
     /// # Errors
-    /// Returns [`Refused::Backpressure`] while too much is unanswered, [`Refused::TooLarge`] or
-    /// [`Refused::Left`].
+    /// Returns [`Refused::Backpressure`] while too many bytes to this member await a response,
+    /// [`Refused::TooLarge`] if the message exceeds the size limit, and [`Refused::Left`] if the
+    /// local member has left.
     pub fn send(
         &mut self,
         now: Now,
@@ -257,7 +267,8 @@ impl StreamAdapter {
 
     /// Registers a connection that `host` has opened. Start a TLS handshake on it as the server.
     ///
-    /// If 256 accepted connections are not links yet, the host with the most loses its oldest.
+    /// At most 256 accepted connections can be waiting to become links. At that limit, the adapter
+    /// closes the oldest waiting connection of the host that has the most of them.
     pub fn accept(&mut self, now: Now, host: IpAddr) -> ConnectionId {
         if self.connections.pending() >= PENDING_MAX
             && let Some(evicted) = self.connections.most_crowding()
@@ -290,13 +301,16 @@ impl StreamAdapter {
         }
     }
 
-    /// Returns `true` if the connection should be read. While it is `false`, leave the bytes in the
-    /// socket: that bounds the memory, and slows the peer down. It is `true` during the handshake.
+    /// Returns `true` if the connection should be read, which includes the time during the
+    /// handshake.
+    ///
+    /// While this returns `false`, leave the bytes in the socket. Doing so bounds the memory use,
+    /// and applies back-pressure to the peer.
     pub fn wants_read(&self, id: ConnectionId) -> bool {
         self.connections.get(id).is_some_and(Connection::wants_read)
     }
 
-    /// Passes in decrypted bytes, split anywhere.
+    /// Passes in decrypted bytes. They need not end at a frame boundary.
     pub fn on_received(&mut self, id: ConnectionId, bytes: &[u8]) {
         if let Some(connection) = self.connections.get_mut(id) {
             connection.on_received(bytes);
@@ -312,8 +326,11 @@ impl StreamAdapter {
         }
     }
 
-    /// Reports that a connection has failed or ended. If it was a dial, whoever waits for the link gets
-    /// `error`. Use [`LinkError::Refused`] if no other reason fits.
+    /// Reports that a connection has failed or ended. Use [`LinkError::Refused`] if no other reason
+    /// fits.
+    ///
+    /// If the connection was a dial, the messages that are waiting for the link get `error` as the
+    /// reason of their failure.
     pub fn on_closed(&mut self, id: ConnectionId, error: LinkError) {
         if let Some(connection) = self.connections.get_mut(id) {
             connection.on_closed(error);
@@ -334,8 +351,8 @@ impl StreamAdapter {
         self.report(Input::Persisted { seq });
     }
 
-    /// Lets the timers that are due fire, once everything that has been received is delivered. Calling it
-    /// early is harmless.
+    /// Requests that the timers that are due fire. They fire during [`StreamAdapter::poll`], after
+    /// all received data has been delivered. Calling this early is harmless.
     pub fn wake(&mut self) {
         self.is_wake_due = true;
     }
@@ -379,6 +396,8 @@ impl StreamAdapter {
     fn step(&mut self, now: Now) -> bool {
         let overdue = self.connections.next_deadline().filter(|(at, _)| *at <= now.mono);
 
+        // Reading precedes the deadlines and `Wake`, so that nothing times out while its response
+        // is waiting in a buffer.
         if let Some(input) = self.inputs.pop_front() {
             self.handle(now, input.as_input());
         } else if let Some(id) = self.readable.pop_first() {
@@ -415,7 +434,8 @@ impl StreamAdapter {
         self.connections.insert(origin, self.handshake_deadline(now))
     }
 
-    /// Allows a handshake as long as the core allows a round of dials (R25).
+    /// Allows a handshake as much time as the core allows a dial round, including the slowdown
+    /// (R25).
     fn handshake_deadline(&self, now: Mono) -> Mono {
         now + self.view().params().stretch(DIAL_TIMEOUT)
     }
@@ -431,8 +451,8 @@ impl StreamAdapter {
 
     // ---- choosing the link ----
     //
-    // Two members may dial each other at once, and at several addresses. The one with the higher id
-    // offers each connection, and the other accepts the first of each session.
+    // Two members may dial each other at once, and at several addresses. The member with the higher
+    // id offers each connection, and the other member accepts the first connection of each session.
 
     fn add_candidate(
         &mut self,
@@ -463,6 +483,7 @@ impl StreamAdapter {
 
     fn on_offer(&mut self, id: ConnectionId, peer: MemberId, session: Session, now: Now) {
         let current = self.connections.link(peer).and_then(|(_, link)| link.session());
+        // The link belongs to the same session, so this connection is a duplicate.
         if current == Some(session) {
             self.abort(id, LinkError::Refused);
             return;
@@ -565,7 +586,8 @@ impl StreamAdapter {
 
     // ---- writing ----
 
-    /// Queues a record for the link to `peer`. If that has just failed, the core is about to learn it.
+    /// Queues a record for the link to `peer`. If the link has just failed, the record is dropped,
+    /// and the core is about to get `LinkDown`.
     fn enqueue(&mut self, peer: MemberId, kind: Kind, payload: Vec<u8>) {
         if let Some((id, _)) = self.connections.link(peer) {
             self.send_on(id, kind, payload);
@@ -628,7 +650,8 @@ impl StreamAdapter {
         match (&connection.state, connection.origin) {
             (State::Link { peer, .. }, _) => self.report(Input::LinkDown { member: *peer }),
             (State::Handshake, Origin::Seed(seed)) => self.report(Input::SeedDown { seed }),
-            // The peer closes a duplicate, whose counterpart is about to become the link.
+            // The peer has closed a duplicate. Another candidate is about to become the link, so
+            // the dial has not failed.
             (State::Candidate { peer, .. }, _) if self.connections.has_candidate(*peer) => {}
             (State::Handshake | State::Candidate { .. }, Origin::Dial(member, addr)) => {
                 self.report(Input::DialFailed { member, addr, error });

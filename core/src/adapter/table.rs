@@ -111,7 +111,7 @@ impl ConnectionTable {
         self.pending.len()
     }
 
-    /// Returns the oldest such connection of the host that has most.
+    /// Returns the oldest pending connection of the host that has the most pending connections.
     pub(super) fn most_crowding(&self) -> Option<ConnectionId> {
         let pending = Vec::from_iter(self.pending.iter().copied());
         let hosts = pending.chunk_by(|(a, _), (b, _)| a == b);

@@ -9,8 +9,9 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::net::{IpAddr, SocketAddr};
 use serde::Serialize;
 
-/// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile
-/// error.
+/// An action for the driver to perform.
+///
+/// This enum is exhaustive, so a driver that does not handle a new variant fails to compile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[must_use]
 pub enum Action {
@@ -21,9 +22,10 @@ pub enum Action {
         /// The datagram.
         bytes: Vec<u8>,
     },
-    /// Send a UDP packet that needs no link (R10). An answer must leave from the port that got the probe.
-    /// Errors can be ignored. Never requested if [`Config::has_packets`](crate::Config::has_packets)
-    /// is `false`.
+    /// Send a packet over plain UDP, without a link (R10). Errors can be ignored.
+    ///
+    /// The answer to a probe must be sent from the port that received the probe. This action is
+    /// never requested if [`Config::has_packets`](crate::Config::has_packets) is `false`.
     Packet {
         /// The destination.
         to: SocketAddr,
@@ -44,8 +46,8 @@ pub enum Action {
     },
     /// Open a link. Respond with `LinkUp` or `DialFailed`.
     ///
-    /// Dials to several addresses of one member may overlap. The first link ends them all, and so does
-    /// [`Action::Disconnect`], which follows after 8 s.
+    /// Dials to several addresses of one member may overlap. Cancel all of them when the first link
+    /// is up. If no link is up after 8 s, the core cancels them with [`Action::Disconnect`].
     Dial {
         /// The member to dial. The peer's certificate must have this id.
         member: MemberId,
@@ -87,7 +89,9 @@ pub enum Action {
 /// State to write to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Persist {
-    /// The epoch ceiling. Epochs below it may be used once it has been persisted (R19).
+    /// An exclusive upper bound on the epochs (version numbers) of this member's notes. The member
+    /// may use the epochs below it once it has been persisted, so that no epoch repeats after a
+    /// restart (R19).
     EpochCeiling(u64),
     /// The view has changed: save [`View::snapshot`](crate::protocol::view::View::snapshot).
     Records,
@@ -109,9 +113,10 @@ pub enum DisconnectReason {
     Leaving,
     /// Both sides have agreed to close the link, and all their messages have been answered (R34).
     Drained,
-    /// The link has stopped delivering, its peer is down (R35), or the dials have timed out.
+    /// The link has failed a keep-alive, the peer is down (R35), or the dials have timed out.
     Unresponsive,
-    /// The link or dial is for an earlier run or address of the member (R35).
+    /// The link or dial leads to an earlier generation of the member, which has restarted since, or
+    /// to one of its earlier addresses (R35).
     Outdated,
 }
 
@@ -157,17 +162,19 @@ pub enum Misbehaviour {
     OutOfSequence,
 }
 
-/// A notification for the application. [`Notification::liveness`] suffices to track the live members.
+/// A notification for the application.
+///
+/// To track which members are live, [`Notification::liveness`] is all that you need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum Notification {
-    /// This member has joined (R9).
+    /// This member has joined: it has obtained a view of the network (R9).
     Joined {
         /// Whether fewer contacts responded than the guarantees require. If so, the member keeps
         /// trying other contacts.
         unconfirmed: bool,
     },
-    /// A member is live.
+    /// A member has become live.
     Up {
         /// The member.
         member: MemberId,
@@ -186,8 +193,9 @@ pub enum Notification {
         /// The epoch of the new note.
         epoch: u64,
     },
-    /// The accusations against a live member became invalid without a rebuttal, because a member
-    /// between it and its accuser is live again or the accuser is no longer a member.
+    /// The accusations against a live member have become invalid without a rebuttal. Either a
+    /// member between the accuser and the accused on the ring is live again, or the accuser is no
+    /// longer a member.
     Cleared {
         /// The member.
         member: MemberId,
@@ -198,24 +206,28 @@ pub enum Notification {
         member: MemberId,
         /// The epoch of the member's note.
         epoch: u64,
-        /// The signed accusation that caused the test, or `None` if the member failed a check, which needs
-        /// none (R15, R16).
+        /// The signed accusation that caused the failed liveness check. `None` if the member failed
+        /// an audit, which needs no accusation (R15, R16).
         accusation: Option<Arc<Accusation>>,
     },
-    /// The member that was just reported down had returned less than ten minutes earlier, without
-    /// a restart (R14). It is listed again as soon as it answers.
+    /// The member that was just reported down is flapping: it had become live again less than ten
+    /// minutes earlier, without a restart (R14). This does not delay its next return, so it is
+    /// reported up again as soon as it passes a liveness check.
     Flapping {
         /// The member.
         member: MemberId,
     },
-    /// A live member does not answer the local member's probes directly, but through a relay (R17). It is
-    /// outside the accuracy guarantee, and messages to it may fail.
+    /// A live member answers the local member's probes only through a relay, which is a third
+    /// member that forwards them (R17). Messages to the member may fail. The accuracy guarantee,
+    /// that a correct member is not reported down, does not cover the member.
     Unreachable {
         /// The member.
         member: MemberId,
     },
-    /// The values that a live member has named did not arrive within the detection bound (R31). They are
-    /// [overdue](crate::view::View::has_overdue_values) until the next [`Notification::ValuesChanged`].
+    /// A live member has stated that it has newer values, but they have not arrived within the
+    /// [detection bound](crate::params::Params::detection) (R31). Its values are
+    /// [overdue](crate::view::View::has_overdue_values) until the next
+    /// [`Notification::ValuesChanged`].
     ValuesMissing {
         /// The member.
         member: MemberId,
@@ -292,8 +304,12 @@ pub enum Notification {
         /// Median offset of the peers' clocks from the local clock, in milliseconds.
         ahead_ms: i64,
     },
-    /// A round trip took longer than Δ/2, so the network's Δ is too short for this peer (R5). Also
-    /// reported once per run if all round trips to a member exceed the preset's ping timeout (R1).
+    /// A round trip took longer than half the [gossip time](crate::params::Params::gossip_time), so
+    /// the network's gossip time is too short for this peer (R5).
+    ///
+    /// This is also reported if all round trips to a member exceed the preset's [max round-trip
+    /// time](crate::params::Params::max_round_trip) (R1). Until the local member restarts, that case
+    /// is reported only for the first such member.
     Slow {
         /// The peer.
         peer: MemberId,
@@ -303,24 +319,26 @@ pub enum Notification {
         is_distant: bool,
     },
     /// A member is signing notes at a high rate, which generates traffic for all members (R24).
-    /// Reported at most once per [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each
-    /// member.
+    /// Reported at most once every ten minutes for each member.
     NoteFlood {
         /// The signer, which is the local member if accusations are forcing it to sign notes.
         member: MemberId,
-        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. The
-        /// list is empty if the accusations were sent only to that member.
+        /// The accusers, if the notes are rebuttals. The member may then be a victim of false
+        /// accusations. The list is empty if the accusations were sent only to that member.
         accusers: Option<Box<[MemberId]>>,
     },
-    /// The reserved epochs ran out before the next block was persisted (R19).
+    /// This member has used all the epochs that it had reserved on disk, before the next block of
+    /// epochs was persisted (R19).
     EpochOverrun {
         /// The first epoch that was not reserved.
         epoch: u64,
     },
     /// No seed is reachable. The member keeps retrying.
     SeedsUnreachable,
-    /// The values of a member, possibly the local one, have changed, or the grant of a member that is
-    /// not live. See [`View::values`](crate::protocol::view::View::values).
+    /// The values of a member, possibly the local member, have changed. See
+    /// [`View::values`](crate::protocol::view::View::values).
+    ///
+    /// This is also reported when the grant of a member that is not live has changed.
     ValuesChanged {
         /// The member.
         member: MemberId,
@@ -345,9 +363,10 @@ pub enum Notification {
         /// The delay in milliseconds.
         late_ms: u64,
     },
-    /// The event loop has been late, or short of CPU time, for five seconds (R25). Repeated every
-    /// minute while that lasts.
+    /// The event loop has been late, or short of CPU time, for five seconds (R25). This is repeated
+    /// every minute until the overload ends.
     Overloaded {
+        /// The factor by which this member stretches its timers. See
         /// [`Params::slowdown`](crate::params::Params::slowdown).
         slowdown: u32,
     },
@@ -367,16 +386,20 @@ pub enum Notification {
         /// `Ok` if the recipient's core has delivered the message to its event loop.
         result: Result<(), SendError>,
     },
-    /// The outcome of all [`Input::NeedLink`](crate::Input::NeedLink) for a member since the last outcome.
+    /// The outcome of an [`Input::NeedLink`](crate::Input::NeedLink). One notification responds to
+    /// all such inputs for the member since the previous notification.
     Link {
         /// The peer.
         member: MemberId,
         /// `Ok` if the link is up and not stale.
         result: Result<(), LinkError>,
     },
-    /// A lane has made no progress for 12Δ to 16Δ: [`Input::Written`](crate::Input::Written) has not
-    /// accounted for its bytes, or a message is unanswered. Either the peer is not reading, or the
-    /// transport breaks its contract. Emitted once per stall.
+    /// A lane has made no progress for 12 to 16 [gossip times](crate::params::Params::gossip_time).
+    /// Emitted once per stall.
+    ///
+    /// This means that [`Input::Written`](crate::Input::Written) has not been reported for the
+    /// lane's bytes, or that a message has had no response. Either the peer is not reading, or the
+    /// transport breaks its contract.
     LaneStalled {
         /// The peer.
         peer: MemberId,
@@ -384,8 +407,7 @@ pub enum Notification {
         lane: Lane,
     },
     /// The event loop has never reported the outcome of this kind of action, which is a bug in that
-    /// loop. Emitted once per kind, [`REPORT_TIMEOUT`](crate::limits::REPORT_TIMEOUT) after the
-    /// first such action.
+    /// loop. Emitted once per kind, 15 s after the first such action.
     Unreported(Unreported),
 }
 
@@ -403,7 +425,8 @@ pub enum SendError {
     Lost,
 }
 
-/// A kind of [`Action`] whose outcome the event loop has failed to report. Displays as advice.
+/// A kind of [`Action`] whose outcome the event loop has failed to report. Its `Display` output
+/// says how to fix the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 pub enum Unreported {
     /// [`Action::DialSeed`].
@@ -414,7 +437,8 @@ pub enum Unreported {
     /// [`Action::Persist`].
     #[error("Action::Persist must be followed by Input::Persisted, or the view is not saved again")]
     Persist,
-    /// [`Action::Packet`]. A peer has answered over its link, but no packet has ever arrived.
+    /// [`Action::Packet`]. A peer has answered a probe over its link, but no UDP packet has ever
+    /// arrived.
     #[error(
         "probes are answered only over links: perform Action::Packet and pass in Input::Packet, or clear Config::has_packets"
     )]

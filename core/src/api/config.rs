@@ -23,9 +23,11 @@ pub struct Config {
     pub tags: Vec<u8>,
     /// Seeds through which to join the network.
     pub seeds: Seeds,
-    /// Whether the transport performs [`Action::Packet`](crate::Action::Packet). If not, a member is
-    /// dialled in order to be probed, so accuracy also requires that the handshake completes within
-    /// the patience. Defaults to `true`.
+    /// Whether the transport can send and receive plain UDP, and so performs
+    /// [`Action::Packet`](crate::Action::Packet). Defaults to `true`.
+    ///
+    /// Without packets, a member must be dialled before it can be probed. A healthy member may then
+    /// be reported down if the handshake takes longer than the patience.
     pub has_packets: bool,
     /// The signature verifier. `ifrit_node::pki::RingVerifier` is faster than the default.
     pub verifier: Arc<dyn Verifier>,
@@ -40,10 +42,13 @@ pub struct Seeds {
     /// Number of other members, if provided by the CA or the operator. With 0, this member joins
     /// alone; with `None`, it can only join through other members.
     ///
-    /// A saved view with other members overrides the value in the [`Config`], because they may still be running.
-    /// To restart a stopped cluster from one member, make it its own only seed, or pass 0 with
-    /// [`Command::SetSeeds`](crate::Command::SetSeeds). Without a count, a join through fewer than c seeds stays
-    /// [unconfirmed](crate::Notification::Joined), which does not keep the member from being ready.
+    /// If the saved view contains other members, it overrides the value in the [`Config`], because
+    /// those members may still be running. To restart a stopped cluster from one member, make that
+    /// member its own only seed, or pass 0 with [`Command::SetSeeds`](crate::Command::SetSeeds).
+    ///
+    /// With `None`, a join through fewer seeds than the required [number of
+    /// contacts](crate::params::Params::contacts) stays [unconfirmed](crate::Notification::Joined).
+    /// An unconfirmed member can still be ready.
     pub others: Option<u32>,
 }
 
@@ -76,14 +81,15 @@ impl Config {
         }
     }
 
-    /// Validates the configuration. Returns the member's certificate and the revocation lists
-    /// saved by a previous run. If one of them carries a newer root, `root` is updated.
+    /// Validates the configuration. Returns the member's certificate and the revocation lists saved
+    /// by a previous generation. If one of the lists carries a newer root, `root` is updated.
     pub(crate) fn check(
         &mut self,
         me: &LocalIdentity,
         stored: &PersistedState,
         now: Now,
     ) -> Result<(Certificate, RevocationSet), ConfigError> {
+        // This comes first, because a saved list may carry the root that issued the certificate.
         let revoked = stored.revocations(&mut self.root, &*self.verifier, now.wall);
 
         let certificate = Certificate::parse(&me.certificate, &self.root)?;
@@ -137,7 +143,7 @@ pub struct LocalIdentity {
     pub signer: Box<dyn Signer>,
 }
 
-/// State persisted by a previous run.
+/// State that the member persisted before its last restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PersistedState {
     /// Exclusive upper bound on the epochs that may have been used (R19); 0 if nothing is stored.

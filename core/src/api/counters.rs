@@ -59,11 +59,11 @@ pub struct Counters {
     pub notes: u64,
     /// Rebuttals signed.
     pub rebuttals: u64,
-    /// Synchronisations started (R8).
+    /// Syncs started, in which this member compares its view with a peer's view (R8).
     pub syncs: u64,
     /// Inputs rejected because of back-pressure.
     pub refused: u64,
-    /// Frames dropped because a lane was full. Synchronisation delivers their records later.
+    /// Frames dropped because a lane was full. A later sync delivers their records.
     pub dropped: u64,
     /// Ping round-trip times.
     pub round_trips: RoundTrips,
@@ -162,7 +162,7 @@ counts! {
         pub announce: u64,
         /// Requests for records, and empty responses to them.
         pub want: u64,
-        /// Synchronisation (R8).
+        /// Syncs of the view (R8).
         pub sync: u64,
         /// Redirects to other members (R8, R9).
         pub redirect: u64,

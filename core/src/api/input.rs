@@ -11,14 +11,14 @@ use core::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A stream of frames between two members, with its own back-pressure.
+/// An ordered stream of frames on a link, with its own priority and back-pressure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lane {
     /// Notes from accused members, and accusations together with the records that they depend on.
     Urgent,
     /// Announcements, requests and records.
     Records,
-    /// Synchronisation (R8).
+    /// Syncs, which find and repair the differences between two views (R8), and values.
     Sync,
     /// Application messages (R34).
     App,
@@ -29,15 +29,15 @@ impl Lane {
     pub const ALL: [Self; 4] = [Self::Urgent, Self::Records, Self::Sync, Self::App];
 }
 
-/// An input to a member, and the only way to change its state. Inputs are serialisable so that a
-/// run can be recorded and replayed.
+/// An input to a member, and the only way to change its state. Inputs are serialisable so that they
+/// can be recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input<'a> {
-    /// A ping or pong from an authenticated member.
+    /// An unreliable datagram that has arrived over a link, such as a ping or a pong.
     Datagram {
         /// The authenticated sender.
         from: MemberId,
-        /// The packet.
+        /// The datagram.
         bytes: &'a [u8],
     },
     /// A complete frame. Within a lane, frames arrive in the order in which they were sent.
@@ -62,8 +62,8 @@ pub enum Input<'a> {
         /// The peer.
         member: MemberId,
     },
-    /// An [`Action::Dial`](crate::Action::Dial) has failed, so the next address is tried at once. Optional:
-    /// without it, the dial times out. Never rejected.
+    /// An [`Action::Dial`](crate::Action::Dial) has failed, so the core dials the next address at
+    /// once. This input is optional: without it, the dial times out. Never rejected.
     DialFailed {
         /// The member that was dialled.
         member: MemberId,
@@ -85,10 +85,13 @@ pub enum Input<'a> {
         /// Index of the seed.
         seed: u16,
     },
-    /// The peer acknowledged the last ping or a later packet, which counts as a response to the
-    /// ping. Report either all acknowledgements or none; without them, every ping requires a pong.
+    /// The peer's transport has acknowledged the last ping or any later data, which counts as a
+    /// response to the ping.
+    ///
+    /// Report either all acknowledgements or none. Without them, every ping requires a pong.
     /// Acknowledgements must come from the process that runs the peer's
-    /// [`Protocol`](crate::Protocol), not from its operating system.
+    /// [`Protocol`](crate::Protocol). An acknowledgement from its operating system does not show
+    /// that the process is responsive.
     PeerAlive {
         /// The peer.
         member: MemberId,
@@ -109,7 +112,8 @@ pub enum Input<'a> {
         /// The sequence number from that action.
         seq: u64,
     },
-    /// The deadline has been reached. An early wake-up has no effect. Never rejected.
+    /// The deadline of the last [`Action::Wait`](crate::Action::Wait) has been reached. An early
+    /// wake-up has no effect. Never rejected.
     Wake,
     /// A command from the application or operator.
     Command(Command),
@@ -135,9 +139,9 @@ pub enum Input<'a> {
     /// delivered in the order in which they were sent, and nothing is lost while the link stays up.
     /// Exactly one [`Notification::Sent`](crate::Notification::Sent) reports the outcome.
     ///
-    /// Rejected with [`Refused::Backpressure`] while 128 KiB to that member are unanswered, counting 256
-    /// bytes extra for each message. Retry
-    /// after the next `Sent`, or after 100 ms if none arrives.
+    /// Rejected with [`Refused::Backpressure`] while 128 KiB of messages to that member await a
+    /// response. Each message counts as its size plus 256 bytes. Retry after the next `Sent`, or
+    /// after 100 ms if no `Sent` arrives.
     Send {
         /// The recipient, which may be the local member.
         to: MemberId,
@@ -148,15 +152,23 @@ pub enum Input<'a> {
     },
     /// Sets what happens to incoming messages. Never rejected.
     SetInbox(Inbox),
-    /// The event loop has just waited this long for a CPU (R25). Optional: without it, the member only
-    /// notices that its timers are late. Send it before the input that woke the loop. On Linux, it
-    /// is the increase of the second field of `/proc/thread-self/schedstat`. Never rejected.
-    RunQueueDelay(Duration),
-    /// Asks for a working link, for traffic that does not pass through the core. The member is dialled (R24),
-    /// or its link is checked if it [is stale](crate::view::View::is_link_stale) (R35).
-    /// [`Notification::Link`](crate::Notification::Link) reports the outcome.
+    /// The event loop has just waited this long for a CPU. The member uses this to stretch its
+    /// timers while the host is overloaded (R25). Never rejected.
     ///
-    /// The link is then not idle for 16Δ. Repeat this about once per Δ while it is in use. Never rejected.
+    /// This input is optional: without it, the member only notices that its timers are late. Send
+    /// it before the input that woke the loop. On Linux, the delay is the increase of the second
+    /// field of `/proc/thread-self/schedstat`.
+    RunQueueDelay(Duration),
+    /// Asks for a working link, for traffic that does not pass through the core.
+    /// [`Notification::Link`](crate::Notification::Link) reports the outcome. Never rejected.
+    ///
+    /// If there is no link, the core dials the member, subject to the rate limit on dials (R24). If
+    /// the link [is stale](crate::view::View::is_link_stale), the core first runs a keep-alive,
+    /// which pings the peer to find out whether the link still works (R35).
+    ///
+    /// The core then does not close the link as idle for 16 [gossip
+    /// times](crate::params::Params::gossip_time). Repeat this input about once per gossip time
+    /// while you use the link.
     NeedLink {
         /// The peer.
         member: MemberId,
@@ -166,7 +178,7 @@ pub enum Input<'a> {
 impl Input<'_> {
     /// Copies the input and its bytes, so that it can be queued.
     pub fn into_owned(self) -> OwnedInput {
-        OwnedInput(postcard::to_allocvec(&self).expect("events are serialisable"))
+        OwnedInput(postcard::to_allocvec(&self).expect("inputs are serialisable"))
     }
 }
 
@@ -177,7 +189,7 @@ pub struct OwnedInput(Vec<u8>);
 impl OwnedInput {
     /// Returns the input, for [`Protocol::handle`](crate::Protocol::handle).
     pub fn as_input(&self) -> Input<'_> {
-        postcard::from_bytes(&self.0).expect("the bytes are a serialised event")
+        postcard::from_bytes(&self.0).expect("the bytes are a serialised input")
     }
 }
 
@@ -187,7 +199,8 @@ pub enum Inbox {
     /// Deliver them immediately.
     #[default]
     Open,
-    /// Buffer one window per sender without responding, which applies back-pressure to the senders.
+    /// Buffer them without responding. Each sender gets back-pressure once its window of unanswered
+    /// messages is full; see [`Input::Send`].
     Paused,
     /// Refuse them.
     Closed,
@@ -196,8 +209,10 @@ pub enum Inbox {
 /// A request from the application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Leaves the network by signing a final note with the `leaving` flag. That note overtakes messages, which
-    /// their recipients then refuse, so wait for the outstanding [`Sent`](crate::Notification::Sent) first.
+    /// Leaves the network by signing a final note with the `leaving` flag.
+    ///
+    /// The note can overtake earlier messages, and their recipients then refuse those messages.
+    /// Wait for the outstanding [`Sent`](crate::Notification::Sent) notifications before you leave.
     Leave,
     /// Replaces the tags; at most [`TAGS_MAX`](crate::limits::TAGS_MAX) bytes.
     SetTags(Vec<u8>),
@@ -222,13 +237,16 @@ pub enum Command {
     /// Peers receive the values once this member has joined. Frequent updates are delayed and
     /// coalesced, so peers may not see every intermediate state (R29).
     SetValues(Vec<SetValue>),
-    /// Asks the neighbours whether they have this member's values. Before leaving, repeat it until
-    /// [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is `false`.
+    /// Asks the ring neighbours whether they have this member's values. Before leaving, repeat it
+    /// until [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is
+    /// `false`.
     ConfirmValues,
-    /// Announces that this member is about to leave, by signing a note with the `draining` flag. It stays live,
-    /// and applications stop giving it new work. Keep serving until
-    /// [`View::drain_known_at`](crate::view::View::drain_known_at), finish the work, and then
-    /// [leave](Command::Leave). Only a restart clears the flag.
+    /// Announces that this member is about to leave, by signing a note with the `draining` flag.
+    /// The member stays live, and applications stop giving it new work. Only a restart clears the
+    /// flag.
+    ///
+    /// Keep serving until [`View::drain_known_at`](crate::view::View::drain_known_at). Then finish
+    /// the remaining work, and [leave](Command::Leave).
     Drain,
     /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
     /// higher than this build's version, the member also sends frames and fields that no current
@@ -249,10 +267,12 @@ pub struct SetValue {
     /// Time after which the value is removed unless it is set again. Setting the same value again
     /// causes no traffic.
     pub lifetime: Option<Duration>,
-    /// Whether a later removal of this key bypasses the rate limit (R29). If other changes are
-    /// delayed, peers then see an empty value until those arrive. Use it for non-empty claims that
-    /// must not outlive their truth, such as "healthy". A member may have up to
-    /// [`VALUES_WITHDRAWABLE_MAX`](crate::limits::VALUES_WITHDRAWABLE_MAX) such keys.
+    /// Whether a later removal of this key bypasses the rate limit on changes (R29). A member may
+    /// have up to 16 such keys.
+    ///
+    /// Use this for a non-empty value that peers must stop seeing as soon as it is no longer true,
+    /// such as "healthy". If the rate limit is delaying other changes when you remove the key,
+    /// peers see an empty value until those changes arrive.
     pub is_withdrawable: bool,
 }
 

@@ -33,7 +33,8 @@ pub enum LinkError {
     /// The local member is leaving, so it opens no more links.
     #[error("this member is leaving")]
     Leaving,
-    /// The peer has refused the connection, and claims to have a link to another process with the local identity.
+    /// The peer has refused the connection. It claims to have a link to another process that uses
+    /// the local member's identity.
     #[error("it says that it is already linked to this member")]
     Duplicate,
 }

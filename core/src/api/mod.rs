@@ -1,4 +1,4 @@
-//! The interface for drivers and applications: input events, output actions and configuration.
+//! The interface for drivers and applications: inputs, actions and configuration.
 
 pub(crate) mod action;
 pub(crate) mod config;

@@ -1,9 +1,9 @@
 //! Finds lost members again, so that a partition heals (R9).
 //!
-//! Each member is responsible for the skippable members that directly follow it on the first ring. On
-//! either side of a partition, every member of the other side is therefore probed once per round,
-//! however many members have crashed for good. Each round also covers one other ring, because a
-//! predecessor on the first may be Byzantine.
+//! Each member is responsible for the skippable members that directly follow it on the first ring.
+//! On either side of a partition, every member of the other side is therefore probed once per
+//! round, however many members have crashed permanently. Each round also covers one other ring,
+//! because a predecessor on the first ring may be Byzantine.
 
 use super::Bootstrap;
 use crate::{MemberId, Mono, Rng, limits::HEAL_BATCH_MAX, links::Links, membership::Membership};
@@ -76,8 +76,8 @@ impl Heal {
     }
 }
 
-/// Returns the skippable members for which `me` is responsible in one round. Those that have left are
-/// omitted, because they look for the others when they return.
+/// Returns the skippable members for which `me` is responsible in one round. Members that have left
+/// are omitted, because they contact the cluster themselves when they return.
 fn lost_successors(me: &MemberId, members: &Membership, rng: &mut Rng) -> BTreeSet<MemberId> {
     let other_ring = rng.below(members.params().rings.into()) as u8;
     [0, other_ring]

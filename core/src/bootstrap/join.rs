@@ -72,7 +72,7 @@ pub(crate) enum Phase {
     Settling {
         since: Mono,
     },
-    /// The members of the view have this long to answer their first probes (R13).
+    /// The members of the view have until this time to answer their first probes (R13).
     Probing {
         until: Mono,
     },
@@ -155,9 +155,10 @@ impl Bootstrap {
         is_enough
     }
 
-    /// Returns `true` if the view has been synced with enough contacts to be trusted: c, or a
-    /// majority of the other members if that is fewer. Only direct contacts (from the CA, the
-    /// operator or a previous run) count; referred contacts do not.
+    /// Returns `true` if the view has been synced with enough contacts to be trusted. That takes
+    /// the required number of contacts, or a majority of the other members if that is fewer. Only
+    /// direct contacts (from the CA, the operator or a previous generation) count; referred
+    /// contacts do not.
     fn has_enough_contacts(&self) -> bool {
         planted!(OneContact => return !self.synced.is_empty());
         let synced = self.synced.len();
@@ -173,9 +174,9 @@ impl Bootstrap {
     /// responded.
     ///
     /// A contact may trickle records just to keep its link open, so it is only given the grace
-    /// period of a new link. An unresponsive contact is given 4Δ (Δ for each message of a dial)
-    /// rather than the full dial timeout, because peers already consider this member live and no
-    /// other member is monitoring its successors.
+    /// period of a new link. An unresponsive contact is given four gossip times (one for each
+    /// message of a dial) rather than the full dial timeout, because peers already consider this
+    /// member live and no other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let gossip_time = exchange.members.slow_gossip_time();
 
@@ -215,7 +216,8 @@ impl Bootstrap {
     /// Advances the exchange with a contact, and returns the next step.
     ///
     /// Contacts are synced one at a time, because concurrent syncs would yield mostly the same
-    /// records. Only a contact's first sync holds up the others, and for at most Δ/4.
+    /// records. Only a contact's first sync holds up the others, and for at most a quarter of the
+    /// gossip time.
     pub(crate) fn poll_contact(
         &mut self,
         contact: &MemberId,
@@ -255,7 +257,7 @@ impl Bootstrap {
             return None;
         }
 
-        if self.compared.insert(*contact) {
+        if self.sync_started.insert(*contact) {
             self.latest_sync = Some((*contact, now));
         }
         Some(ContactStep::Sync)

@@ -1,8 +1,8 @@
 //! Joining the network and healing partitions (R9).
 //!
 //! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
-//! or the operator (seeds), or are known from a previous run. [`join`] decides when the member has
-//! joined, and [`heal`] finds lost members again.
+//! or the operator (seeds), or come from the view that its previous generation saved. [`join`]
+//! decides when the member has joined, and [`heal`] finds lost members again.
 
 mod heal;
 mod join;
@@ -28,7 +28,7 @@ use heal::Heal;
 use referred::Referred;
 use seeds::{Backoff, Seeds};
 
-/// Time to wait for an unresponsive contact, in multiples of Δ: one for each message of a dial.
+/// Time to wait for an unresponsive contact, in gossip times: one for each message of a dial.
 pub(crate) const DIAL_GOSSIP_TIMES: u32 = 4;
 
 /// This member's contacts and join state.
@@ -36,7 +36,7 @@ pub(crate) const DIAL_GOSSIP_TIMES: u32 = 4;
 pub(crate) struct Bootstrap {
     me: MemberId,
     seeds: Seeds,
-    /// Contacts from the view of a previous run.
+    /// Contacts from the view of a previous generation.
     known: BTreeMap<MemberId, Known>,
     /// The remaining members of that view, used as contacts if the first ones do not respond.
     /// `None` once exhausted.
@@ -49,18 +49,20 @@ pub(crate) struct Bootstrap {
     first_synced: Option<Mono>,
     /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
-    /// The contacts with which a sync has started, and the latest of them with its start.
-    compared: BTreeSet<MemberId>,
+    /// The contacts with which a sync has started, and the latest such contact with the start time
+    /// of its sync.
+    sync_started: BTreeSet<MemberId>,
     latest_sync: Option<(MemberId, Mono)>,
     /// Time of the first link to any peer.
     first_linked: Option<Mono>,
-    /// Whether the previous run left a network that had other members.
+    /// Whether the previous generation left a network that had other members.
     has_left_peers: bool,
     phase: Phase,
     heal: Heal,
-    /// Whether the view was synced with enough contacts, by this run or by the one that saved it.
+    /// Whether the view was synced with enough contacts, by this generation or by the generation
+    /// that saved the view.
     is_confirmed: bool,
-    /// Number of other members, if known from the CA, the operator or a previous run.
+    /// Number of other members, if known from the CA, the operator or a previous generation.
     others: Option<u32>,
     /// Number of contacts required to confirm a join (R36).
     contacts: usize,
@@ -75,9 +77,9 @@ struct Known {
     first_dialed: Option<Mono>,
 }
 
-/// The view from a previous run, and the members already sampled from it. The remaining members are
-/// not stored as a list, which would cost each member in the process memory proportional to the
-/// view size.
+/// The view from a previous generation, and the members already sampled from it. The remaining
+/// members are not stored as a list, which would cost each member in the process memory
+/// proportional to the view size.
 #[derive(Debug)]
 struct Pool {
     view: ViewSnapshot,
@@ -117,7 +119,7 @@ impl Bootstrap {
             synced: BTreeSet::new(),
             first_synced: None,
             burst: JoinBurst::default(),
-            compared: BTreeSet::new(),
+            sync_started: BTreeSet::new(),
             latest_sync: None,
             first_linked: None,
             has_left_peers: false,
@@ -131,9 +133,9 @@ impl Bootstrap {
         }
     }
 
-    /// Restores the view from a previous run. If that run's join was confirmed, the members of its
-    /// view become contacts. Otherwise the view may contain only Byzantine members, so they are
-    /// treated like referred members.
+    /// Restores the view from a previous generation. If that generation's join was confirmed, the
+    /// members of its view become contacts. Otherwise the view may contain only Byzantine members,
+    /// so they are treated like referred members.
     pub(crate) fn remember(&mut self, members: &Membership, restored: &Restored, rng: &mut Rng) {
         let generation = restored.generation;
         let is_confirmed = generation.is_confirmed;
@@ -142,8 +144,9 @@ impl Bootstrap {
 
         let others = members.non_skippable().saturating_sub(1); // excluding this member
         if others > 0 || generation.has_left_peers || !restored.skippable.is_empty() {
-            // The previous run had peers, so this is not the first member even if no seeds were
-            // given. If that run knew all other members, its count is as reliable as the CA's.
+            // The previous generation had peers, so this is not the first member even if no seeds
+            // were given. If that generation knew all other members, its count is as reliable as
+            // the CA's.
             self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
 
@@ -175,6 +178,32 @@ impl Bootstrap {
         }
     }
 
+    /// Checks that the contacts agree with the state that is derived from them, and are within their
+    /// limits.
+    pub(crate) fn assert_invariants(&self) {
+        self.seeds.assert_invariants();
+        self.referred.assert_invariants();
+
+        debug_assert!(!self.is_known(&self.me), "the local member is its own saved contact");
+        debug_assert!(
+            self.synced.is_empty() || self.first_synced.is_some(),
+            "a sync has completed, but its time was not recorded"
+        );
+        debug_assert!(
+            self.latest_sync.is_none_or(|(contact, _)| self.sync_started.contains(&contact)),
+            "the latest sync with a contact is not among those that have started"
+        );
+
+        if let Some(pool) = &self.pool {
+            debug_assert!(pool.remaining > 0, "an exhausted pool of contacts was kept");
+            debug_assert_eq!(
+                pool.sampled.len(),
+                self.known.len(),
+                "the sampled members disagree with the saved contacts"
+            );
+        }
+    }
+
     pub(crate) fn has_joined(&self) -> bool {
         self.joined().is_some()
     }
@@ -187,7 +216,8 @@ impl Bootstrap {
         matches!(self.phase, Phase::Syncing | Phase::Settling { .. })
     }
 
-    /// Returns `true` if the previous run left other members, and this run has not joined yet.
+    /// Returns `true` if the previous generation left other members behind, and this generation has
+    /// not joined yet.
     pub(crate) fn is_returning(&self) -> bool {
         self.has_left_peers && !self.has_joined()
     }
@@ -220,7 +250,7 @@ impl Bootstrap {
     }
 
     /// Returns `true` if the view was synced with enough contacts. Until this member has joined,
-    /// this refers to the previous run.
+    /// this refers to the previous generation.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed
     }
@@ -252,7 +282,7 @@ impl Bootstrap {
         self.is_direct_contact(member) || self.referred.contains(member)
     }
 
-    /// Returns `true` if `member` is a contact from the view of a previous run.
+    /// Returns `true` if `member` is a contact from the view of a previous generation.
     pub(crate) fn is_known(&self, member: &MemberId) -> bool {
         self.known.contains_key(member)
     }
@@ -266,7 +296,9 @@ impl Bootstrap {
         }
     }
 
-    /// Announcements are unsigned, so they must not delay a restart, which has a view already.
+    /// Handles the announcement of an unknown member, because a burst of them delays the join.
+    /// Announcements are unsigned, so they do not delay a member that has restarted with a
+    /// confirmed view.
     pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
         if !self.is_confirmed {
             self.burst.on_new_member(now, members.slow_gossip_time());
@@ -319,8 +351,9 @@ impl Bootstrap {
         should_report
     }
 
-    /// Dials the seeds that are due, and returns the time at which the next seed is due. A seed that is
-    /// unknown or skippable is retried for good, because it may have started a cluster of its own.
+    /// Dials the seeds that are due, and returns the time at which the next seed is due. A seed
+    /// that is unknown or skippable is retried indefinitely, because it may have started a cluster
+    /// of its own.
     pub(crate) fn dial_seeds(
         &mut self,
         members: &Membership,

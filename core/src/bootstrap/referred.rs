@@ -1,9 +1,9 @@
 //! Members referred by contacts (R9).
 //!
-//! A busy contact refers a newcomer to other members. Referred members never count towards the c
-//! contacts, so a newcomer that obtained its records from them joins as `unconfirmed` and keeps
-//! querying its contacts. By then its view matches theirs, and a sync is never refused if the
-//! digests are equal.
+//! A busy contact refers a newcomer to other members. Referred members never count towards the
+//! required number of contacts, so a newcomer that obtained its records from them joins as
+//! `unconfirmed` and keeps querying its contacts. By then its view matches theirs, and a sync is
+//! never refused if the digests are equal.
 //!
 //! Attackers can keep a member busy only until their quotas run out (R8), but they can exhaust its
 //! reserve for longer. This affects a member that has lost its disk: it does not count as a
@@ -39,6 +39,17 @@ impl Referred {
         if has_capacity && !is_referrer {
             self.members.entry(named).or_insert(Status { by, was_tried: false, is_synced: false });
         }
+    }
+
+    /// See [`Bootstrap::assert_invariants`](super::Bootstrap::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(self.members.len() <= INTRODUCED_ALL_MAX, "too many referrals are stored");
+
+        let count = |by: MemberId| self.members.values().filter(|status| status.by == by).count();
+        debug_assert!(
+            self.members.values().all(|status| count(status.by) <= INTRODUCED_MAX),
+            "too many referrals from one contact are stored"
+        );
     }
 
     pub(super) fn contains(&self, member: &MemberId) -> bool {

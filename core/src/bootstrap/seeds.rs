@@ -58,6 +58,11 @@ impl Seeds {
         self.seeds = alloc::vec![fresh; usize::from(seeds.count).min(SEEDS_MAX)];
     }
 
+    /// See [`Bootstrap::assert_invariants`](super::Bootstrap::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(self.seeds.len() <= SEEDS_MAX, "there are too many seeds");
+    }
+
     /// Returns `true` if the seed index is valid. A driver may still report on a seed that has been
     /// replaced.
     pub(super) fn exists(&self, seed: u16) -> bool {
@@ -174,8 +179,8 @@ impl Seeds {
     }
 
     /// Returns `true` if every seed has been tried and the join is not waiting for any seed that
-    /// responded. An unresponsive seed is given 4Δ (Δ for each message of a dial) rather than the
-    /// full dial timeout.
+    /// responded. An unresponsive seed is given four gossip times (one for each message of a dial)
+    /// rather than the full dial timeout.
     pub(super) fn is_settled(
         &self,
         waits_for: impl Fn(&MemberId) -> bool,

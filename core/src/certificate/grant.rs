@@ -1,4 +1,4 @@
-//! The name and roles that the CA attests in a member certificate (PROTOCOL.md, "Identity").
+//! The name and roles that the CA attests in a member certificate (PROTOCOL.md, "Records").
 
 use crate::limits::{GRANT_MAX, MEMBER_NAME_MAX};
 use alloc::{
@@ -34,7 +34,7 @@ pub struct Grant {
     /// The member's roles. A role is `*`, or consists of `a-z`, `0-9` and single inner hyphens.
     pub roles: BTreeSet<String>,
     /// Whether the member is not expected to restart. Its certificates are short-lived, and the CA
-    /// forgets it soon after its end.
+    /// forgets it soon after its last certificate has expired.
     pub ephemeral: bool,
     /// Identifies the last change of the roles, or 0 if there was none. Only the CA sets it; see
     /// [`RoleChange`](crate::records::RoleChange).

@@ -1,4 +1,4 @@
-//! The exact X.509 profile that the CA issues (PROTOCOL.md, "Identity").
+//! The exact X.509 profile that the CA issues (PROTOCOL.md, "Certificates and revocation").
 //!
 //! `x509-cert` does the parsing, and this module enforces the profile. The signed part (TBS) is
 //! verified and hashed as received, without re-encoding. The rest is not malleable either: the
@@ -52,7 +52,7 @@ pub struct Root {
     pub key: PublicKey,
     /// Serial number, or 0 if it is longer than 8 bytes. The CA numbers the roots of a network
     /// from 1.
-    pub generation: u64,
+    pub serial: u64,
     /// Start of the validity period.
     pub not_before: Wall,
     /// End of the validity period.
@@ -94,8 +94,7 @@ pub struct Certificate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateError {
-    /// The input is not a DER certificate, or exceeds
-    /// [`CERTIFICATE_MAX`](crate::limits::CERTIFICATE_MAX).
+    /// The input is not a DER certificate, or exceeds 1,024 bytes.
     #[error("not an X.509 certificate")]
     Malformed,
     /// The certificate violates the profile.
@@ -145,7 +144,7 @@ impl Root {
         let root = Self {
             params: fields.params,
             key: fields.key,
-            generation: fields.generation,
+            serial: fields.serial,
             not_before: fields.not_before,
             not_after: fields.not_after,
             fingerprint: hash(b"", &[profile::KEY_PREFIX, &fields.key.0]),

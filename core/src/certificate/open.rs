@@ -5,10 +5,10 @@
 //! single machine can run any number of members, and can grind keys to choose its ring positions.
 //!
 //! The contents of a certificate must be fully determined by its key. Otherwise an attacker could
-//! issue a certificate for another member's key that expires tomorrow and takes precedence under
-//! R18. Each key thus has exactly one TBS: the id is the hash of the key, the validity period is
-//! that of the root, and all other fields are fixed. An open network expires with its root and does
-//! not support revocation.
+//! issue a certificate for another member's key that expires tomorrow and supersedes that member's
+//! own certificate (R18). Each key thus has exactly one TBS: the id is the hash of the key, the
+//! validity period is that of the root, and all other fields are fixed. An open network expires
+//! with its root and does not support revocation.
 
 use super::{CertificateError, Root};
 use crate::{

@@ -121,7 +121,7 @@ fn decode_signature(bit_string: &[u8]) -> Option<Signature> {
 }
 
 pub(super) struct RootFields {
-    pub(super) generation: u64,
+    pub(super) serial: u64,
     pub(super) params: NetworkParams,
     pub(super) key: PublicKey,
     pub(super) not_before: Wall,
@@ -162,7 +162,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     Ok(RootFields {
         params,
         validity: tbs.validity()?.into(),
-        generation: tbs.serial(),
+        serial: tbs.serial(),
         key: tbs.key()?,
         subject: subject.into(),
         not_before,

@@ -49,14 +49,15 @@ impl Announcements {
         self.is_urgent = true;
     }
 
-    /// Announces a member's records together with the next change, or within Δ/8.
+    /// Announces a member's records together with the next change, or within an eighth of the
+    /// gossip time.
     pub(crate) fn add_to_batch(&mut self, id: MemberId) {
         self.changed.insert(id, None);
     }
 
-    /// Announces a member's records after Δ, batched with all others that are due in the same Δ/2
-    /// interval. Otherwise, when many members crash together, each would need separate
-    /// announcements.
+    /// Announces a member's records after one gossip time. The time is rounded up to a multiple of
+    /// half the gossip time, so that such announcements are batched. Otherwise, when many members
+    /// crash together, each would need separate announcements.
     pub(crate) fn add_later(&mut self, id: MemberId, gossip_time: Duration, now: Mono) {
         if self.scheduled.insert(id) {
             let step = (gossip_time / 2).as_nanos().max(1) as u64;
@@ -68,8 +69,8 @@ impl Announcements {
     /// Schedules the announcement of a received accusation, before it is stored.
     ///
     /// The first accusation is pushed (R7). Later ones were already delayed by their accusers.
-    /// Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would
-    /// deliver them at several times the cost.
+    /// Delaying them by the gossip time at every hop would leave views inconsistent for seconds,
+    /// and syncs would deliver them at several times the cost.
     pub(crate) fn on_accusation(&mut self, accused: MemberId, members: &Membership, now: Mono) {
         if members.ix(&accused).is_some_and(|ix| members.is_suspected(ix)) {
             self.add_to_batch(accused);
@@ -93,6 +94,15 @@ impl Announcements {
         }
     }
 
+    /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(
+            self.later.len() == self.scheduled.len()
+                && self.later.iter().all(|(_, id)| self.scheduled.contains(id)),
+            "the scheduled members disagree with the deferred announcements"
+        );
+    }
+
     pub(crate) fn is_due(&self, now: Mono) -> bool {
         self.due().is_some_and(|at| at <= now)
     }
@@ -104,10 +114,11 @@ impl Announcements {
         Some(if self.is_urgent { self.next } else { self.next_batch })
     }
 
-    /// Sends the announcements and starts a pause during which further changes are collected: one
-    /// hop time after a single change, Δ/16 after several, and Δ/8 after many. An isolated change
-    /// is thus announced immediately, while changes during network startup are announced in batches
-    /// of hundreds.
+    /// Sends the announcements, and starts a pause during which further changes are collected.
+    ///
+    /// The pause is one hop time after a single change, a sixteenth of the gossip time after
+    /// several changes, and an eighth after many. An isolated change is thus announced immediately,
+    /// while changes during network startup are announced in batches of hundreds.
     pub(crate) fn send(
         &mut self,
         to: Vec<MemberId>,

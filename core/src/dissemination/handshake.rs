@@ -7,7 +7,7 @@ use crate::{
     codes::{FRAME_LATER, HASH_CHARGES},
     crypto::{self, ShortHash},
     dissemination::frames,
-    links::Outbox,
+    links::{Links, Outbox},
     membership::{Ix, Membership},
     records::accusation::Accusation,
     util::id_map::IdMap,
@@ -21,8 +21,9 @@ use core::time::Duration;
 /// upgrades.
 const MINOR: u16 = 1;
 
-/// Maximum number of clock queries per Δ that are answered for each peer (R20). Correct members
-/// query once; the headroom is for queries that were delayed by the network and arrive together.
+/// Maximum number of clock queries per gossip time that are answered for each peer (R20). Correct
+/// members query once; the headroom is for queries that were delayed by the network and arrive
+/// together.
 const CLOCKS_PER_GOSSIP_TIME: u32 = 8;
 
 /// Handshake state of each connected peer.
@@ -30,15 +31,16 @@ const CLOCKS_PER_GOSSIP_TIME: u32 = 8;
 pub(crate) struct Handshakes {
     peers: IdMap<Peer>,
     minor: u16,
-    /// Whether the certificate was renewed during this run, in which case older links may have
-    /// presented the previous one.
+    /// Whether the certificate was renewed since this member started, in which case older links may
+    /// have presented the previous one.
     is_renewed: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     minor: Option<u16>,
-    /// Earliest time at which the peer may be sent another rate-limited message (one per Δ).
+    /// Earliest time at which the peer may be sent another rate-limited message (one per gossip
+    /// time).
     next_notice: Mono,
     /// Earliest time at which the peer's next clock query is answered.
     next_clock: Mono,
@@ -72,6 +74,14 @@ impl Handshakes {
 
     pub(crate) fn on_renewed(&mut self) {
         self.is_renewed = true;
+    }
+
+    /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(
+            self.peers.keys().eq(links.peers()),
+            "the handshakes disagree with the links"
+        );
     }
 
     pub(crate) fn on_link_up(&mut self, peer: MemberId) {
@@ -127,7 +137,7 @@ impl Handshakes {
     /// Sends a peer all accusations against it, unless the same set was already sent on this link
     /// (R4). Links are reliable and the peer stores the accusations, so once is enough. Without
     /// this check, a peer whose rebuttal is never accepted, for example because of a wrong clock,
-    /// would receive them every Δ.
+    /// would receive them once per gossip time.
     fn send_accusations(
         &mut self,
         peer: MemberId,
@@ -161,9 +171,9 @@ impl Handshakes {
     }
 
     /// Notifies a peer that is skippable in the local view but still sends pings or pongs, at most
-    /// once per Δ (R4). This heals partitions, because the peer's next note supersedes all
-    /// accusations against it. The accusations themselves, up to a page per ring, are sent only if
-    /// no such note arrives. Returns `true` if the peer was notified.
+    /// once per gossip time (R4). This heals partitions, because the peer's next note supersedes
+    /// all accusations against it. The accusations themselves, up to a page per ring, are sent only
+    /// if no such note arrives. Returns `true` if the peer was notified.
     pub(crate) fn notify_skippable(
         &mut self,
         peer: MemberId,
@@ -188,7 +198,8 @@ impl Handshakes {
         true
     }
 
-    /// Uses up the one notice per Δ that a peer may be sent. Returns `false` if it is too early.
+    /// Uses up the one notice per gossip time that a peer may be sent. Returns `false` if it is too
+    /// early.
     fn try_acquire_notice(&mut self, peer: &MemberId, members: &Membership, now: Mono) -> bool {
         let Some(known) = self.peers.get_mut(peer) else { return false };
         let is_allowed = known.next_notice <= now;

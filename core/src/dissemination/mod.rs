@@ -28,7 +28,7 @@ pub(crate) use uploads::{Busy, Uploads};
 use crate::{
     MemberId, Mono, Rng,
     api::input::Lane,
-    links::Outbox,
+    links::{Links, Outbox},
     membership::{Ix, Membership},
     merkle::walk::SyncResponse,
     monitor::Monitor,
@@ -38,7 +38,7 @@ use alloc::vec::Vec;
 use handshake::Handshakes;
 use referrals::Referrals;
 
-/// What the local member has told its peers, and has asked of them.
+/// The state of gossip: what the local member has sent to its peers, and has requested from them.
 #[derive(Debug)]
 pub(crate) struct Dissemination {
     me: MemberId,
@@ -59,6 +59,17 @@ impl Dissemination {
             referrals: Referrals::default(),
             lists: ListExchange::default(),
         }
+    }
+
+    /// Checks that the indices agree with their data, that the limits hold, and that per-peer state
+    /// exists only for open links.
+    pub(crate) fn assert_invariants(&self, links: &Links) {
+        self.handshakes.assert_invariants(links);
+        self.announcements.assert_invariants();
+        self.reconciler.requests().assert_invariants(links);
+        self.reconciler.sync().assert_invariants(links);
+        self.referrals.assert_invariants(links);
+        self.lists.assert_invariants(links);
     }
 
     pub(crate) fn handshakes(&self) -> &Handshakes {
@@ -93,7 +104,7 @@ impl Dissemination {
         &mut self.lists
     }
 
-    /// Borrows what it takes to push records.
+    /// Borrows the state that is needed to push records.
     pub(crate) fn push<'a>(
         &'a mut self,
         members: &'a Membership,
@@ -104,7 +115,8 @@ impl Dissemination {
         Push { me: self.me, members, monitor, out, rng, announcements: &mut self.announcements }
     }
 
-    /// Borrows what it takes to sync views and to request records. A newcomer has no `monitor`.
+    /// Borrows the state that is needed to sync views and to request records. `monitor` is `None`
+    /// until the local member has joined.
     pub(crate) fn reconcile<'a>(
         &'a mut self,
         members: &'a mut Membership,
@@ -143,7 +155,8 @@ impl Dissemination {
         self.referrals.on_link_down(peer);
     }
 
-    /// Names other members to a peer that should gossip with its own neighbours instead (R9).
+    /// Refers a peer that is not a ring neighbour to its own ring neighbours, with which it should
+    /// gossip instead (R8).
     pub(crate) fn refer(
         &mut self,
         peer: MemberId,
@@ -154,8 +167,9 @@ impl Dissemination {
         self.referrals.refer(peer, members, out, now);
     }
 
-    /// Tells a peer to try again later. Unless it `is_settled`, it may be joining, and is also referred to other
-    /// members with which it can sync (R9).
+    /// Tells a peer to try again later. A peer that is not an established ring neighbour
+    /// (`is_settled`) may be joining, so it is also referred to other members with which it can
+    /// sync (R9).
     pub(crate) fn reply_busy(
         &mut self,
         peer: MemberId,
@@ -173,7 +187,8 @@ impl Dissemination {
         }
     }
 
-    /// Returns `true` if a peer owes no records, and either `is_silent` or has had time to follow a referral.
+    /// Returns `true` if no request to the peer awaits a response, and the peer either `is_silent`
+    /// or has had time to follow a referral.
     pub(crate) fn has_served(
         &self,
         peer: &MemberId,

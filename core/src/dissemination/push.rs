@@ -26,7 +26,8 @@ pub(crate) struct Push<'a> {
 
 impl Push<'_> {
     /// Disseminates a member's stored note. Urgent notes are pushed in full, and the others are
-    /// announced. An old note is news only to a member that is joining, which therefore keeps it to itself.
+    /// announced. A member that is joining passes on only recent notes, because the other members
+    /// already have the older notes.
     pub(crate) fn spread_note(
         &mut self,
         ix: Ix,
@@ -64,8 +65,8 @@ impl Push<'_> {
         self.announcements.add_later(accusation.accused, self.members.gossip_time(), now);
     }
 
-    /// Pushes a note. If the local member is departing, its own goes to all connected peers, because those
-    /// are the ones that use it.
+    /// Pushes a note. If the local member is departing, its own note goes to all connected peers,
+    /// because those peers may be sending it work.
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
         let frame = frames::note(self.members, ix, now);
         let note = &self.members.peer(ix).note;
@@ -86,7 +87,7 @@ impl Push<'_> {
         let to = self.targets(accusation.hash(), None);
 
         // The accused must hear of the accusation to rebut it (R4). The accuser may have no link to
-        // it, so some of the members that have one forward the accusation.
+        // it, so some of the members that have such a link forward the accusation.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
             let chance = self.rng.below(self.monitor.neighbours().len().max(1) as u64);
@@ -115,9 +116,9 @@ impl Push<'_> {
         self.out.send(to, Lane::Urgent, frame);
     }
 
-    /// Returns the `FAN_OUT` push targets for a record (R7): the nearest predecessor and successor
+    /// Returns the `fan_out` push targets for a record (R7): the nearest predecessor and successor
     /// on one gossip ring, plus random neighbours, excluding the sender `from`. The record's hash
-    /// selects the ring, so all members use the same one.
+    /// selects the ring, so all members use the same ring.
     ///
     /// With random targets alone, one member in fifty would be missed and would receive the record
     /// only after the next pings. Pushing along a ring reaches every member, except where the ring
@@ -142,7 +143,7 @@ impl Push<'_> {
         targets
     }
 
-    /// Returns `FAN_OUT` random connected neighbours, excluding `from` and preferring those that
+    /// Returns `fan_out` random connected neighbours, excluding `from` and preferring those that
     /// appear healthy.
     pub(crate) fn random_neighbours(&mut self, from: Option<MemberId>) -> Vec<MemberId> {
         let fan_out = self.members.params().fan_out;

@@ -1,17 +1,17 @@
 //! Refers peers to other members (R8, R9).
 //!
 //! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that
-//! requests a sync when this member has exhausted its upload budget for the current Δ receives a
-//! "busy" response, along with the records and ids of a few of its suppliers. The peer syncs with
-//! those suppliers and retries when only a few records are missing. This lets a thousand members
-//! that start concurrently from one seed supply each other.
+//! requests a sync when this member has exhausted its upload budget for the current gossip time
+//! receives a "busy" response, along with the records and ids of a few of its suppliers. The peer
+//! syncs with those suppliers and retries when only a few records are missing. This lets a thousand
+//! members that start concurrently from one seed supply each other.
 
 use super::frames::{bundle, summaries};
 use crate::{
     MemberId, Mono, Rng,
     api::input::Lane,
     limits::INTRODUCED_MAX,
-    links::Outbox,
+    links::{Links, Outbox},
     membership::Membership,
     wire::{Frame, pack::pack},
 };
@@ -24,6 +24,11 @@ pub(crate) struct Referrals {
 }
 
 impl Referrals {
+    /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(self.peers.keys().all(|peer| links.contains(peer)), "a referral has no link");
+    }
+
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.peers.remove(peer);
     }
@@ -33,8 +38,8 @@ impl Referrals {
         self.peers.get(peer).is_some_and(|at| *at <= since)
     }
 
-    /// Records a referral and returns `true` if one is allowed: once per Δ, or once per link if the
-    /// peer's quota is exhausted.
+    /// Records a referral and returns `true` if one is allowed: once per gossip time, or once per
+    /// link if the peer's quota is exhausted.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {
         let is_throttled = |at: &Mono| {
             now.since(*at) < members.slow_gossip_time() || out.is_quota_exhausted(&peer, now)

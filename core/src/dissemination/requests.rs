@@ -5,7 +5,7 @@ use crate::{
     MemberId, Mono, Rng,
     api::input::Lane,
     limits::{ANNOUNCE_MAX, ASKED_MAX, PULLS_MAX, WANT_MAX, WANTS_WAITING},
-    links::Outbox,
+    links::{Links, Outbox},
     membership::Membership,
     types::id::IdPrefix,
     wire::{Frame, Want, pack::pack},
@@ -72,12 +72,13 @@ impl Pending {
     }
 }
 
-/// Returns the time after which a request is abandoned: 2Δ.
+/// Returns the time after which a request is abandoned: two gossip times.
 fn request_timeout(members: &Membership) -> Duration {
     members.slow_gossip_time() * 2
 }
 
-/// Returns the time after which a request is retried with another peer that has the records: Δ/8.
+/// Returns the time after which a request is retried with another peer that has the records: an
+/// eighth of the gossip time.
 fn retry_delay(members: &Membership) -> Duration {
     members.slow_gossip_time() / 8
 }
@@ -156,6 +157,35 @@ impl Requests {
 
     pub(crate) fn longest_queue(&self) -> usize {
         self.peers.values().map(|queue| queue.waiting.len()).max().unwrap_or(0)
+    }
+
+    /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
+    ///
+    /// [`ASKED_MAX`] is not an invariant, because a retry with a fallback peer may exceed it.
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(self.pending.len() <= PULLS_MAX, "too many requests are in flight");
+        debug_assert!(self.pending.is_empty() || self.next.is_some(), "a request has no timeout");
+
+        for (peer, queue) in &self.peers {
+            debug_assert!(links.contains(peer), "a queue of requests has no link");
+            debug_assert!(queue.waiting.len() <= WANTS_WAITING, "too many requests are queued");
+            debug_assert!(
+                self.is_waiting || queue.waiting.is_empty(),
+                "a request is queued, although `is_waiting` is not set"
+            );
+
+            let is_pending = |id| self.pending.get(id).is_some_and(|pending| pending.from == *peer);
+            debug_assert!(
+                queue.in_flight.iter().all(is_pending),
+                "a request is in flight to a peer, but is not pending at that peer"
+            );
+        }
+
+        let in_flight = self.peers.values().map(|queue| queue.in_flight.len()).sum::<usize>();
+        debug_assert!(
+            self.pending.len() <= in_flight + self.abandoned.len(),
+            "a pending request is neither in flight nor abandoned"
+        );
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {

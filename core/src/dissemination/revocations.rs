@@ -12,7 +12,7 @@ use crate::{
     DisconnectReason, MemberId, Mono,
     api::{action::Action, input::Lane},
     limits::{CLOSING_GOSSIP_TIMES, CLOSING_MAX, LISTS_ADVERTISED_MAX},
-    links::Outbox,
+    links::{Links, Outbox},
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
     util::id_map::IdMap,
@@ -44,17 +44,17 @@ struct PeerState {
 }
 
 impl PeerState {
-    /// Returns `true` if the versions `mine` were sent in reply within the last Δ.
+    /// Returns `true` if the versions `mine` were sent in reply within the last gossip time.
     fn has_recent_reply(&self, mine: &[ListVersion], gossip_time: Duration, now: Mono) -> bool {
         self.replied.as_ref().is_some_and(|(sent, at)| sent == mine && now.since(*at) < gossip_time)
     }
 
-    /// Returns `true` if this list was sent within the last Δ.
+    /// Returns `true` if this list was sent within the last gossip time.
     fn was_recently_sent(&self, version: ListVersion, gossip_time: Duration, now: Mono) -> bool {
         self.sent.is_some_and(|(sent, at)| sent == version && now.since(at) < gossip_time)
     }
 
-    /// Returns the next list that the peer lacks. Lists take turns, so that one that the peer
+    /// Returns the next list that the peer lacks. Lists take turns, so that a list that the peer
     /// rejects does not block the others.
     fn next_missing<'a>(&self, members: &'a Membership) -> Option<&'a Revocations> {
         let missing = || advertised(members).filter(|list| !self.theirs.contains(&list.version()));
@@ -64,6 +64,18 @@ impl PeerState {
 }
 
 impl ListExchange {
+    /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(self.closing.len() <= CLOSING_MAX, "too many revoked members keep a link");
+        for (peer, state) in self.peers.iter() {
+            debug_assert!(links.contains(peer), "an exchange of revocation lists has no link");
+            debug_assert!(
+                state.theirs.len() <= LISTS_ADVERTISED_MAX,
+                "too many versions of a peer's revocation lists are stored"
+            );
+        }
+    }
+
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.peers.remove(peer);
     }
@@ -122,7 +134,7 @@ impl ListExchange {
         }
     }
 
-    /// Sends a list to a peer that may lack it, at most once per Δ for the same version.
+    /// Sends a list to a peer that may lack it, at most once per gossip time for the same version.
     fn send(
         &mut self,
         to: MemberId,
@@ -160,9 +172,9 @@ impl ListExchange {
         true
     }
 
-    /// Sends a revoked member the proof, and closes its link once that has had time to arrive:
-    /// closing a link discards its undelivered frames. The link must not be in the link table, so
-    /// that nothing is accepted from it in the meantime.
+    /// Sends a revoked member the list that revokes it, and closes its link once the list has had
+    /// time to arrive. The delay is needed because closing a link discards its undelivered frames.
+    /// The link must not be in the link table, so that nothing is accepted from it in the meantime.
     pub(crate) fn close_revoked(
         &mut self,
         member: MemberId,
@@ -183,7 +195,8 @@ impl ListExchange {
         }
     }
 
-    /// Closes the links to revoked members that have had time to receive the proof.
+    /// Closes the links to revoked members that have had time to receive the list that revokes
+    /// them.
     pub(crate) fn poll_closing(&mut self, out: &mut Outbox, now: Mono) {
         self.closing.retain(|&member, at| {
             let is_due = *at <= now;

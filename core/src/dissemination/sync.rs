@@ -3,20 +3,25 @@
 //! The hash tree over all members is compared node by node, from the root down to the members that
 //! differ, whose records are then requested.
 //!
-//! **One peer at a time.** Two peers would reveal mostly the same differences, and while
-//! updates are spreading, most of those records are already in flight. A member therefore syncs
-//! with one peer at a time. The next peer whose digest still differs gets its turn once the current
-//! sync has finished, the requested records have arrived, and none of them was new. Failing that,
-//! its turn comes Δ/4 after the current sync started, so a stalling peer cannot delay the rest.
-//! Every peer that responds to a ping gets a turn, as there are four turns and two pings per Δ. An
-//! unsolicited pong does not earn a turn. Syncs with contacts and syncs after a partition start
-//! immediately. Without turns, each of 400 members starting concurrently began 30 syncs in the
-//! first half second, and already had five sixths of the records advertised to it.
+//! **One peer at a time.** Two peers would reveal mostly the same differences, and while updates
+//! are spreading, most of those records are already in flight. A member therefore syncs with one
+//! peer at a time. Without this rule, each of 400 members that start concurrently begins 30 syncs
+//! in the first half second, and already has five sixths of the records that are advertised to it.
+//!
+//! The next peer whose digest still differs gets its turn once the current sync has finished, the
+//! requested records have arrived, and none of them was new. At the latest, its turn comes a
+//! quarter of the gossip time after the current sync started, so a stalling peer cannot delay the
+//! other peers.
+//!
+//! Every peer that responds to a ping gets a turn, because there are four turns and two pings per
+//! gossip time. An unsolicited pong does not earn a turn. Syncs with contacts and syncs after a
+//! partition start immediately.
 
 use crate::{
     MemberId, Mono,
     crypto::ShortHash,
     limits::{SYNC_SPACING_MAX, SYNC_SPACING_MIN, SYNCS_FREE, SYNCS_WAITING, WANTS_WAITING},
+    links::Links,
     merkle::Prefix,
     util::id_map::IdMap,
 };
@@ -49,7 +54,7 @@ pub(crate) struct Sync {
 
 #[derive(Debug, Default)]
 struct Peer {
-    comparison: Option<Box<Comparison>>,
+    progress: Option<Box<Progress>>,
     /// Whether the last sync completed and all the records it found have arrived.
     is_complete: bool,
     /// Number of consecutive syncs that yielded no new records.
@@ -64,15 +69,16 @@ struct Peer {
     is_busy: bool,
 }
 
+/// The state of a sync that is in progress.
 #[derive(Debug)]
-struct Comparison {
+struct Progress {
     /// Differing nodes that have yet to be requested.
     frontier: VecDeque<(Prefix, ShortHash)>,
     /// Time of the last request.
     requested: Mono,
 }
 
-impl Comparison {
+impl Progress {
     /// Returns the time at which the last request times out.
     fn deadline(&self, gossip_time: Duration) -> Mono {
         self.requested + gossip_time * 2
@@ -88,6 +94,25 @@ pub(crate) enum SyncStep {
 }
 
 impl Sync {
+    /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(
+            self.peers.keys().eq(links.peers()),
+            "the sync peers disagree with the links"
+        );
+        debug_assert!(self.differing.len() <= SYNCS_WAITING, "too many peers wait for a sync");
+
+        for (id, peer) in self.peers.iter() {
+            let Some(progress) = &peer.progress else { continue };
+            debug_assert!(self.running.contains(id), "a sync in progress has no timeout");
+            debug_assert!(!peer.is_complete, "a sync in progress counts as complete");
+            debug_assert!(
+                progress.frontier.len() <= WANTS_WAITING,
+                "a sync has queued too many nodes"
+            );
+        }
+    }
+
     pub(crate) fn on_link_up(&mut self, peer: MemberId, now: Mono) {
         self.peers.insert(peer, Peer { next: now, ..Peer::default() });
     }
@@ -96,7 +121,7 @@ impl Sync {
         self.peers.remove(peer);
     }
 
-    /// Discards the results of past comparisons, which may predate a period of isolation.
+    /// Discards the results of past syncs, which may predate a period of isolation.
     pub(crate) fn discard_results(&mut self) {
         for (_, peer) in self.peers.iter_mut() {
             peer.digest = None;
@@ -161,7 +186,7 @@ impl Sync {
     /// If this returns `true`, the caller must request the root node.
     pub(crate) fn start(&mut self, id: MemberId, new_records: u64, now: Mono) -> bool {
         let Some(peer) = self.peers.get_mut(&id) else { return false };
-        if peer.comparison.is_some() || peer.next > now {
+        if peer.progress.is_some() || peer.next > now {
             return false;
         }
 
@@ -179,7 +204,7 @@ impl Sync {
         }
 
         peer.is_complete = false;
-        peer.comparison = Some(Box::new(Comparison { frontier: VecDeque::new(), requested: now }));
+        peer.progress = Some(Box::new(Progress { frontier: VecDeque::new(), requested: now }));
         self.running.insert(id);
         self.started = now;
         self.new_records_at_start = new_records;
@@ -193,7 +218,7 @@ impl Sync {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.is_busy = true;
             peer.is_complete = false;
-            peer.comparison = None;
+            peer.progress = None;
             peer.next = peer.next.max(now + gossip_time / 8);
         }
     }
@@ -201,7 +226,7 @@ impl Sync {
     /// Handles a response from a peer. Returns `true` if a sync with that peer is in progress.
     pub(crate) fn on_response(&mut self, from: &MemberId) -> bool {
         let Some(peer) = self.peers.get_mut(from) else { return false };
-        let is_running = peer.comparison.is_some();
+        let is_running = peer.progress.is_some();
         if is_running {
             peer.is_busy = false;
         }
@@ -217,18 +242,18 @@ impl Sync {
         now: Mono,
     ) -> Option<SyncStep> {
         let peer = self.peers.get_mut(from)?;
-        let comparison = peer.comparison.as_mut()?;
+        let progress = peer.progress.as_mut()?;
 
-        comparison.frontier.extend(deeper);
-        comparison.frontier.truncate(WANTS_WAITING);
-        comparison.requested = now;
+        progress.frontier.extend(deeper);
+        progress.frontier.truncate(WANTS_WAITING);
+        progress.requested = now;
 
-        if comparison.frontier.is_empty() {
-            peer.comparison = None;
+        if progress.frontier.is_empty() {
+            peer.progress = None;
             peer.is_complete = true;
             return Some(SyncStep::Done);
         }
-        Some(SyncStep::Request(take_nodes(&mut comparison.frontier)))
+        Some(SyncStep::Request(take_nodes(&mut progress.frontier)))
     }
 
     /// Marks a sync as incomplete because the peer did not send the records it listed and may have
@@ -244,28 +269,24 @@ impl Sync {
         let peers = &mut self.peers;
         self.running.retain(|id| {
             let Some(peer) = peers.get_mut(id) else { return false };
-            if peer
-                .comparison
-                .as_ref()
-                .is_some_and(|comparison| comparison.deadline(gossip_time) <= now)
+            if peer.progress.as_ref().is_some_and(|progress| progress.deadline(gossip_time) <= now)
             {
-                peer.comparison = None;
+                peer.progress = None;
             }
-            peer.comparison.is_some()
+            peer.progress.is_some()
         });
     }
 
     /// Returns the time at which a sync times out or the next sync is due.
     pub(crate) fn next(&self, gossip_time: Duration) -> Option<Mono> {
-        let comparisons =
-            self.running.iter().filter_map(|id| self.peers.get(id)?.comparison.as_ref());
-        let deadlines = comparisons.map(|comparison| comparison.deadline(gossip_time));
+        let syncs = self.running.iter().filter_map(|id| self.peers.get(id)?.progress.as_ref());
+        let deadlines = syncs.map(|progress| progress.deadline(gossip_time));
         let turn = (!self.differing.is_empty()).then(|| self.started + gossip_time / 4);
         deadlines.chain(turn).min()
     }
 
     pub(crate) fn is_running(&self, peer: &MemberId) -> bool {
-        self.peers.get(peer).is_some_and(|peer| peer.comparison.is_some())
+        self.peers.get(peer).is_some_and(|peer| peer.progress.is_some())
     }
 
     /// Returns `true` if the last sync with the peer completed.

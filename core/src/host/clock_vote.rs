@@ -26,8 +26,9 @@ const VOTERS_MIN: usize = 3;
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between votes while the local clock is found wrong, so that the problem ends soon after its cause.
 const WRONG_VOTE_INTERVAL: Duration = Duration::from_secs(10);
-/// Time for which a vote's verdict stands. A member that has lost its voters cannot learn that their clocks were
-/// the wrong ones, so the verdict must expire. This allows for one inconclusive vote.
+/// Time for which a vote's verdict stands. A member that has lost its voters cannot learn that
+/// their clocks were wrong, and not its own, so the verdict must expire. This allows for one
+/// inconclusive vote.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(25);
 /// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
 /// respond, or there are too few voters.
@@ -95,7 +96,8 @@ impl ClockVote {
         }
     }
 
-    /// Handles a peer's wall-clock time, which is either its vote or the reason why it has rejected a note.
+    /// Handles a peer's wall-clock time, which the peer sends as its vote, or because the local
+    /// note has shown that the two clocks differ.
     pub(crate) fn on_peer_time(
         &mut self,
         from: MemberId,
@@ -151,7 +153,8 @@ impl ClockVote {
         self.until.or(self.wrong_until)
     }
 
-    /// Returns `true` if a recent vote has found the local clock to be wrong, and no later one has cleared it.
+    /// Returns `true` if a recent vote has found the local clock to be wrong, and no later vote has
+    /// cleared it.
     pub(crate) fn is_wrong(&self) -> bool {
         self.wrong_until.is_some()
     }

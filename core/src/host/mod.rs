@@ -1,4 +1,5 @@
-//! What a member needs from its own machine: a correct clock, CPU time, a disk and a complete event loop.
+//! Tracks what a member needs from its own machine: a correct clock, CPU time, a disk, and an event
+//! loop that responds to every action.
 
 mod clock_vote;
 mod persistence;
@@ -77,7 +78,8 @@ impl Host {
         self.is_started |= matches!(input, Input::Wake | Input::Persisted { .. });
     }
 
-    /// Reseeds `rng` if that is due (R10). Returns `true` if it has, which takes a signature.
+    /// Reseeds `rng` if that is due (R10). Returns `true` in that case, because a reseed costs one
+    /// signature.
     pub(crate) fn reseed(
         &mut self,
         rng: &mut Rng,
@@ -94,7 +96,8 @@ impl Host {
         now.mono.since(deadline.unwrap_or(now.mono).max(previous.mono))
     }
 
-    /// Reports a stall if the event loop has missed its `deadline` by much.
+    /// Reports a stall if the event loop has missed its `deadline` by at least
+    /// [`STALL_REPORT_MIN`].
     pub(crate) fn report_stall(
         &self,
         deadline: Option<Mono>,
@@ -118,7 +121,7 @@ impl Host {
         out: &mut Outbox,
         now: Mono,
     ) -> bool {
-        // Timers can be coarse on an idle machine too.
+        // Timers can fire slightly late even on an idle machine, so a small delay does not count.
         let Params { hop, ping_timeout_min, .. } = *members.params();
         let overdue = (lateness + hop).saturating_sub(ping_timeout_min);
         self.slowdown.on_wait(overdue.max(run_queue_delay), hop, now);

@@ -1,4 +1,5 @@
-//! Measures how much slower than the preset assumes this machine responds (R25).
+//! Measures the *slowdown*, which is the factor by which a member that is short of CPU time
+//! stretches its timers (R25).
 //!
 //! The only input is the time for which the event loop should have run but did not. Round trips and
 //! backlogs, which peers control, do not count.
@@ -15,7 +16,7 @@ const TOLERATED: u32 = 2;
 const STEP_MAX: u32 = 5;
 
 /// The time recently spent waiting. It decays only while the loop is not waiting, so it follows the
-/// ratio of the two, and occasional waits barely count.
+/// ratio of waiting time to other time, and occasional waits barely count.
 #[derive(Debug, Default)]
 pub(crate) struct Slowdown {
     /// The total as of `updated`.
@@ -26,7 +27,8 @@ pub(crate) struct Slowdown {
 }
 
 impl Slowdown {
-    /// Records a wait that ends at `now`. Waiting for one hop is normal.
+    /// Records a wait that ends at `now`. A wait of up to `hop`, the time for one hop of gossip, is
+    /// normal and does not count.
     pub(crate) fn on_wait(&mut self, wait: Duration, hop: Duration, now: Mono) {
         planted!(LateFires => return);
         if wait > hop {

@@ -52,7 +52,8 @@ impl Outcomes {
         self.0[kind as usize] = Outcome::Settled;
     }
 
-    /// Records that a probe sent as a packet was answered. Other packets arrive even if none is sent.
+    /// Records that a probe sent as a packet was answered. Only such an answer shows that the event
+    /// loop sends packets, because other packets arrive even if it sends none.
     pub(crate) fn on_packet_answered(&mut self) {
         self.0[Unreported::Packet as usize] = Outcome::Settled;
     }

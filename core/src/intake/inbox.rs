@@ -2,7 +2,8 @@
 
 use crate::{
     MemberId, Mono,
-    limits::{INBOX_BYTES_MAX, QUEUE_PER_LINK, RECORD_MAX},
+    limits::{FRAME_MAX, INBOX_BYTES_MAX, QUEUE_PER_LINK, RECORD_MAX},
+    links::Links,
     membership::Membership,
     params::NetworkParams,
     records::accusation::Accusation,
@@ -221,6 +222,27 @@ impl Inboxes {
         taken
     }
 
+    /// See [`Intake::assert_invariants`](super::Intake::assert_invariants).
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        // An inbox that is not full accepts one more frame. Each bundle in that frame has an id,
+        // and is queued as at most two entries.
+        const ENTRIES_MAX: usize = QUEUE_PER_LINK + 2 * FRAME_MAX / size_of::<MemberId>();
+
+        for (peer, inbox) in &self.links {
+            debug_assert!(links.contains(peer), "an inbox has no link");
+            debug_assert!(!inbox.is_empty(), "an empty inbox was kept");
+            debug_assert_eq!(
+                inbox.bytes,
+                inbox.records.values().map(PendingBundle::bytes).sum::<usize>(),
+                "the size of an inbox disagrees with its records"
+            );
+            debug_assert!(
+                inbox.records.len() <= ENTRIES_MAX && inbox.bytes <= INBOX_BYTES_MAX + FRAME_MAX,
+                "an inbox exceeds its limits by more than one frame"
+            );
+        }
+    }
+
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.links.remove(peer);
     }
@@ -298,10 +320,7 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        limits::FRAME_MAX,
-        membership::fixture::{RINGS, accuse, before, id, network, now, world},
-    };
+    use crate::membership::fixture::{RINGS, accuse, before, id, network, now, world};
 
     fn queued(id: u8, bytes: usize) -> PendingBundle {
         let accusations = alloc::vec![alloc::vec![0; bytes]];

@@ -111,8 +111,8 @@ impl Validator<'_> {
                 return Err(Rejection::Unacceptable);
             }
 
-            // The same certificate wins everywhere, whichever a link uses. An expired
-            // certificate never replaces the stored one.
+            // All members must keep the same certificate, regardless of the certificates on their
+            // links. An expired certificate never replaces the stored one.
             if is_expired || !certificate.replaces(stored, self.now.wall, max_clock_skew) {
                 return Ok(Arc::clone(stored));
             }
@@ -199,7 +199,7 @@ impl Validator<'_> {
         }
     }
 
-    /// Verifies a note that passed [`Intake::screen_note`]. If `is_urgent` is set, the owner is
+    /// Verifies a note that passed [`Validator::screen_note`]. If `is_urgent` is set, the owner is
     /// about to become skippable and the note bypasses its rate limit.
     pub(crate) fn note(
         &mut self,

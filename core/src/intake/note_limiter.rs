@@ -13,6 +13,7 @@ use crate::{
         NOTE_BUCKET, RING_DISABLE_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_BURST,
         WILL_EVERY, WILL_EXEMPT_EVERY,
     },
+    links::Links,
     records::note::Note,
     util::{
         id_map::IdMap,
@@ -66,7 +67,7 @@ pub(crate) struct NoteLimiter {
     notes: BTreeMap<Key, (Precedence, PendingBundle)>,
     /// Owners of the notes queued by each link.
     by_link: IdMap<BTreeSet<MemberId>>,
-    /// Per-member budget for flagged notes (R7). Full buckets are dropped.
+    /// Per-member budget for notes whose flags call for a push (R7). Full buckets are dropped.
     flagged: BTreeMap<MemberId, TokenBucket>,
     /// Time at which full buckets were last dropped.
     swept: Mono,
@@ -80,6 +81,24 @@ pub(crate) struct NoteLimiter {
 impl NoteLimiter {
     pub(crate) fn len(&self) -> usize {
         self.notes.len()
+    }
+
+    /// See [`Intake::assert_invariants`](super::Intake::assert_invariants).
+    pub(super) fn assert_invariants(&self, links: &Links) {
+        debug_assert!(self.notes.len() <= WAITING_NOTES_MAX, "too many notes are deferred");
+        debug_assert!(
+            self.by_link.keys().all(|link| links.contains(link)),
+            "a queue of deferred notes has no link"
+        );
+
+        let indexed = self.by_link.values().map(BTreeSet::len).sum::<usize>();
+        let is_indexed = |key: &Key| {
+            self.by_link.get(&key.link).is_some_and(|owners| owners.contains(&key.owner))
+        };
+        debug_assert!(
+            indexed == self.notes.len() && self.notes.keys().all(is_indexed),
+            "the index by link disagrees with the deferred notes"
+        );
     }
 
     /// Returns `true` if the budget allows verifying a will from an unknown sender (R21).
@@ -170,8 +189,8 @@ impl NoteLimiter {
         Ok(())
     }
 
-    /// Makes room for a note from `link` at the expense of the link with the most queued notes.
-    /// Fails unless that link has at least two more than `link`.
+    /// Frees a slot for a note from `link` at the expense of the link with the most queued notes.
+    /// Fails unless that link has at least two more notes than `link`.
     fn evict_for(&mut self, link: &MemberId) -> Result<(), NotQueued> {
         let queued = self.by_link.get(link).map_or(0, BTreeSet::len);
         let (fullest_link, owners) =
@@ -362,10 +381,10 @@ mod tests {
 
         assert_eq!(admitted(start, 0), 1);
 
-        let rest = Duration::from_secs(1);
+        let span = Duration::from_secs(1);
         assert_eq!(
             admitted(start, 1_000),
-            WILL_BURST - 1 + (rest.as_millis() / WILL_EVERY.as_millis()) as u32
+            WILL_BURST - 1 + (span.as_millis() / WILL_EVERY.as_millis()) as u32
         );
         assert_eq!(admitted(start + WILL_EVERY * WILL_BURST * 2, 0), 1);
     }

@@ -1,4 +1,4 @@
-//! The records that wait for their turn, and the limits on each member's notes (R23, R24).
+//! The received records that await verification, and the limits on each member's notes (R23, R24).
 
 use super::{
     Inboxes, PendingBundle, Validator, note_floods::NoteFloods, note_limiter::NoteLimiter,
@@ -18,8 +18,8 @@ use alloc::vec::Vec;
 
 /// Received records that have not been verified yet.
 ///
-/// A record waits in its link's inbox for the verification budget. A note may then be *deferred*, until its owner's
-/// rate limit allows another one.
+/// A record waits in its link's inbox for the verification budget. A note may then be *deferred*,
+/// until its owner's rate limit allows another note.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
     inboxes: Inboxes,
@@ -29,6 +29,12 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
+    /// Checks that the queues are within their limits, and hold only records from open links.
+    pub(crate) fn assert_invariants(&self, links: &Links) {
+        self.inboxes.assert_invariants(links);
+        self.notes.assert_invariants(links);
+    }
+
     pub(crate) fn inboxes(&self) -> &Inboxes {
         &self.inboxes
     }

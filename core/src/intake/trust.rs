@@ -28,7 +28,7 @@ pub(crate) struct Trust {
     verifier: Arc<dyn Verifier>,
     store: Arc<dyn RecordInterner>,
     bad: BadSignatures,
-    /// Number of signature checks remaining for the current input.
+    /// Number of signature verifications remaining for the current input.
     budget: u32,
     checked: u64,
     failed: u64,
@@ -169,7 +169,7 @@ impl Trust {
         self.budget == 0
     }
 
-    /// Returns the number of signatures checked and the number that were invalid.
+    /// Returns the number of signatures verified and the number that were invalid.
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.checked, self.failed)
     }

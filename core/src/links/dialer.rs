@@ -1,13 +1,17 @@
 //! Decides every dial to a member (R24).
 //!
-//! A member is dialled in *rounds*. A round tries each of its addresses, the proven one first, and starts
-//! the next without waiting for a silent one (RFC 8305). It belongs to no caller, and ends with a link, with
-//! the failure of all its dials, or with its timeout.
+//! A member is dialled in *dial rounds*. A round tries each of the member's addresses, starting
+//! with the *proven* address, which last answered a probe. If a dial gets no response, the round
+//! soon dials the next address in parallel (RFC 8305). A round belongs to no caller. It ends with a
+//! link, with the failure of all its dials, or with its timeout.
 //!
-//! | reason | starts a round |
-//! |---|---|
-//! | [`Dialer::demand`]: something waits for the link | at most once per second |
-//! | [`Dialer::maintain`]: the rings or the join need it | after a backoff and, if the last round failed, an answer to a probe |
+//! There are two reasons to start a round:
+//!
+//! * **Demand** ([`Dialer::demand`]): something is waiting for the link. A demand starts at most
+//!   one round per second.
+//! * **Maintenance** ([`Dialer::maintain`]): the rings or the join need the link. Maintenance
+//!   starts a round only after a backoff. If the last round failed, the member must also have
+//!   answered a probe since.
 
 use super::Outbox;
 use crate::{
@@ -18,8 +22,8 @@ use crate::{
         link_error::LinkError,
     },
     limits::{
-        DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, DIAL_TIMEOUT,
-        MAINTENANCE_DIALS_MAX, ROUND_REPLACEMENTS_MAX,
+        ADDRS_MAX, DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
+        DIAL_TIMEOUT, MAINTENANCE_DIALS_MAX, ROUND_REPLACEMENTS_MAX,
     },
     membership::Membership,
     params::Params,
@@ -36,7 +40,7 @@ use core::{net::SocketAddr, time::Duration};
 #[derive(Debug)]
 pub(crate) struct Dialer {
     peers: IdMap<Peer>,
-    /// The address that last answered a probe, unless that is the member's first.
+    /// The address that last answered a probe, unless it is the first address in the member's note.
     proven: IdMap<SocketAddr>,
     /// The deadline of each member that has a round, or is waiting for one.
     timers: BTreeSet<(Mono, MemberId)>,
@@ -93,10 +97,11 @@ struct Round {
     deadline: Mono,
     /// The reason that the first dial failed.
     error: Option<LinkError>,
-    /// Whether a demand started the round. Any other may be about to time out when a demand arrives, so
-    /// its failure leads to a new round.
+    /// Whether a demand started the round. A maintenance round may be about to time out when a
+    /// demand arrives, so its failure starts a new round instead of failing the demand.
     is_for_demand: bool,
-    /// Whether the member has returned or moved since the round began, so that a failure says nothing.
+    /// Whether the member has returned or moved since the round began, in which case a failure of
+    /// the round says nothing about the member.
     is_outdated: bool,
 }
 
@@ -113,6 +118,30 @@ impl Dialer {
         }
     }
 
+    /// Checks that the timers agree with the peers, and that each peer's state is within its limits.
+    pub(crate) fn assert_invariants(&self) {
+        let deadlines = self.peers.iter().filter_map(|(id, peer)| Some((peer.deadline()?, *id)));
+        debug_assert_eq!(self.timers, deadlines.collect(), "a dial timer disagrees with its peer");
+
+        for peer in self.peers.values() {
+            debug_assert!(peer.backoff <= DIAL_BACKOFF_MAX, "a dial backoff exceeds its limit");
+            debug_assert!(
+                peer.replaced <= ROUND_REPLACEMENTS_MAX,
+                "too many consecutive dial rounds were replaced"
+            );
+
+            let Some(round) = &peer.round else { continue };
+            debug_assert!(
+                round.untried.len() + round.pending.len() <= ADDRS_MAX,
+                "a dial round has more addresses than a note"
+            );
+            debug_assert!(
+                peer.is_demanded || !round.is_for_demand,
+                "a dial round has outlived the demand that started it"
+            );
+        }
+    }
+
     // ---- the event loop's requests ----
 
     /// Remembers that the event loop waits for a link, until [`Dialer::report_link`].
@@ -124,7 +153,7 @@ impl Dialer {
         self.needed.contains(member)
     }
 
-    /// Tells the event loop whether it has a link, if it waits for one.
+    /// Reports the outcome to the event loop, if it is waiting for a link to `member`.
     pub(crate) fn report_link(
         &mut self,
         member: MemberId,
@@ -373,8 +402,8 @@ impl Dialer {
         }
     }
 
-    /// Handles a member that has come up, restarted or moved. A round from before then may wait for seconds
-    /// to retransmit, so it is replaced as soon as another may start.
+    /// Handles a member that has come up, restarted or moved. A round that began earlier may wait
+    /// for seconds before it retransmits, so it is replaced as soon as another round may start.
     pub(crate) fn on_returned(&mut self, member: MemberId, params: &Params) {
         planted!(OldGenerationLinkKept => return);
         if self.peers.get(&member).is_some_and(|peer| peer.replaced >= ROUND_REPLACEMENTS_MAX) {
@@ -492,7 +521,7 @@ impl Round {
         self.deadline <= now || (self.untried.is_empty() && self.pending.is_empty())
     }
 
-    /// Returns the reason for a round that is over.
+    /// Returns the reason why a round has ended without a link.
     fn failure(&self) -> LinkError {
         let is_informative =
             |error: &LinkError| *error != LinkError::Unroutable || self.pending.is_empty();
@@ -507,7 +536,7 @@ impl Round {
 
         let addr = self.untried.pop_front()?;
         self.pending.push(addr);
-        self.next_attempt = now + params.stretch(DIAL_ATTEMPT_DELAY.max(params.ping_timeout));
+        self.next_attempt = now + params.stretch(DIAL_ATTEMPT_DELAY.max(params.max_round_trip));
         Some(addr)
     }
 }

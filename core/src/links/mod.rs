@@ -23,15 +23,18 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 use work::{MessageBudget, WorkBudget};
 
-/// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
+/// Minimum lifetime of a new link in gossip times, even if it is not needed.
 pub(crate) const KEEP_GOSSIP_TIMES: u32 = 16;
 
-/// Silence after which a link is checked at the next sweep, at most 18 s later (R35). This exceeds the
-/// default ping intervals, and precedes a transport's idle timeout of a minute, which would not drain it.
+/// Silence after which a link gets a keep-alive at the next sweep, which is at most 18 s later
+/// (R35).
+///
+/// This time exceeds the default ping intervals. It is shorter than a transport's idle timeout of a
+/// minute, which would close the link without draining it.
 const KEEP_ALIVE: Duration = Duration::from_secs(36);
 
-/// Silence, in multiples of Δ, after which a link is *stale*: it must pass a check before it carries
-/// new application traffic (R35). This is shorter than the recovery bound.
+/// Silence, in gossip times, after which a link is *stale*: it must deliver something before it
+/// carries new application traffic (R35). This is shorter than the recovery bound.
 const STALE_GOSSIP_TIMES: u32 = 8;
 
 /// Connected members, the state of their links, and the work that they have caused.
@@ -60,7 +63,7 @@ struct LinkState {
     last_heard: Mono,
     /// Whether the peer was reported up without help from this link, which has been silent since.
     is_unproven: bool,
-    /// The peer's run, once it has sent its own note.
+    /// The peer's generation, once it has sent its own note.
     generation: Option<u64>,
     /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
@@ -189,12 +192,13 @@ impl Links {
         self.links.get(member).map(|link| link.last_heard)
     }
 
-    /// Returns `true` if the peer is connected, and the link must be checked before it is used (R35).
+    /// Returns `true` if the peer is connected, and the link must pass a keep-alive before it is
+    /// used (R35).
     pub(crate) fn is_stale(&self, member: &MemberId, gossip_time: Duration, now: Mono) -> bool {
         self.is_unproven(member) || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES, now)
     }
 
-    /// Returns `true` if a link that is in use should be checked, so that it never becomes stale.
+    /// Returns `true` if a link that is in use needs a keep-alive, so that it never becomes stale.
     pub(crate) fn is_half_stale(
         &self,
         member: &MemberId,
@@ -205,7 +209,7 @@ impl Links {
             || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES / 2, now)
     }
 
-    /// Returns `true` if even an unused link should be checked.
+    /// Returns `true` if even an unused link needs a keep-alive.
     pub(crate) fn needs_keep_alive(&self, member: &MemberId, now: Mono) -> bool {
         self.is_silent(member, KEEP_ALIVE, now)
     }
@@ -218,13 +222,14 @@ impl Links {
         self.links.get(member).is_some_and(|link| link.is_unproven)
     }
 
-    /// Returns the run of the process at the other end, if the peer is connected and has named it.
+    /// Returns the generation of the process at the other end, if the peer is connected and has
+    /// named it.
     pub(crate) fn generation(&self, member: &MemberId) -> Option<u64> {
         self.links.get(member)?.generation
     }
 
-    /// Records the run in a note that the peer has sent about itself. A process can begin a new run
-    /// without restarting (R19).
+    /// Records the generation in a note that the peer has sent about itself. A process can begin a
+    /// new generation without restarting (R19).
     pub(crate) fn set_generation(&mut self, member: &MemberId, generation: u64) {
         if let Some(link) = self.links.get_mut(member) {
             link.generation = link.generation.max(Some(generation));
@@ -286,12 +291,16 @@ impl Links {
         self.peers().filter(|id| !neighbours.contains(id)).count()
     }
 
-    /// Selects the non-neighbour to evict in favour of a new link (R9). A peer is eligible if its
-    /// link is no longer new, or if its requests have been served. `is_served` decides the latter;
-    /// its second argument is `true` if the peer has been silent for Δ/8. Without eviction,
-    /// members that never close their links would lock newcomers out, and the first members to
-    /// start would lock out later ones. The peer that has gone longest without delivering a new
-    /// record or a message is evicted first.
+    /// Selects the non-neighbour to evict in favour of a new link (R9). Without eviction, members
+    /// that never close their links would lock newcomers out, and the first members to start would
+    /// lock out later members.
+    ///
+    /// A peer is eligible if its link is past its minimum lifetime, or if `is_served` says that its
+    /// requests have been served. The second argument of `is_served` is `true` if the peer has been
+    /// silent for an eighth of the gossip time.
+    ///
+    /// The peer that has gone longest without delivering a new record or a message is evicted
+    /// first.
     pub(crate) fn least_needed(
         &self,
         neighbours: &IdSet,

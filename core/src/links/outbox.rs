@@ -17,7 +17,8 @@ use alloc::{collections::VecDeque, vec::Vec};
 /// queues one action per member.
 const RETAINED_CAPACITY: usize = 8;
 
-/// Number of sweeps, 4Δ apart, after which a lane has stalled. Retransmissions take far less.
+/// Number of sweeps, which are four gossip times apart, after which a lane has stalled.
+/// Retransmissions take far less.
 const STALL_SWEEPS: u8 = 4;
 
 /// A FIFO queue of actions. Its size is bounded, because each input adds a bounded amount and
@@ -87,8 +88,8 @@ impl Outbox {
     pub(crate) fn link_up(&mut self, peer: MemberId) {
         self.lanes.insert(peer, Default::default());
 
-        // Frames for an earlier link would shift the responses on this one (R34), and the request to
-        // close that link would close this one.
+        // Frames for an earlier link would make the responses on the new link match the wrong
+        // messages (R34). A queued request to close the earlier link would close the new link.
         self.queue.retain(|action| {
             let is_stale = matches!(
                 action,

@@ -1,7 +1,7 @@
 //! Limits the number of bytes served to each peer (R8).
 //!
 //! Every Byzantine member can send requests to every member, so a uniform quota large enough for a
-//! newcomer could be consumed N times by each attacker. Instead, large quotas are granted
+//! newcomer could be consumed by each attacker at every member. Instead, large quotas are granted
 //! conditionally, so that a peer cannot claim one repeatedly or from every member. Bytes are drawn
 //! from the first of these sources that is not empty:
 //!
@@ -177,14 +177,14 @@ impl UploadQuota {
         own.take(uncovered - from_reserve, limit, now);
     }
 
-    /// Returns `true` if the bytes served to all peers within the last Δ have reached the limit
-    /// (R9): [`BULK_MIN`], or twice the view size if that is larger.
+    /// Returns `true` if the bytes served to all peers within the last gossip time have reached the
+    /// limit (R9): [`BULK_MIN`], or twice the view size if that is larger.
     pub(crate) fn is_busy(&mut self, gossip_time: Duration, now: Mono) -> bool {
         let allowed = BULK_MIN.max(2 * self.view);
 
-        let deltas = now.since(self.decayed_at).as_nanos() / gossip_time.as_nanos().max(1);
-        if deltas > 0 {
-            let decayed = allowed.saturating_mul(u64::try_from(deltas).unwrap_or(u64::MAX));
+        let periods = now.since(self.decayed_at).as_nanos() / gossip_time.as_nanos().max(1);
+        if periods > 0 {
+            let decayed = allowed.saturating_mul(u64::try_from(periods).unwrap_or(u64::MAX));
             self.recent_total = self.recent_total.saturating_sub(decayed);
             self.decayed_at = now;
         }

@@ -1,11 +1,14 @@
-//! A *check*: the demand that a listed member answer, which needs no accusation (R15 to R17).
+//! An *audit* decides whether a live member is still running, without any accusation (R15 to R17).
+//!
+//! An audit has three stages. Each stage begins only if no probe has been answered so far:
 //!
 //! ```text
-//!  one probe ── no answer ──► a test ── failed: alarm ──► a search: a test through every relay ──► down
+//!  one probe ──► liveness check ── raises an alarm ──► indirect probing, through relays ──► down
 //! ```
 //!
-//! Any answer passes the check, also a late one from an earlier stage. Records cannot cancel it, so it
-//! shares no state with the tests that they start and cancel ([`prober`](super::prober)).
+//! Any answer ends the audit, even a late answer to a probe from an earlier stage. No record can
+//! cancel an audit. An audit therefore shares no probes with the liveness checks in
+//! [`prober`](super::prober), which records start and cancel.
 
 use super::{
     Context, Shared,
@@ -22,13 +25,14 @@ use crate::{
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// Number of relays in each round of a search, so that one volley covers them all.
+/// Number of relays in each round of indirect probing, so that one probe train uses every relay.
 const RELAYS_PER_ROUND: usize = INDIRECT_RELAYS_MAX / TRAIN_ROUNDS;
 
 #[derive(Debug)]
 pub(super) struct Audit {
     stage: Stage,
     outstanding: Vec<SentProbe>,
+    /// Whether a newer note has already restarted this audit.
     has_restarted: bool,
 }
 
@@ -36,10 +40,10 @@ pub(super) struct Audit {
 enum Stage {
     /// The first probe is due at this time.
     Starting(Mono),
-    /// The first probe times out at this time. It nearly always suffices.
+    /// The first probe times out at this time. It is nearly always answered.
     FirstProbe(Mono),
     LivenessCheck(Schedule),
-    /// The search has waited since this time for others to end.
+    /// The audit has waited since this time for other audits to finish their indirect stage.
     Queued(Mono),
     Indirect(Indirect),
 }
@@ -48,18 +52,19 @@ enum Stage {
 struct Indirect {
     queued_at: Mono,
     schedule: Schedule,
-    /// The relays that take turns, and a successor of the member, which is dialled. Both are chosen in the
-    /// first round.
+    /// The relays that take turns. They are chosen in the first round.
     relays: Vec<MemberId>,
+    /// A successor of the audited member, which is a relay in every round and is dialled. It is
+    /// also chosen in the first round.
     successor: Option<MemberId>,
 }
 
 /// A stage that has ended without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failed {
-    /// The check continues with the search.
+    /// The audit continues with indirect probing.
     LivenessCheck,
-    /// The check has failed.
+    /// The audit has failed.
     Indirect,
 }
 
@@ -68,7 +73,7 @@ impl Audit {
         Self { stage: Stage::Starting(start), outstanding: Vec::new(), has_restarted: false }
     }
 
-    /// Returns the time of the next step, or `None` while the search is queued.
+    /// Returns the time of the next step, or `None` while the audit is queued for indirect probing.
     pub(super) fn next(&self) -> Option<Mono> {
         match &self.stage {
             Stage::Starting(at) | Stage::FirstProbe(at) => Some(*at),
@@ -79,7 +84,8 @@ impl Audit {
         }
     }
 
-    /// Returns the check's place among the searches, if it has reached that stage.
+    /// Returns the time at which the audit was queued for indirect probing, if it has reached that
+    /// stage.
     pub(super) fn queued_at(&self) -> Option<Mono> {
         match self.stage {
             Stage::Queued(queued_at) | Stage::Indirect(Indirect { queued_at, .. }) => {
@@ -89,7 +95,7 @@ impl Audit {
         }
     }
 
-    /// Starts the search, if it is queued.
+    /// Starts the indirect stage, if the audit is queued for it.
     pub(super) fn admit(&mut self, now: Mono) {
         if let Stage::Queued(queued_at) = self.stage {
             let schedule = Schedule::spread(now);
@@ -98,8 +104,10 @@ impl Audit {
         }
     }
 
-    /// Starts over, because the member may just have returned. It does so only once, since a note does not
-    /// prove when it was signed.
+    /// Restarts the audit, because the member may just have returned (R15).
+    ///
+    /// An audit restarts only once. A note does not prove when it was signed, so attackers could
+    /// withhold a member's notes and release them one by one after its crash.
     pub(super) fn on_newer_note(&mut self, now: Mono) {
         planted!(NotesExcuse => self.has_restarted = false);
         let has_missed_answers = !matches!(self.stage, Stage::Starting(_) | Stage::FirstProbe(_));
@@ -124,17 +132,18 @@ impl Audit {
 
         let mut routes = match &mut self.stage {
             Stage::Starting(_) => {
-                // A distant member must not cost a whole volley in every audit.
+                // This timeout exceeds the max round-trip time, so that a distant member does not
+                // cost a whole probe train in every audit.
                 self.stage = Stage::FirstProbe(now + params.slow_rtt());
 
                 // A member that needs a relay is probed on all direct routes first. Otherwise the
-                // relay's answers would conceal that one of them works again.
+                // relay's answers would conceal that a direct route works again.
                 let max_routes = if known_relay.is_some() { usize::MAX } else { 1 };
                 open_direct_routes(note, ctx).into_iter().take(max_routes).collect()
             }
             Stage::FirstProbe(_) => {
-                // Wait for a running test to end. After an ordinary crash, it reports the member
-                // down, which makes this one unnecessary.
+                // Wait for a running liveness check to end. After an ordinary crash, that check
+                // reports the member down, which ends this audit.
                 let start = prober.fails_at(params).map_or(now, |at| at.max(now));
                 self.stage = Stage::LivenessCheck(Schedule::new(start));
                 return None;
@@ -167,7 +176,8 @@ impl Audit {
         None
     }
 
-    /// Spends an outstanding nonce, which entitles one answer to a signature check.
+    /// Removes and returns the unanswered probe with this nonce, so that at most one answer per
+    /// probe is verified (R10).
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<SentProbe> {
         let at = self.outstanding.iter().position(|probe| probe.has_nonce(nonce))?;
         Some(self.outstanding.swap_remove(at))
@@ -175,8 +185,8 @@ impl Audit {
 }
 
 impl Indirect {
-    /// Returns the relays of the current round, apart from `known_relay`. Both volleys use them in the same
-    /// order, so each relay gets a turn outside any tolerated pause.
+    /// Returns the relays of the current round, apart from `known_relay`. Both probe trains use the
+    /// relays in the same order, so a tolerated pause covers at most one of a relay's two turns.
     fn round(
         &mut self,
         member: &MemberId,
@@ -192,9 +202,9 @@ impl Indirect {
             self.successor = ctx.rng.choose(&successors).copied();
         }
 
-        // One of the likely relays may be the only way to the member, so they are used in every
-        // round, and dialled in time for the second volley. A link hides the probes from an
-        // eavesdropper, and works for an observer without an address.
+        // One of the likely relays may be the only route to the member, so they are used in every
+        // round. They and the member are dialled in time for the second train. A link hides the
+        // probes from an eavesdropper, and also works for an observer without an address.
         let likely = [shared.relays.latest_for(member), self.successor].into_iter().flatten();
         if round == TRAIN_ROUNDS - 1 {
             for peer in likely.clone().chain(known_relay).chain([*member]) {
@@ -211,7 +221,7 @@ impl Indirect {
     }
 }
 
-/// Returns the member's direct routes. A transport without packets first dials it.
+/// Returns the member's direct routes. On a transport without packets, this also dials the member.
 fn open_direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
     if !ctx.has_packets {
         ctx.dial(note.id());

@@ -1,4 +1,5 @@
-//! The probes that decide no verdict: those of monitors (R1), of the dialer (R24) and of healing (R9).
+//! The probes that other components ask for: the monitor (R1), the dialer (R24) and healing (R9).
+//! Their answers do not affect the observer's verdicts.
 
 use super::{
     Context,
@@ -33,7 +34,8 @@ impl DirectProbes {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let member = ctx.members.id(ix);
 
-        // The nonce is spent first, so that each probe costs at most one signature check (R10).
+        // The nonce is spent first, so that each probe costs at most one signature verification
+        // (R10).
         let probes = self.0.get_mut(&member)?;
         let at = probes.iter().position(|(probe, _)| probe.has_nonce(&answer.nonce))?;
         let (probe, sent) = probes.swap_remove(at);
@@ -50,7 +52,8 @@ impl DirectProbes {
         Some((member, probe.route))
     }
 
-    /// Ignores the answers of a member that has responded already.
+    /// Forgets the probes of a member that has already responded, so that further answers are not
+    /// verified.
     pub(crate) fn cancel(&mut self, member: &MemberId) {
         self.0.remove(member);
     }

@@ -1,7 +1,8 @@
 //! Relays the probes of other members, and returns the answers (R17).
 //!
-//! An answer signs the observer's nonce, so a relay can drop it but not forge it. Each packet that a
-//! relay receives causes at most one of the same size, so it amplifies nothing.
+//! The target signs the observer's nonce, so a relay can drop an answer but cannot forge one. For
+//! each packet that a relay receives, it sends at most one packet of the same size, so it does not
+//! amplify traffic.
 
 use super::{Path, packet::Nonce};
 use crate::{
@@ -14,8 +15,11 @@ use core::time::Duration;
 
 const SHARE: RateLimit = RateLimit::per_second(RELAYED_BURST as u64, RELAYED_PER_SECOND);
 
-/// The holder of a share. A packet's source address can be spoofed, so packets in an observer's name
-/// cannot use up the share of its link.
+/// The owner of a *share*, which is the rate limit for one observer's relayed probes.
+///
+/// An observer has one share for requests over its link, and another for requests in packets. A
+/// packet's source address can be spoofed, so packets in the observer's name must not use up the
+/// share of its link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Requester {
     Linked(MemberId),

@@ -1,14 +1,15 @@
-//! Checks whether links still work (R35).
+//! Keep-alives, which find out whether a link still works (R35).
 //!
-//! A transport may never notice that a link is dead, for example because a firewall has forgotten it.
-//! A *check* pings the peer, and passes as soon as anything arrives on the link. After the first ping,
-//! it follows the schedule of a test (R11), so it tolerates the same pauses, loss and slowdown.
+//! A transport may never notice that a link is dead, for example because a firewall has forgotten
+//! the connection. A *keep-alive* pings the peer, and passes as soon as anything arrives on the
+//! link. After the first ping, it follows the schedule of a liveness check (R11), so it tolerates
+//! the same pauses, packet loss and slowdown.
 
 use super::schedule::{Schedule, Step};
 use crate::{MemberId, Mono, params::Params};
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// The checks that are in progress.
+/// The keep-alives that are in progress.
 #[derive(Debug, Default)]
 pub(crate) struct KeepAlives {
     schedules: BTreeMap<MemberId, Schedule>,
@@ -22,19 +23,21 @@ pub(crate) struct DueKeepAlives {
 }
 
 impl KeepAlives {
-    /// Starts a check, unless one is in progress. If this returns `true`, send the first ping.
+    /// Starts a keep-alive, unless the link already has one. If this returns `true`, the caller
+    /// must send the first ping.
     pub(crate) fn start(&mut self, peer: MemberId, params: &Params, now: Mono) -> bool {
         if self.schedules.contains_key(&peer) {
             return false;
         }
 
-        // One ping nearly always suffices, so the volleys wait for its timeout.
-        let first_train = now + params.ping_timeout * params.slowdown;
+        // One ping nearly always suffices, so the trains of further pings start only after its
+        // timeout.
+        let first_train = now + params.max_round_trip * params.slowdown;
         self.schedules.insert(peer, Schedule::new(first_train));
         true
     }
 
-    /// Ends the check of a link that has delivered something, or has closed.
+    /// Ends the keep-alive of a link that has delivered something, or has closed.
     pub(crate) fn end(&mut self, peer: &MemberId) {
         self.schedules.remove(peer);
     }
@@ -71,16 +74,16 @@ mod tests {
     };
 
     #[test]
-    fn r35_check_fails_only_after_two_trains_and_the_patience() {
+    fn r35_keep_alive_fails_only_after_two_trains_and_the_patience() {
         let params = Params::derive(&network(RINGS));
-        let mut checks = KeepAlives::default();
-        assert!(checks.start(id(1), &params, Mono(0)));
-        assert!(!checks.start(id(1), &params, Mono(0)), "one check per link");
+        let mut keep_alives = KeepAlives::default();
+        assert!(keep_alives.start(id(1), &params, Mono(0)));
+        assert!(!keep_alives.start(id(1), &params, Mono(0)), "one keep-alive per link");
 
         let mut pings = 0;
         let failed_at = loop {
-            let now = checks.next().unwrap();
-            let due = checks.poll(&params, now);
+            let now = keep_alives.next().unwrap();
+            let due = keep_alives.poll(&params, now);
             pings += due.to_ping.len();
             if due.failed == [id(1)] {
                 break now;
@@ -88,7 +91,7 @@ mod tests {
         };
 
         assert_eq!(pings, 2 * TRAIN_ROUNDS);
-        assert!(failed_at > Mono(0) + params.patience + params.ping_timeout);
-        assert_eq!(checks.next(), None);
+        assert!(failed_at > Mono(0) + params.patience + params.max_round_trip);
+        assert_eq!(keep_alives.next(), None);
     }
 }

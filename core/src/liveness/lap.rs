@@ -1,15 +1,18 @@
-//! Selects every listed member in turn for a check, whatever the records say (R15).
+//! Selects every live member in turn for a periodic audit, regardless of its records (R15).
 
 use super::Context;
 use crate::{MemberId, Mono, Rng};
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
-/// A walk around the first ring. The order is fixed, so a member's audits are one lap apart. The start is
-/// secret and random, so the observers are spread around the ring.
+/// The observer's position in its lap around the first ring.
+///
+/// The order is fixed, so the periodic audits of a member are one lap apart. The starting position
+/// is secret and random, so the observers are spread around the ring.
 #[derive(Debug)]
 pub(super) struct Lap {
-    /// The member that was audited last. It need not be known.
+    /// The member that was audited last. At first this is a random id, so it need not be a known
+    /// member.
     position: MemberId,
     next: Mono,
 }
@@ -27,7 +30,7 @@ impl Lap {
         self.next
     }
 
-    /// Returns the next listed member, if an audit is due.
+    /// Returns the next live member, if an audit is due.
     pub(super) fn poll(
         &mut self,
         not_live: &BTreeSet<MemberId>,
@@ -45,7 +48,7 @@ impl Lap {
         let successors = ctx.members.successors(0, &self.position).map(|ix| ctx.members.id(ix));
         let is_live =
             |id: &MemberId| *id != ctx.me && !not_live.contains(id) && ctx.members.ix(id).is_some();
-        // The lap ends where it began, which may be the only other member.
+        // The successors exclude `position` itself, which may be the only other live member.
         let member = successors.chain([self.position]).find(is_live)?;
 
         self.position = member;

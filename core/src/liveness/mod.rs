@@ -1,16 +1,27 @@
-//! Decides which members the application sees as up, from first-hand evidence (R10 to R14, R15 to R17).
+//! Decides which members are live, from the local member's own probes (R10 to R17).
 //!
-//! [`membership`](crate::membership) decides whom to suspect, from records. This module only reads
-//! that state: it probes a suspected member itself, and reports it down if no answer comes. It also
-//! checks every listed member in turn, and those that its neighbours name in alarms. An error in gossip
-//! therefore costs probes or time, but neither removes a member nor hides its crash.
+//! [`membership`](crate::membership) decides from the signed records whom to suspect. This module
+//! only reads that state. It calls the local member the *observer*, and probes a live member for
+//! two reasons:
+//!
+//! * If the member is accused, the observer runs a *liveness check*, or "check" for short: two
+//!   probe trains, one patience apart (R11).
+//! * The observer *audits* every live member in turn, and also the members that its ring neighbours
+//!   name in alarms. An audit needs no accusation (R15, R16).
+//!
+//! The observer reports the member down if no probe is answered. An error in gossip therefore costs
+//! probes or time, but neither removes a member nor hides its crash.
 //!
 //! ```text
-//!  changed records ─┐             ┌─► Prober ─┐                 ┌──────────────────────────┐
-//!  Audit, alarms ───┴─► Subject ──┴─► Check ──┴─ probes ─► Route┴─► a relay's Forwarder ─► Responder
-//!                        │   ▲                                                             │
-//!    Up, Down, alarms ◄──┘   └───────────────────── signed answers ────────────────────────┘
+//!  changed records ─┐             ┌─► Prober ─┐                  ┌───────────────────────────┐
+//!  Lap, alarms ─────┴─► Subject ──┴─► Audit ──┴─ probes ─► Route ┴─► a relay's Forwarder ─► Responder
+//!                        │   ▲                                                               │
+//!    Up, Down, alarms ◄──┘   └────────────────────── signed answers ─────────────────────────┘
 //! ```
+//!
+//! The module has two components. [`Liveness`] holds the observer's verdicts, with one [`Subject`]
+//! for each member that it is probing or that is not live. [`Probes`] handles all other probes: it
+//! answers and relays the probes of other members, and sends probes for the other components.
 
 mod audit;
 mod direct;
@@ -91,7 +102,7 @@ pub(crate) struct Context<'a> {
     pub(crate) members: &'a Membership,
     pub(crate) network: NetworkParams,
     pub(crate) has_packets: bool,
-    /// Whether the observer checks members without an accusation (R15).
+    /// Whether the observer runs audits and sends alarms (R15, R16).
     pub(crate) is_auditing: bool,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) out: &'a mut Outbox,
@@ -100,7 +111,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Dials a member that has no link, because probes to or through it need one (R24).
+    /// Dials a member that has no link, because probes to or through that member need a link (R24).
     fn dial(&mut self, member: MemberId) {
         self.dialer.demand(member, self.members, self.out, self.now.mono);
     }
@@ -109,17 +120,22 @@ impl Context<'_> {
 /// The observer's verdicts on all other members.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    /// A known member without an entry is up, so the size follows the changes, not the cluster.
+    /// The state of each member. A known member without an entry is live, so the size of this map
+    /// depends on recent changes, and not on the size of the cluster.
     subjects: BTreeMap<MemberId, Subject>,
+    /// The next deadline of each subject that has one.
     timers: BTreeSet<(Mono, MemberId)>,
-    /// The budgets of removed members, which could otherwise reset them by letting a note expire.
+    /// The probe budgets of removed members. A member could otherwise reset its budget by letting
+    /// its note expire.
     removed: BTreeMap<MemberId, Prober>,
-    /// The checks that have reached their search, in order of arrival. The first few run.
+    /// The audits that have reached their indirect stage, in order of arrival. The first
+    /// [`INDIRECT_AUDITS_MAX`] are running, and the others wait.
     indirect_audits: BTreeSet<(Mono, MemberId)>,
     lap: Lap,
     /// `true` except in simulations that test the rings alone.
     has_audits: bool,
-    /// Whether the application is told about other members, which it is from the join onwards.
+    /// Whether the application is notified about other members. This is `true` from the join
+    /// onwards.
     has_view: bool,
     shared: Shared,
 }
@@ -128,8 +144,9 @@ pub(crate) struct Liveness {
 #[derive(Debug)]
 struct Shared {
     started: Now,
-    /// The members that are known but not up.
+    /// The members that are known but not live.
     not_live: BTreeSet<MemberId>,
+    /// Limits the rate at which liveness checks and audits start (R11).
     starts: TokenBucket,
     relays: RelayChoice,
     alarm: Option<Alarm>,
@@ -138,14 +155,15 @@ struct Shared {
     notifications: Vec<Notification>,
 }
 
-/// The members that have failed a test since the last alarm was sent (R16).
+/// The members that have failed a liveness check since the last alarm was sent (R16).
 #[derive(Debug)]
 struct Alarm {
     due: Mono,
     members: BTreeSet<MemberId>,
 }
 
-/// The burst is one tick's worth of tests on a LAN.
+/// The rate at which liveness checks and audits start. The burst covers one probe spacing on a LAN
+/// (10 ms).
 const STARTS: RateLimit = RateLimit::per_second(CHECKS_PER_SECOND / 100, CHECKS_PER_SECOND);
 
 impl Shared {
@@ -153,7 +171,8 @@ impl Shared {
         self.notifications.push(notification);
     }
 
-    /// Names a member in the next alarm, which waits a moment for others that crashed with it (R16).
+    /// Adds a member to the next alarm (R16). The alarm waits for a quarter of the gossip time, so
+    /// that it also names other members that crashed at the same time.
     fn raise_alarm(&mut self, member: MemberId, ctx: &Context<'_>) {
         planted!(NoAlarms => return);
         if ctx.is_auditing {
@@ -163,28 +182,34 @@ impl Shared {
         }
     }
 
-    /// Returns the time at which a test may start (R11). Tests start in order of arrival.
+    /// Reserves the start of a liveness check or an audit, and returns the start time (R11). Start
+    /// times are assigned in order of arrival.
     fn reserve_start(&mut self, now: Mono) -> Mono {
         let at = self.starts.ready_at(1, STARTS).max(now);
         self.starts.take(1, STARTS, now);
         at
     }
 
-    /// Returns `true` if the member's run began just now, and after the observer's, in which case
-    /// its note is a recent sign of life. Otherwise every join would cost a probe per member (R13).
+    /// Returns `true` if the member has just started: its generation began recently, and after the
+    /// observer's own start (R13).
+    ///
+    /// The note of such a member is a recent sign of life, so the member is reported up without a
+    /// check. Otherwise, every join would cost every observer a probe.
     fn has_just_started(&self, ix: Ix, ctx: &Context<'_>) -> bool {
         planted!(UpUnchecked => return true);
         let peer = ctx.members.peer(ix);
         let params = ctx.members.params();
         let wall = ctx.now.wall;
 
-        // In a mass start, half of the members began just before the observer, hence the margin. A
-        // small cluster needs none: it is cheap to probe, and answers also name a member's values,
-        // which a first note cannot (R31).
+        // When many members start together, half of them start just before the observer. The margin
+        // covers those members. A small cluster gets no margin, because it is cheap to probe.
+        // Probing also has a benefit: an answer names the member's current values, which its first
+        // note cannot do (R31).
         let is_large = ctx.members.len() > BULK;
         let margin = if is_large { ctx.members.slow_gossip_time() / 4 } else { Duration::ZERO };
 
-        // A note is delayed for as long as the observer has been slow, but not by a past stall.
+        // A slow observer reads notes late, so the limit on their age grows with the time for which
+        // the observer has been slow. A stall that has ended does not raise the limit.
         let slow_for = ctx.now.mono.since(self.last_full_speed);
         let max_age = (JUST_STARTED * params.slowdown).min(JUST_STARTED + slow_for);
 
@@ -193,6 +218,8 @@ impl Shared {
         let latest = wall + params.rebuttal_timeout;
         let is_recent = (earliest..=latest.0).contains(&peer.note.generation());
 
+        // A restored note is no sign of life, because the member may have stopped since it was
+        // saved.
         let is_from_disk = peer.note_since == self.started.mono;
         is_recent && !is_from_disk && ctx.members.suspicion(ix).is_none()
     }
@@ -226,7 +253,8 @@ impl Liveness {
         self.has_view
     }
 
-    /// Returns `true` if there is a view that audits can correct.
+    /// Returns `true` if audits are enabled, and the application already has a view for them to
+    /// correct.
     pub(crate) fn has_audits(&self) -> bool {
         self.has_audits && self.has_view
     }
@@ -247,54 +275,56 @@ impl Liveness {
         debug_assert_eq!(
             self.indirect_audits,
             queued.collect(),
-            "the queue disagrees with an audit"
+            "the queue for indirect probing disagrees with an audit"
         );
         debug_assert_eq!(
             self.shared.not_live,
             not_live.collect(),
-            "the view disagrees with a verdict"
+            "the set of members that are not live disagrees with a verdict"
         );
     }
 
-    /// Returns the verdict on a known member and its time, or `None` if it has long been up.
+    /// Returns the verdict on a known member, and the time at which it was reached. Returns `None`
+    /// for a live member about which nothing is stored.
     pub(crate) fn verdict(&self, id: &MemberId) -> Option<(Verdict, Mono)> {
         self.subjects.get(id).map(Subject::verdict)
     }
 
-    /// Returns the time at which a listed member is reported down, unless it answers or rebuts.
+    /// Returns the time at which a live member is reported down, unless it answers or rebuts.
     pub(crate) fn down_at(&self, id: &MemberId, params: &Params) -> Option<Mono> {
         self.subjects.get(id)?.down_at(params)
     }
 
     /// Returns the time at which a member last answered, or sent anything on a link that has ended.
-    /// It is forgotten once the member is up and no longer under test.
+    /// That time is forgotten once the member is live and is not being probed.
     pub(crate) fn heard(&self, id: &MemberId) -> Option<Mono> {
         self.subjects.get(id)?.heard()
     }
 
-    /// Returns the relay on which a listed member depends (R17).
+    /// Returns the relay on which a live member depends (R17).
     pub(crate) fn relay(&self, id: &MemberId) -> Option<MemberId> {
         self.subjects.get(id)?.relay()
     }
 
-    /// Handles the end of a link, on which the last packet arrived at `heard`.
+    /// Handles the end of a link, on which the last data arrived at the time `heard`.
     pub(crate) fn on_link_down(&mut self, id: &MemberId, heard: Mono) {
         if let Some(subject) = self.subjects.get_mut(id) {
             subject.on_heard(heard);
         }
     }
 
-    /// Returns the known members that are not up.
+    /// Returns the known members that are not live.
     pub(crate) fn not_live(&self) -> &BTreeSet<MemberId> {
         &self.shared.not_live
     }
 
-    /// Returns `true` if a member that has not left is unlisted.
+    /// Returns `true` if any member is not live, although it has not left.
     pub(crate) fn is_waiting(&self, members: &Membership) -> bool {
         self.not_live().iter().filter_map(|id| members.by_id(id)).any(|peer| !peer.note.leaving())
     }
 
-    /// Returns `true` if a member that may only be pausing has neither passed nor failed its first test.
+    /// Returns `true` if any member has neither passed nor failed its first check, and is not
+    /// skippable. Such a member may only be pausing.
     pub(crate) fn has_unchecked(&self, members: &Membership) -> bool {
         planted!(PausedOmitted => return false);
         let is_unchecked = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
@@ -318,7 +348,8 @@ impl Liveness {
         live.flat_map(describe).collect()
     }
 
-    /// Returns the time by which all tests that were requested so far will have started.
+    /// Returns the time by which all checks and audits that were requested so far will have
+    /// started.
     pub(crate) fn backlog_ends(&self, now: Mono) -> Mono {
         self.shared.starts.ready_at(1, STARTS).max(now)
     }
@@ -329,6 +360,8 @@ impl Liveness {
         let peer = ctx.members.peer(ix);
         let id = peer.note.id();
 
+        // This verdict applies only if there is no subject yet. A known member without a subject is
+        // live.
         let verdict = if previous.is_some() { Verdict::Up } else { Verdict::Unconfirmed };
         let since = ctx.members.status_since(ix);
         self.subjects.entry(id).or_insert_with(|| {
@@ -344,19 +377,21 @@ impl Liveness {
         });
     }
 
-    /// Handles a new link or a pong, either of which suggests that an unlisted member would answer.
+    /// Handles a new link or a pong, either of which suggests that a member that is not live would
+    /// answer a probe.
     pub(crate) fn on_contact(&mut self, id: MemberId, now: Mono) {
         if self.shared.not_live.contains(&id) {
             self.update(id, now, |subject, _| subject.on_contact(now));
         }
     }
 
-    /// Handles a neighbour's alarm about another member, or the local member's own missed pings (R16).
+    /// Schedules an audit of a member, because a ring neighbour has named it in an alarm (R16), or
+    /// because it has missed the local member's pings (R15).
     pub(crate) fn on_alarm(&mut self, ix: Ix, cooldown: Duration, members: &Membership, now: Mono) {
         self.update_live(ix, members, now, |subject| subject.on_alarm(cooldown, now));
     }
 
-    /// Starts the audit that is due (R15).
+    /// Starts the periodic audit that is due (R15).
     pub(crate) fn poll_audit(&mut self, ctx: &Context<'_>) {
         let now = ctx.now.mono;
         let due = self.lap.poll(&self.shared.not_live, ctx);
@@ -396,7 +431,8 @@ impl Liveness {
         let id = ctx.members.id(ix);
         let peer = ctx.members.peer(ix);
 
-        // The nonce is spent first, so that each probe costs at most one signature check (R10).
+        // The nonce is spent first, so that each probe costs at most one signature verification
+        // (R10).
         let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
 
         let signed = answer.signed(&id, answered.probe().challenge.generation, &ctx.network)?;
@@ -431,7 +467,7 @@ impl Liveness {
         self.shared.not_live.remove(id);
     }
 
-    /// Starts, continues and ends the tests that are due.
+    /// Starts, continues and ends the liveness checks, audits and reprobes that are due.
     pub(crate) fn poll(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now.mono;
         while let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now) {
@@ -452,13 +488,15 @@ impl Liveness {
         core::mem::take(&mut self.shared.notifications)
     }
 
-    /// Drops the entries whose budget has refilled.
+    /// Drops the entries of live or removed members that are idle, and whose probe budget has
+    /// refilled.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.subjects.retain(|_, subject| !subject.is_default(now));
         self.removed.retain(|_, prober| !prober.is_idle(now));
     }
 
-    /// Modifies the subject of a member if it is listed, and creates that subject if necessary.
+    /// Modifies the subject of a member if the member is live, and creates that subject if
+    /// necessary.
     fn update_live(
         &mut self,
         ix: Ix,
@@ -511,7 +549,7 @@ impl Liveness {
         }
     }
 
-    /// Starts the searches at the head of the queue (R17).
+    /// Starts the indirect stage of the audits at the head of the queue (R17).
     fn admit_indirect_audits(&mut self, now: Mono) {
         let first: Vec<MemberId> =
             self.indirect_audits.iter().take(INDIRECT_AUDITS_MAX).map(|(_, id)| *id).collect();

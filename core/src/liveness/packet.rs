@@ -23,10 +23,11 @@ pub(crate) type Nonce = [u8; 16];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Challenge {
     pub(crate) nonce: Nonce,
-    /// The only run that may answer, or [`ANY_GENERATION`].
+    /// The only generation of the target that may answer, or [`ANY_GENERATION`].
     pub(crate) generation: u64,
 }
 
+/// The value of [`Challenge::generation`] that lets any generation answer.
 pub(crate) const ANY_GENERATION: u64 = 0;
 
 const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
@@ -72,7 +73,7 @@ impl<'a> Packet<'a> {
         let member = reader.array()?;
         let nonce = reader.array()?;
         match domain {
-            // A probe must fit in a datagram. Longer ones would only serve to fill a recording.
+            // A probe must fit in a datagram. A longer probe would only serve to fill a recording.
             BODY_PROBE if (PROBE_LEN..DATAGRAM_MAX).contains(&bytes.len()) => Some(Self::Probe {
                 target: member,
                 challenge: Challenge { nonce, generation: reader.u64()? },
@@ -100,8 +101,9 @@ impl NetworkParams {
     }
 }
 
-/// Returns `true` if a datagram is large enough to carry a probe or an answer, and claims to do so. The core
-/// bounds the cost of those. A transport must limit the rate of all others, which are cheaper to send.
+/// Returns `true` if a datagram is large enough to carry a probe or an answer, and claims to do so.
+/// The core bounds the cost of such datagrams. A transport must limit the rate of all other
+/// datagrams, which are cheaper to send.
 pub fn carries_packet(datagram: &[u8]) -> bool {
     datagram.first() == Some(&DATAGRAM_PACKET) && datagram.len() > ANSWER_LEN_MIN
 }
@@ -141,7 +143,8 @@ impl ExternalProbe {
 }
 
 impl Answer<'_> {
-    /// Reconstructs what `member` must have signed if this answer is genuine, and its probe named `generation`.
+    /// Reconstructs what `member` must have signed if this answer is genuine, given that its probe
+    /// named `generation`.
     pub(crate) fn signed(
         &self,
         member: &MemberId,
@@ -203,7 +206,7 @@ pub(crate) fn nonce(rng: &mut Rng) -> Nonce {
     ((high << 64) | low).to_be_bytes()
 }
 
-/// Encodes a probe. One that is sent to a relay names its `observer`.
+/// Encodes a probe. A probe that is sent to a relay names its `observer`.
 pub(crate) fn probe(
     target: &MemberId,
     challenge: &Challenge,
@@ -245,11 +248,12 @@ mod tests {
         membership::fixture::{RINGS, id, network},
     };
 
-    const RUN: u64 = 5;
+    const GENERATION: u64 = 5;
 
     fn answers(count: usize) -> Vec<Vec<u8>> {
-        let challenges: Vec<_> =
-            (0..count).map(|at| Challenge { nonce: [at as u8; 16], generation: RUN }).collect();
+        let challenges: Vec<_> = (0..count)
+            .map(|at| Challenge { nonce: [at as u8; 16], generation: GENERATION })
+            .collect();
         super::answers(&id(1), 6, &challenges, &network(RINGS), &mut signer())
     }
 
@@ -267,12 +271,16 @@ mod tests {
 
     #[test]
     fn r10_answers_verify_and_are_no_larger_than_probes() {
-        let probe =
-            probe(&id(1), &Challenge { nonce: [0; 16], generation: RUN }, None, &network(RINGS));
+        let probe = probe(
+            &id(1),
+            &Challenge { nonce: [0; 16], generation: GENERATION },
+            None,
+            &network(RINGS),
+        );
 
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
             for answer in answers(count) {
-                assert!(verifies(&answer, 1, RUN) && answer.len() <= probe.len());
+                assert!(verifies(&answer, 1, GENERATION) && answer.len() <= probe.len());
             }
         }
 
@@ -284,15 +292,15 @@ mod tests {
     }
 
     #[test]
-    fn r10_answer_is_bound_to_its_member_nonce_run_and_values() {
+    fn r10_answer_is_bound_to_its_member_nonce_generation_and_values() {
         let answer = answers(3).swap_remove(2);
-        assert!(!verifies(&answer, 2, RUN));
-        assert!(!verifies(&answer, 1, RUN + 1));
+        assert!(!verifies(&answer, 2, GENERATION));
+        assert!(!verifies(&answer, 1, GENERATION + 1));
 
         for at in 18..answer.len() {
             let mut forged = answer.clone();
             forged[at] ^= 1;
-            assert!(!verifies(&forged, 1, RUN), "byte {at} is not covered");
+            assert!(!verifies(&forged, 1, GENERATION), "byte {at} is not covered");
         }
     }
 }

@@ -1,4 +1,8 @@
-//! Runs the tests that one member's records call for, within their budget (R10 to R13).
+//! Runs the liveness checks of one member, within its probe budget (R10 to R14).
+//!
+//! A check is *decisive* if it can report the member down, which is the case if an accusation
+//! caused it. Any other check is of a member that is not live, and can only report that member up.
+//! The check within an audit is separate, and does not use this budget.
 
 use super::{
     Context, Shared,
@@ -18,29 +22,37 @@ use core::{net::SocketAddr, time::Duration};
 
 const ROUNDS: u64 = 2 * TRAIN_ROUNDS as u64;
 
-/// The running test of one member, the budget that limits its tests, and the routes that have reached it.
+/// The running check of one member, the budget that limits its checks, and the routes that have
+/// reached the member.
 #[derive(Debug, Default)]
 pub(super) struct Prober {
     check: Option<LivenessCheck>,
-    /// The address that answered last. Only that address saw the nonce, so the member owns it.
+    /// The address that answered last. The probe's nonce was sent only to that address, so the
+    /// address belongs to the member.
     validated: Option<SocketAddr>,
     /// The relay that returned the latest answer, unless that answer came directly (R17).
     relay: Option<MemberId>,
-    /// Rounds on any route. Bounds the traffic that a member can cause by signing notes.
+    /// The budget for rounds on any route. It bounds the traffic that a member can cause by signing
+    /// notes.
     rounds: TokenBucket,
-    /// Rounds to other addresses, which may belong to a third party.
+    /// The budget for rounds to addresses other than `validated`, which may belong to a third
+    /// party.
     unvalidated_rounds: TokenBucket,
-    /// Earliest time at which an alarm may cause another check (R16). Like the other budgets, it outlives
-    /// the member's departure.
+    /// Earliest time at which an alarm may cause another audit (R16). Like the other budgets, it
+    /// outlives the member's departure.
     cooldown_until: Mono,
 }
 
 #[derive(Debug)]
 struct LivenessCheck {
-    /// The cause of a test that can report its subject down. Such a test skips no round and no address.
+    /// The accusation that caused the check, if the check is decisive. A decisive check skips no
+    /// round and no address.
     accusation: Option<Arc<Accusation>>,
-    /// Any run keeps a member up, because attackers may withhold its new note. Only the known run
-    /// gets it listed, or the values of a previous run would reappear (R33).
+    /// The generation that must answer.
+    ///
+    /// Any generation keeps a live member live, because attackers may withhold the note of a new
+    /// generation. To become live, a member must answer from the generation in its stored note.
+    /// Otherwise, the values of a previous generation would reappear (R33).
     generation: u64,
     addrs: Vec<SocketAddr>,
     schedule: Schedule,
@@ -51,37 +63,42 @@ struct LivenessCheck {
 }
 
 impl LivenessCheck {
-    /// Returns `true` if the answers on `route` show that it does not lose most packets (R14).
+    /// Returns `true` if the answers on `route` show that the route does not lose most packets
+    /// (R14).
     fn is_reliable(&self, route: Route) -> bool {
         let on_route = self.answered.iter().filter(|matched| matched.probe.route == route);
         let rounds = on_route.fold(0u64, |rounds, matched| rounds | (1 << matched.round));
 
-        // Bit n remains set only if round n begins a streak.
+        // Each bit stands for a round, and remains set only if that round begins a streak of
+        // answers.
         let streaks =
             (0..RETURN_STREAK).fold(u64::MAX, |streaks, shift| streaks & (rounds >> shift));
         streaks != 0 || rounds.count_ones() >= RETURN_ANSWERS
     }
 }
 
-/// A probe of the running test, and its round.
+/// A probe of the running check, and its round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Matched {
     pub(super) probe: SentProbe,
     round: u8,
 }
 
-/// A test that has failed.
+/// A check that has failed, with the accusation that caused it, if any.
 #[derive(Debug)]
 pub(super) struct Failed(pub(super) Option<Arc<Accusation>>);
 
-/// Returns a limit of `burst` tests, and then one per ping interval.
+/// Returns a limit of `burst` checks, and then one check per ping interval.
 fn limit(burst: u64, params: &Params) -> RateLimit {
     RateLimit { burst: burst * ROUNDS, tokens: ROUNDS, period: params.ping_interval() }
 }
 
 impl Prober {
-    /// Returns the time at which the budget allows a test. One that can report its subject down
-    /// waits until all its rounds are covered, so a budget delays a verdict but never weakens it.
+    /// Returns the time at which the budget allows a check.
+    ///
+    /// A decisive check waits until the budget covers all its rounds. The budget can therefore
+    /// delay a verdict, but never makes the verdict less reliable. Any other check waits only for
+    /// enough rounds to get a streak of answers (R14).
     pub(super) fn ready_at(&self, is_decisive: bool, note: &Note, ctx: &Context<'_>) -> Mono {
         let params = ctx.members.params();
         let needed = if is_decisive { ROUNDS } else { RETURN_STREAK.into() };
@@ -124,7 +141,7 @@ impl Prober {
         self.check = None;
     }
 
-    /// Returns the time of the next step, if a test is running.
+    /// Returns the time of the next step, if a check is running.
     pub(super) fn next(&self) -> Option<Mono> {
         self.check.as_ref().map(|check| check.schedule.next())
     }
@@ -133,12 +150,14 @@ impl Prober {
         self.check.as_ref().map(|check| check.schedule.fails_at(params))
     }
 
-    /// Returns `true` if no test is running, or if it waits for its second volley.
+    /// Returns `true` if no check is running, or if the check is waiting for its second probe
+    /// train.
     pub(super) fn is_quiet(&self) -> bool {
         self.check.as_ref().is_none_or(|check| check.schedule.is_between_trains())
     }
 
-    /// Returns `true` if a new prober would allow no more tests than this one.
+    /// Returns `true` if a new prober would allow no more checks or audits than this prober, which
+    /// can then be dropped.
     pub(super) fn is_idle(&self, now: Mono) -> bool {
         let is_refilled = self.rounds.is_full(now) && self.unvalidated_rounds.is_full(now);
         self.check.is_none() && is_refilled && !self.is_cooling_down(now)
@@ -148,14 +167,15 @@ impl Prober {
         now < self.cooldown_until
     }
 
-    /// Returns the time at which an alarm may cause a check, and starts the next rest then.
+    /// Returns the time at which an alarm may cause an audit. The next cooldown begins at that
+    /// time.
     pub(super) fn reserve_alarm(&mut self, cooldown: Duration, now: Mono) -> Mono {
         let due = now.max(self.cooldown_until);
         self.cooldown_until = due + cooldown;
         due
     }
 
-    /// Sends a round of probes or ends the test, if either is due.
+    /// Sends a round of probes or ends the check, if either is due.
     pub(super) fn poll(
         &mut self,
         note: &Note,
@@ -177,7 +197,7 @@ impl Prober {
         let params = ctx.members.params();
         let now = ctx.now.mono;
 
-        // A decisive test skips no round, because it has waited for its whole budget (R11).
+        // A decisive check skips no round, because it has waited for its whole budget (R11).
         let is_decisive = check.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
             return;
@@ -193,22 +213,25 @@ impl Prober {
             let addrs = check.addrs.iter().filter(|addr| to_all || is_validated(addr));
             routes.extend(addrs.copied().map(Route::Addr));
         } else if is_decisive && !ctx.out.is_connected(member) {
-            // The test's budget replaces the dial backoff, or a test could fail without any dial.
+            // The probe budget limits this dial instead of the dial backoff. Otherwise, a check
+            // could fail without any dial.
             self.unvalidated_rounds.take(1, limit(1, params), now);
             ctx.dial(*member);
         } else {
             ctx.dialer.maintain(*member, ctx.members, ctx.out, now);
         }
 
-        // The addresses get a head start, so that one of them is validated.
+        // The first round omits the link. Otherwise, an answer over the link could end the check
+        // before any address is validated.
         if ctx.out.is_connected(member) && (check.rounds_sent > 0 || routes.is_empty()) {
             routes.push(Route::Link);
         }
 
         routes.extend(self.relay.map(Route::Relay));
 
-        // An ordinary crash must put no load on relays. If the accusation leads nowhere, a retest
-        // uses them.
+        // An ordinary crash must put no load on relays, so no further relays are tried for an
+        // accused member. If the accusation does not make the member skippable, a reprobe tries
+        // them later.
         let is_accused =
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
         if !is_decisive && !is_accused && check.schedule.latest_round() >= TRAIN_ROUNDS {
@@ -227,7 +250,8 @@ impl Prober {
         self.rounds.take(1, limit(2, params), now);
     }
 
-    /// Spends an outstanding nonce, which entitles one answer to a signature check.
+    /// Removes and returns the unanswered probe with this nonce, so that at most one answer per
+    /// probe is verified (R10).
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Matched> {
         let check = self.check.as_mut()?;
         planted!(AnyNonce => return Some(Matched { round: 0, probe: SentProbe {
@@ -249,8 +273,8 @@ impl Prober {
         }
     }
 
-    /// Records a verified answer. Ends the test and returns `true` if it has passed, which takes
-    /// more than one answer if the member `may_be_lossy`.
+    /// Records a verified answer. If the check has passed, ends it and returns `true`. One answer
+    /// is enough, unless the member `may_be_lossy` (R14).
     pub(super) fn on_answer(&mut self, matched: Matched, may_be_lossy: bool) -> bool {
         let Some(check) = &mut self.check else { return false };
         check.answered.push(matched);

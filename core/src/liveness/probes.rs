@@ -1,5 +1,7 @@
-//! The probes that decide no verdict: those that the local member answers (R10) or relays (R17), and those that it
-//! sends for the monitor and the dialer.
+//! The probes that do not affect the observer's verdicts.
+//!
+//! The local member answers the probes of other members (R10) and relays them (R17). It also sends
+//! direct probes for other components, and keep-alives on its links (R35).
 
 use super::{
     Context, Path,
@@ -19,6 +21,7 @@ use crate::{
     types::id::IdPrefix,
 };
 
+/// The state of all probes outside liveness checks, audits and reprobes, and of the keep-alives.
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
     direct: DirectProbes,
@@ -46,7 +49,8 @@ impl Probes {
         self.responder.next()
     }
 
-    /// Signs and sends the batch of answers that is due. They name the set of `values`. Returns `true` if there was one.
+    /// Signs and sends the batch of answers, if it is due, and returns `true` in that case.
+    /// `values` returns the sequence number of the local member's values, which each answer names.
     pub(crate) fn answer(
         &mut self,
         me: &MemberId,
@@ -65,7 +69,8 @@ impl Probes {
         true
     }
 
-    /// Forwards a probe to `target`, if a member has asked for that and its share allows it.
+    /// Forwards a probe to `target`, if the request comes from a member, and fits into that
+    /// member's share (R17).
     pub(crate) fn relay(
         &mut self,
         from: Path,
@@ -81,12 +86,12 @@ impl Probes {
         let Some(to) = path_to(&target, ctx) else { return };
 
         if self.forwarder.on_probe(requester, challenge.nonce, from, ctx.now.mono) {
-            // The copy names no observer, so it travels no further.
+            // The forwarded probe names no observer, so its recipient does not forward it again.
             to.send(packet::probe(&target, challenge, None, &ctx.network), ctx.out);
         }
     }
 
-    /// Returns the way back to the observer, if an answer belongs to a relayed probe.
+    /// Returns the path back to the observer, if an answer belongs to a relayed probe.
     pub(crate) fn take_observer(&mut self, answer: &Answer<'_>) -> Option<Path> {
         self.forwarder.on_answer(&answer.nonce)
     }
@@ -106,7 +111,8 @@ impl Probes {
     }
 }
 
-/// Returns whose share a request uses. A packet must come from a host that the observer advertises.
+/// Returns the requester whose share pays for a relayed probe. A request in a packet is accepted
+/// only from a host that the observer advertises.
 fn requester(from: Path, observer: &IdPrefix, members: &Membership) -> Option<Requester> {
     match from {
         Path::Link(peer) => Some(Requester::Linked(peer)),

@@ -7,8 +7,8 @@ use alloc::{collections::BTreeSet, vec::Vec};
 /// What the observer knows about relays in general, rather than about those for one member.
 #[derive(Debug, Default)]
 pub(super) struct RelayChoice {
-    /// The relay that returned the latest answer. If two groups of members reach each other only through
-    /// a bridge, it serves all members of the other group.
+    /// The relay that returned the latest answer. If two groups of members reach each other only
+    /// through one bridging member, that relay reaches all members of the other group.
     latest: Option<MemberId>,
 }
 
@@ -22,16 +22,19 @@ impl RelayChoice {
         self.latest.filter(|relay| relay != target)
     }
 
-    /// Returns the relays worth trying once for a member that is not listed: the latest, and
-    /// one that has a link either to the observer or, probably, to the member.
+    /// Returns up to two relays to try for a member that is not live.
+    ///
+    /// The first is the relay that returned the latest answer. The second is chosen at random:
+    /// either a peer of the observer, or a successor of the member, which probably has a link to
+    /// the member.
     pub(super) fn guess(&self, target: &MemberId, ctx: &mut Context<'_>) -> Vec<MemberId> {
         let successors = reachable_successors(target, ctx);
         let other = if ctx.rng.below(2) == 0 {
             let linked: Vec<MemberId> = ctx.out.peers().copied().collect();
             ctx.rng.choose(&linked).copied().filter(|peer| peer != target)
         } else if own_addrs(&ctx.me, ctx.members).is_empty() {
-            // Relays ignore packets from an observer without an address. It dials the same
-            // successor each time, so that a later attempt can use that link.
+            // Relays ignore packets from an observer without an address. Such an observer dials the
+            // same successor each time, so that a later attempt can use that link.
             let successor = successors.first().copied();
             if let Some(successor) = successor {
                 ctx.dialer.maintain(successor, ctx.members, ctx.out, ctx.now.mono);
@@ -46,8 +49,8 @@ impl RelayChoice {
         relays
     }
 
-    /// Returns the relays of a search, most promising first. In a cluster of up to
-    /// [`INDIRECT_RELAYS_MAX`] members, these are all that the observer lists.
+    /// Returns the relays for the indirect stage of an audit, most promising first. In a cluster of
+    /// up to [`INDIRECT_RELAYS_MAX`] members, these are all other live members.
     pub(super) fn all(
         &self,
         target: &MemberId,
@@ -57,7 +60,8 @@ impl RelayChoice {
         let mut linked: Vec<MemberId> = ctx.out.peers().copied().collect();
         ctx.rng.sample(&mut linked, INDIRECT_RELAYS_MAX / 2);
 
-        // Only its neighbours can reach a member that accepts no packets from strangers.
+        // If a member accepts no packets from unknown hosts, only its ring neighbours can reach it,
+        // over their links.
         let neighbours = ctx.members.ring_neighbours(target);
         let others = ctx.members.successors(0, &ctx.me).map(|ix| ctx.members.id(ix));
 
@@ -70,8 +74,8 @@ impl RelayChoice {
     }
 }
 
-/// Returns the member's successor on each ring, if it has an address. The member has dialled it, so the
-/// two have a link even if the member only connects outwards.
+/// Returns the member's successor on each ring, if that successor has an address. The member has
+/// dialled its successors, so they have a link even if the member only connects outwards.
 pub(super) fn reachable_successors(of: &MemberId, ctx: &Context<'_>) -> Vec<MemberId> {
     let members = ctx.members;
     let successors = (0..members.params().rings).filter_map(|ring| members.successor(ring, of));

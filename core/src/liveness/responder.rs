@@ -7,8 +7,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// The probes that await a signature. None is ever dropped, and no state is kept per sender, so a
-/// flood cannot displace another observer's probe.
+/// The probes that await a signature. No probe is ever dropped, and no state is kept per sender, so
+/// a flood cannot displace another observer's probe.
 #[derive(Debug, Default)]
 pub(crate) struct Responder {
     pending: Vec<(Path, Challenge)>,

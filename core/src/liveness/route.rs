@@ -27,8 +27,8 @@ pub(super) struct SentProbe {
 }
 
 impl SentProbe {
-    /// Sends a probe that only the run `generation` may answer. Every probe has its own nonce, so that one
-    /// route cannot spend another's.
+    /// Sends a probe that only the given `generation` of the target may answer. Every probe has its
+    /// own nonce, so that an invalid answer on one route cannot void the probe on another route.
     pub(super) fn send(
         target: &MemberId,
         route: Route,
@@ -53,8 +53,10 @@ impl SentProbe {
     }
 }
 
-/// Returns a single path to another member, so that relaying amplifies nothing: its link, or else one of
-/// its addresses, if possible in a family that the local member has too.
+/// Returns a single path to another member, so that a relay does not amplify traffic.
+///
+/// The path is the member's link if it has one. Otherwise it is one of the member's addresses,
+/// preferably in an address family that the local member also has.
 pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> {
     if ctx.out.is_connected(member) {
         return Some(Path::Link(*member));

@@ -1,9 +1,11 @@
-//! The timing of one test (R11).
+//! The timing of one liveness check (R11).
 //!
-//! A test is two *volleys* of [`TRAIN_ROUNDS`] rounds of probes. Each round of the second volley follows
-//! its counterpart in the first by at least the patience, so a single tolerated pause covers at
-//! most one of the two. A slow observer spreads the rounds out and waits longer for answers (R25), or
-//! the probes of all observers would overflow an equally slow member's socket.
+//! A check consists of two *probe trains*, each with [`TRAIN_ROUNDS`] rounds of probes. Each round
+//! of the second train follows the corresponding round of the first train by at least the patience.
+//! A single tolerated pause therefore covers at most one of those two rounds.
+//!
+//! A slow observer spreads the rounds out, and waits longer for answers (R25). Otherwise, the
+//! probes of all observers would overflow the socket of a member that is equally slow.
 
 use crate::{
     Mono,
@@ -20,8 +22,9 @@ pub(super) struct Schedule {
     next: Mono,
     /// The time allowed for the answer to the latest probe.
     timeout: Duration,
+    /// Whether the second train has been repeated because the observer stalled.
     has_repeated: bool,
-    /// Whether each volley lasts the entire patience.
+    /// Whether each train lasts the entire patience.
     is_spread: bool,
 }
 
@@ -42,8 +45,9 @@ impl Schedule {
         }
     }
 
-    /// Returns a schedule without a gap between its volleys. It takes nearly twice as long, but also
-    /// finds a member whose link fails again and again, each time for less than the patience (R17).
+    /// Returns a schedule without a gap between its two trains. Such a check takes nearly twice as
+    /// long, but also finds a member whose link fails again and again, each time for less than the
+    /// patience (R17).
     pub(super) fn spread(start: Mono) -> Self {
         Self { is_spread: true, ..Self::new(start) }
     }
@@ -52,7 +56,8 @@ impl Schedule {
         self.next
     }
 
-    /// Returns the time at which the test fails, if the slowdown stays the same and no step is late.
+    /// Returns the time at which the check fails, if the slowdown stays the same and no step is
+    /// late.
     pub(super) fn fails_at(&self, params: &Params) -> Mono {
         let mut projected = self.clone();
         while projected.sent.len() < 2 * TRAIN_ROUNDS {
@@ -66,7 +71,7 @@ impl Schedule {
         self.sent.len().saturating_sub(1)
     }
 
-    /// Returns `true` while the test waits for its second volley.
+    /// Returns `true` while the check is waiting for its second train.
     pub(super) fn is_between_trains(&self) -> bool {
         self.sent.len() == TRAIN_ROUNDS
     }
@@ -78,7 +83,7 @@ impl Schedule {
         }
 
         // A stalled observer may have lost the answers to a full socket buffer, so it repeats the
-        // second volley, once.
+        // second train, but only once.
         let is_late = now.since(self.next) > self.timeout;
         let has_sent_all = self.sent.len() == 2 * TRAIN_ROUNDS;
         let step = if has_sent_all && is_late && !self.has_repeated {
@@ -95,7 +100,7 @@ impl Schedule {
 
         if step == Some(Step::Send) {
             self.sent.push(now);
-            self.timeout = params.ping_timeout * params.slowdown;
+            self.timeout = params.max_round_trip * params.slowdown;
         }
 
         self.next = self.due(params);
@@ -110,21 +115,22 @@ impl Schedule {
     fn due(&self, params: &Params) -> Mono {
         let Some(last) = self.sent.last() else { return self.next };
 
-        // Rounds fall on multiples of the spacing, so that concurrent tests share their wake-ups.
+        // Rounds fall on multiples of the spacing, so that concurrent checks share their wake-ups.
         let spacing = params.probe_spacing.as_nanos() as u64;
         let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
 
-        // This is the patience, or the longer one while it is being changed (R18).
+        // The difference is the patience. While the CA changes the patience, it is the longer of
+        // the old and the new value (R18).
         let pause =
             (params.rebuttal_timeout - params.push_time) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
         let tick =
             if self.is_spread { tick.max(*last + pause / TRAIN_ROUNDS as u32) } else { tick };
 
         match self.sent.len().checked_sub(TRAIN_ROUNDS) {
-            // The first volley is being sent.
+            // The first train is being sent.
             None => tick,
-            // Both volleys have been sent, and the last round awaits its answer.
-            Some(TRAIN_ROUNDS) => *last + params.ping_timeout * params.slowdown,
+            // Both trains have been sent, and the last round awaits its answer.
+            Some(TRAIN_ROUNDS) => *last + params.max_round_trip * params.slowdown,
             Some(counterpart) => {
                 planted!(OneTrain => return tick);
                 tick.max(self.sent[counterpart] + pause)
@@ -138,8 +144,8 @@ mod tests {
     use super::*;
     use crate::membership::fixture::{RINGS, network};
 
-    /// Runs a test whose observer stalls for `stall` before step `stalled`. Returns the time of each
-    /// round and of the failure.
+    /// Runs a check whose observer stalls for `stall` before step `stalled`. Returns the time of
+    /// each round and of the failure.
     fn run(params: &Params, stalled: usize, stall: Duration) -> (Vec<Mono>, Mono) {
         let (mut schedule, mut sent) = (Schedule::new(Mono(3_000_000)), Vec::new());
         loop {
@@ -162,7 +168,7 @@ mod tests {
 
                 for start in (0..failed.0).step_by(1_000_000).map(Mono) {
                     let pause = start..start + params.patience;
-                    let answered_in_time = |at: &&Mono| **at + params.ping_timeout <= failed;
+                    let answered_in_time = |at: &&Mono| **at + params.max_round_trip <= failed;
                     let rounds = sent.iter().filter(answered_in_time);
                     let escaped = rounds.filter(|at| !pause.contains(at)).count();
                     assert!(escaped >= TRAIN_ROUNDS, "{pause:?}, stall of {stall} ms at {stalled}");

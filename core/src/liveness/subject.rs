@@ -1,9 +1,15 @@
-//! What the observer concludes about one member, and when it probes that member (R12 to R14, R15, R16).
+//! The observer's verdict on one member, and the reasons to probe that member (R12 to R16).
 //!
-//! | the member is | its records cause | regardless of records |
-//! |---|---|---|
-//! | listed | a test while it is accused: down if that fails | a [`Audit`] after an audit or alarm: down if that fails |
-//! | not listed | a test after each new note: up if that passes | a retest every 5 s: a test if that is answered |
+//! A **live** member is reported down if it fails either of these:
+//!
+//! * A liveness check, which starts when the member is accused.
+//! * An [`Audit`], which starts on the observer's own schedule, after an alarm, or after missed
+//!   pings. An audit needs no record.
+//!
+//! A member that is **not live** is reported up if it passes a liveness check. That check starts
+//! after each new note, and when the member is heard from. Unless the member is skippable, the
+//! observer also sends it a *reprobe* every 5 s, which is one probe per route. An answer to a
+//! reprobe starts a check.
 
 use super::{
     Context, Shared,
@@ -23,15 +29,16 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// The observer's conclusion. Only [`Verdict::Up`] is listed.
+/// The observer's conclusion about a member. The member is live only with [`Verdict::Up`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The member has not been listed yet, or has left.
+    /// The member has not been reported up yet, or has left.
     Unconfirmed,
-    /// The member has not been listed yet, and has failed a test.
+    /// The member has not been reported up yet, and has failed a liveness check.
     Silent,
+    /// The member is live.
     Up,
-    /// The member was listed, and has failed a check or the test after an accusation.
+    /// The member was live, and has failed an audit or the liveness check after an accusation.
     Down,
 }
 
@@ -53,38 +60,41 @@ impl Answered {
     }
 }
 
+/// Everything that the observer remembers about one member.
 #[derive(Debug)]
 pub(super) struct Subject {
     verdict: Verdict,
-    /// Time at which the member was last listed or unlisted.
+    /// Time at which the member last became live, or ceased to be live.
     since: Mono,
-    /// Time of the member's last answer, or of the last packet on a link that has since ended.
+    /// Time of the member's last answer, or of the last data on a link that has since ended.
     heard: Option<Mono>,
 
     prober: Prober,
-    /// Time at which the next test is due.
+    /// Time at which the next liveness check is due.
     check_at: Option<Mono>,
-    /// An accusation against the current note that has been valid since the last test started. It causes
-    /// the next test, so an attacker gains nothing by making it invalid whenever a test is due (R12).
+    /// An accusation against the current note that has been valid at some time since the last check
+    /// started. It causes the next check, even if it is invalid by then. An attacker therefore
+    /// gains nothing by invalidating the accusation whenever a check is due (R12).
     accusation: Option<Arc<Accusation>>,
 
     audit: Option<Box<Audit>>,
-    /// Time at which the next check is due. No record clears it (R15).
+    /// Time at which the next audit is due. No record cancels an audit (R15).
     audit_at: Option<Mono>,
 
-    /// Time at which the next retest is due, and the unanswered probes of the last one (R13).
+    /// Time at which the next reprobe is due, and the unanswered probes of the last reprobe (R13).
     reprobe_at: Option<Mono>,
     reprobe_probes: Vec<SentProbe>,
-    /// Whether the member was skippable at its last review while unlisted.
+    /// Whether the member was skippable at its last review. Only tracked while the member is not
+    /// live.
     is_skippable: bool,
 
-    /// Time at which the member last returned after being down in its current run (R14).
+    /// Time at which the member last returned after being down in its current generation (R14).
     returned: Option<Mono>,
     /// Whether the application was last told that the member is accused.
     is_accused: bool,
     /// Whether the application was told that only a relay reaches the member.
     is_relayed: bool,
-    /// Whether the member has restarted since it was last listed.
+    /// Whether the member has restarted since it was last live.
     has_restarted: bool,
 }
 
@@ -121,7 +131,8 @@ impl Subject {
         self.heard = self.heard.max(Some(at));
     }
 
-    /// Returns the relay through which a listed member has last answered, unless it answered directly.
+    /// Returns the relay through which a live member has last answered, unless it answered
+    /// directly.
     pub(super) fn relay(&self) -> Option<MemberId> {
         self.prober.relay().filter(|_| self.is_live())
     }
@@ -146,7 +157,8 @@ impl Subject {
         self.audit.as_ref().map_or(self.audit_at, |audit| audit.next())
     }
 
-    /// Returns the member's place among the searches, if its check has reached that stage.
+    /// Returns the time at which the member's audit was queued for indirect probing, if it has
+    /// reached that stage.
     pub(super) fn indirect_queued_at(&self) -> Option<Mono> {
         self.audit.as_ref()?.queued_at()
     }
@@ -157,7 +169,7 @@ impl Subject {
         }
     }
 
-    /// Returns the time at which an accused member fails its next test.
+    /// Returns the time at which an accused member would fail its next check.
     pub(super) fn down_at(&self, params: &Params) -> Option<Mono> {
         if !self.is_live() {
             return None;
@@ -167,7 +179,7 @@ impl Subject {
         self.prober.fails_at(params).or_else(scheduled)
     }
 
-    /// Returns `true` if the member is up, and nothing else about it needs to be remembered.
+    /// Returns `true` if the member is live, and nothing else about it needs to be remembered.
     pub(super) fn is_default(&self, now: Mono) -> bool {
         self.verdict == Verdict::Up
             && !self.is_accused
@@ -186,12 +198,12 @@ impl Subject {
         self.returned.is_some_and(|at| now.since(at) <= FLAP_MEMORY)
     }
 
-    /// Returns `true` if the member has not been listed since it became known or last left.
+    /// Returns `true` if the member has not been live since it became known or last left.
     fn is_unconfirmed(&self) -> bool {
         matches!(self.verdict, Verdict::Unconfirmed | Verdict::Silent)
     }
 
-    /// Returns `true` if the member was reported down in its current run (R14).
+    /// Returns `true` if the member was reported down in its current generation (R14).
     fn may_be_lossy(&self) -> bool {
         self.verdict == Verdict::Down && !self.has_restarted
     }
@@ -266,6 +278,8 @@ impl Subject {
             self.has_restarted = true;
         }
 
+        // The exception is only for a member that was unknown or had left. A member that is down
+        // must pass a check (R13).
         if !was_running && shared.has_just_started(ix, ctx) {
             self.report_up(note, shared, now);
         } else if is_newer || !was_running {
@@ -273,7 +287,8 @@ impl Subject {
         }
     }
 
-    /// Tests an unlisted member at once, because it has been heard from.
+    /// Checks a member that is not live at once, because it has been heard from. A check that is
+    /// waiting for its second probe train starts over.
     pub(super) fn on_contact(&mut self, now: Mono) {
         if !self.is_live() && self.prober.is_quiet() {
             self.prober.cancel();
@@ -281,12 +296,14 @@ impl Subject {
         }
     }
 
-    /// Checks a listed member as soon as no other check is running (R15).
+    /// Audits a live member as soon as no other audit of that member is running (R15).
     pub(super) fn on_audit(&mut self, now: Mono) {
         self.audit_at = Some(now);
     }
 
-    /// Checks a listed member, at most once per `cooldown`. An early alarm is deferred, never dropped (R16).
+    /// Audits a live member, at most once per `cooldown` (R16). An alarm during the cooldown is
+    /// deferred. If it were dropped, an attacker could suppress a true alarm by sending a false
+    /// alarm first.
     pub(super) fn on_alarm(&mut self, cooldown: Duration, now: Mono) {
         planted!(AlarmsDropped if self.prober.is_cooling_down(now) => return);
         planted!(NoAlarmCooldown => let cooldown = Duration::ZERO);
@@ -295,7 +312,8 @@ impl Subject {
         }
     }
 
-    /// Schedules the probes that the member's accusations call for, and reports changes to them.
+    /// Schedules the probes that the member's current accusations call for. Also reports a live
+    /// member that has become accused, or has been cleared.
     pub(super) fn review(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         if ctx.members.peer(ix).note.leaving() {
             return;
@@ -308,7 +326,8 @@ impl Subject {
         }
     }
 
-    /// Schedules a test if the member is accused, and reports whether it is (R12).
+    /// Schedules a check if the member is accused, and reports when it becomes accused or is
+    /// cleared (R12).
     fn review_live(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let members = ctx.members;
         let now = ctx.now.mono;
@@ -318,6 +337,8 @@ impl Subject {
             self.accusation = Some(accusation.clone());
         }
         if self.accusation.is_some() && self.next_check_step().is_none() {
+            // A rebuttal normally arrives within one push time, and then cancels the check before
+            // any probe is sent.
             self.check_at = Some(now + members.params().push_time);
         }
 
@@ -330,20 +351,22 @@ impl Subject {
         }
     }
 
-    /// Schedules a retest, unless the member is skippable (R13).
+    /// Schedules a reprobe, unless the member is skippable (R13).
     fn review_not_live(&mut self, ix: Ix, ctx: &Context<'_>) {
         let now = ctx.now.mono;
         let was_skippable = self.is_skippable;
         self.is_skippable = ctx.members.is_skippable(ix);
 
-        // Healing makes a skippable member sign a note, so it needs no retests.
+        // A skippable member needs no reprobes. Healing makes it sign a new note, which starts a
+        // check.
         if self.is_skippable {
             return;
         }
 
         if was_skippable && self.next_check_step().is_none() {
-            // Its accusations have lost their support, as when a partition heals, so no note will
-            // come.
+            // The accusations against the member have become invalid, for example because a
+            // partition has healed. The member then has no reason to sign a new note, so only a
+            // reprobe can find it.
             self.reprobe_at = Some(now);
         } else {
             self.reprobe_at.get_or_insert_with(|| now + REPROBE_DELAY);
@@ -410,7 +433,7 @@ impl Subject {
         let start = shared.reserve_start(now);
         self.prober.start(accusation.cloned(), note, start);
 
-        // An accusation that is still valid also causes the next test (R12).
+        // An accusation that is still valid also causes the next check (R12).
         self.accusation = evidence.cloned();
     }
 
@@ -445,7 +468,8 @@ impl Subject {
         }
     }
 
-    /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R13).
+    /// Sends one probe per route to a member that is not live (R13). The member may return without
+    /// signing a note or opening a link, and only these probes then notice it.
     fn reprobe(&mut self, ix: Ix, shared: &Shared, ctx: &mut Context<'_>) {
         let note = &ctx.members.peer(ix).note;
         let member = note.id();
@@ -471,7 +495,8 @@ impl Subject {
         self.reprobe_at = Some(now + ctx.members.params().stretch(REPROBE_DELAY));
     }
 
-    /// Finds out whether a listed member still needs its relay. Its next audit may be hours away (R17).
+    /// Finds out whether a live member still needs its relay (R17). This cannot wait for the
+    /// member's next audit, which may be hours away.
     fn reprobe_direct_routes(&mut self, ix: Ix, ctx: &mut Context<'_>) {
         self.reprobe_at = None;
         self.reprobe_probes = Vec::new();
@@ -489,7 +514,8 @@ impl Subject {
 
     // ---- answers and verdicts ----
 
-    /// Spends an outstanding nonce, which entitles one answer to a signature check.
+    /// Removes and returns the unanswered probe with this nonce, so that at most one answer per
+    /// probe is verified (R10).
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Answered> {
         if let Some(probe) = self.audit.as_mut().and_then(|audit| audit.take_probe(nonce)) {
             return Some(Answered::Audit(probe));
@@ -549,7 +575,8 @@ impl Subject {
             self.report_up(&members.peer(ix).note, shared, now);
         }
 
-        // A member that passes a test despite an accusation is tested again later (R12).
+        // A member that passes a check despite an accusation is checked again after one ping
+        // interval (R12).
         let accusation = members.evidence(ix).or(self.accusation.as_ref());
         self.check_at = accusation.map(|_| now + members.params().ping_interval());
         self.review(ix, shared, ctx);
@@ -576,7 +603,8 @@ impl Subject {
         }
     }
 
-    /// **Reports a member down** (R12), after the test that `accusation` caused, or after a check.
+    /// **Reports a member down** (R12), because it has failed the liveness check that `accusation`
+    /// caused, or has failed an audit.
     fn report_down(
         &mut self,
         ix: Ix,

@@ -13,7 +13,7 @@ use crate::{
 };
 use alloc::sync::Arc;
 
-/// An observer with a link to every member, all of which are up and answer at first.
+/// An observer with a link to every member, all of which are live and answer at first.
 struct Observer {
     liveness: Liveness,
     members: Membership,
@@ -22,7 +22,8 @@ struct Observer {
     rng: Rng,
     ms: u64,
     silent: BTreeSet<MemberId>,
-    /// Which of its next probes member 1 answers, unless it is silent. The pattern repeats.
+    /// For each of the next probes to member 1, whether that member answers it, unless it is
+    /// silent. The pattern repeats.
     pattern: Vec<bool>,
     probes: usize,
 }
@@ -150,13 +151,13 @@ fn r11_expiry_does_not_reset_the_budget() {
         observer.run(3);
     }
 
-    // A burst of two tests, and one for each of two ping intervals.
+    // A burst of two checks, and one check for each of two ping intervals.
     assert!((1..=4 * 2 * TRAIN_ROUNDS).contains(&observer.probes), "{} probes", observer.probes);
 }
 
 /// The address that answered last may have stopped working.
 #[test]
-fn r11_decisive_test_sends_every_round_to_every_address() {
+fn r11_decisive_check_sends_every_round_to_every_address() {
     let mut observer = Observer::new();
     let mut prober = Prober::default();
 
@@ -191,7 +192,7 @@ fn r11_decisive_test_sends_every_round_to_every_address() {
 }
 
 #[test]
-fn r11_test_without_packets_dials_despite_the_backoff() {
+fn r11_check_without_packets_dials_despite_the_backoff() {
     let Observer { liveness, mut members, network, mut rng, .. } = Observer::new();
     let addrs = [SocketAddr::from(([192, 0, 2, 1], 1))].into();
     let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
@@ -226,7 +227,7 @@ fn r11_test_without_packets_dials_despite_the_backoff() {
 }
 
 #[test]
-fn r12_test_runs_although_its_accusation_has_become_invalid() {
+fn r12_check_runs_although_its_accusation_has_become_invalid() {
     let mut observer = Observer::new();
     let skipped = before(&observer.members, 1, 0)[0];
     observer.set_leaving(skipped, true);
@@ -240,7 +241,7 @@ fn r12_test_runs_although_its_accusation_has_become_invalid() {
 }
 
 #[test]
-fn r13_member_is_unconfirmed_until_it_fails_a_test() {
+fn r13_member_is_unconfirmed_until_it_fails_a_check() {
     let mut observer = Observer::new();
     observer.accuse(1, 0);
     observer.members.changes().take_unreviewed();

@@ -17,6 +17,7 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc};
 use core::time::Duration;
 
+/// The state that concerns the local member itself.
 #[derive(Debug)]
 pub(crate) struct LocalMember {
     id: MemberId,
@@ -84,12 +85,13 @@ impl LocalMember {
         &members.peer(self.ix).certificate
     }
 
-    /// Checks that the view agrees with this member, and that only a departing member closes its links.
+    /// Checks that the view has this member's current note, and that only a departing member has a
+    /// deadline for closing its links.
     pub(crate) fn assert_invariants(&self, members: &Membership) {
         debug_assert_eq!(
             members.ix(&self.id),
             Some(self.ix),
-            "the local member has left its own view"
+            "the local member is missing from its own view"
         );
         debug_assert_eq!(
             members.peer(self.ix).note.epoch(),
@@ -104,7 +106,8 @@ impl LocalMember {
 
     // ---- signing ----
 
-    /// Renews the budget of signatures at the start of an input, which has `spent` some already.
+    /// Refills the budget of signatures at the start of an input. `spent` is the number of
+    /// signatures that this input has already caused.
     pub(crate) fn refill_signatures(&mut self, spent: u32) {
         // One signature is reserved for the local note, so that accusations cannot delay a rebuttal.
         self.signatures_left = SIGNS_PER_INPUT - 1 - spent;
@@ -136,7 +139,7 @@ impl LocalMember {
         self.note.is_leaving()
     }
 
-    /// Signs no more notes, and gives the last frames time to reach the peers.
+    /// Stops signing notes, and sets a deadline that gives the last frames time to reach the peers.
     pub(crate) fn end(&mut self, members: &Membership, now: Mono) {
         self.note.end();
         self.leave_deadline = Some(now + members.gossip_time() / 2);
@@ -152,13 +155,13 @@ impl LocalMember {
         matches!(self.validity, Validity::Expired(_))
     }
 
-    /// Returns `true` if the certificate is valid, and no sync is owed for a time in which it was not.
+    /// Returns `true` if the certificate is valid, and the member is not rejoining after an expiry.
     pub(crate) fn is_valid(&self) -> bool {
         self.validity == Validity::Valid
     }
 
-    /// Returns `true` if this member may judge others. Peers refuse a member that has expired, which would therefore
-    /// conclude that they have crashed.
+    /// Returns `true` if this member may judge others. A member that has expired may not: its peers
+    /// refuse it, so it would wrongly conclude that they have crashed.
     pub(crate) fn is_accepted(&self) -> bool {
         !self.is_leaving() && !self.is_expired()
     }
@@ -210,7 +213,8 @@ impl LocalMember {
         Some(change)
     }
 
-    /// Returns the time of the renewal, if the view has not been synced since.
+    /// Returns the time at which an expired certificate was renewed, if the view has not been
+    /// synced since.
     pub(crate) fn rejoining_since(&self) -> Option<Mono> {
         if let Validity::Renewed(since) = self.validity { Some(since) } else { None }
     }

@@ -12,7 +12,7 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 /// bounds memory use, and that many changes probably include a nearby member anyway.
 const TRACKED_MAX: usize = 256;
 
-/// The members whose note, status or accusations changed since the last check.
+/// The members whose note, status or accusations changed since the last [`Changes::take_touched`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Touched {
     all: bool,

@@ -50,6 +50,15 @@ impl RecordTree {
         self.stale.remove(&ix);
         self.trie.set(roster, ix, None);
     }
+
+    /// See [`Membership::assert_invariants`](super::Membership::assert_invariants).
+    pub(super) fn assert_invariants(&self, roster: &Roster) {
+        debug_assert!(self.trie.len() <= roster.len(), "a removed member must have no leaf");
+        debug_assert!(
+            self.trie.len() + self.stale.len() >= roster.len(),
+            "each member must have a leaf, or be marked as stale"
+        );
+    }
 }
 
 #[cfg(test)]

@@ -99,7 +99,7 @@ impl Membership {
         }
     }
 
-    /// Restores the revocation lists of a previous run.
+    /// Restores the revocation lists of a previous generation.
     pub(crate) fn restore_revocations(&mut self, revoked: RevocationSet, me: Ix, now: Mono) {
         if revoked.sequence() > 0 {
             self.remove_revoked(revoked.entries().into_iter().map(|entry| entry.id), me, now);

@@ -68,7 +68,7 @@ pub(crate) struct Membership {
     changes: Changes,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
-    /// The CA's revocation lists (R18). No listed member is in the roster, except possibly the
+    /// The CA's revocation lists (R18). No revoked member is in the roster, except possibly the
     /// local member.
     revoked: RevocationSet,
     /// Time at which each revocation was first applied locally.
@@ -118,13 +118,14 @@ impl Membership {
         self.timing.params()
     }
 
-    /// Returns Δ, the time within which a message from a correct member reaches all correct
+    /// Returns the gossip time, within which gossip from a correct member reaches all correct
     /// members.
     pub(crate) fn gossip_time(&self) -> Duration {
         self.params().gossip_time
     }
 
-    /// Returns Δ for timers that batch work or give up on a peer, which follow the slowdown (R25).
+    /// Returns the gossip time multiplied by the slowdown (R25), for timers that batch work or give
+    /// up on a peer.
     pub(crate) fn slow_gossip_time(&self) -> Duration {
         self.params().gossip_time * self.params().slowdown
     }
@@ -140,7 +141,7 @@ impl Membership {
         self.accusations.update_timers(self.timing.params());
     }
 
-    /// Ends the transition period after such a change, once it has elapsed.
+    /// Ends the transition period after [`Membership::change_timing`], once it has elapsed.
     pub(crate) fn settle_timing(&mut self, now: Mono) {
         if self.timing.settle(now) {
             self.accusations.update_timers(self.timing.params());
@@ -350,7 +351,7 @@ impl Membership {
 
     /// Marks certificates as issued by the former root, which is trusted until `until` (R18).
     /// Applies to every certificate if `affects_all` is set, and otherwise only to those already
-    /// marked. O(N), but runs only once every few years.
+    /// marked. Takes time linear in the number of members, but runs only once every few years.
     pub(crate) fn rotate_root(&mut self, until: Wall, affects_all: bool, now: Now) {
         self.add_newcomers(now.mono);
 
@@ -517,5 +518,22 @@ impl Membership {
     /// Returns the changes that other components have yet to react to.
     pub(crate) fn changes(&mut self) -> &mut Changes {
         &mut self.changes
+    }
+
+    /// Checks this component's invariants in debug builds. Call it at the end of a turn.
+    ///
+    /// The rings, the expiry timers and the hash tree cover the members in the roster. No accusation
+    /// is waiting to be re-evaluated, and exactly the suspects have a rebuttal timer. Takes time
+    /// linear in the accusations against suspects, and compares only sizes for all other members.
+    /// The validity of accusations is checked whenever they change, in `accusations::oracle`.
+    pub(crate) fn assert_invariants(&self) {
+        self.records.assert_invariants();
+        self.tree.assert_invariants(self.records.roster());
+        self.accusations.assert_invariants(&self.records);
+
+        debug_assert!(
+            self.params().rebuttal_timeout >= self.gossip_time() * 2,
+            "the rebuttal timeout must cover the gossip of an accusation and of its rebuttal (R5)"
+        );
     }
 }

@@ -160,4 +160,21 @@ impl Records {
         let peer = self.roster.remove(ix);
         self.departed -= usize::from(peer.has_left);
     }
+
+    /// See [`Membership::assert_invariants`](super::Membership::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        self.roster.assert_invariants();
+
+        let members = self.roster.len();
+        debug_assert_eq!(
+            self.rings.len() + self.newcomers.len(),
+            members,
+            "each member must be on the rings, or waiting to be added to them"
+        );
+        // The local member stays in the roster after it has expired, and then has no timer.
+        debug_assert!(
+            (members.saturating_sub(1)..=members).contains(&self.expiries.len()),
+            "each other member must have exactly one expiry timer (R20)"
+        );
+    }
 }

@@ -129,6 +129,15 @@ impl Roster {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&MemberId, Ix)> {
         self.by_id.iter().map(|(_, ix)| (self.id(ix), ix))
     }
+
+    /// See [`Membership::assert_invariants`](super::Membership::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert_eq!(
+            self.by_id.len() + self.free.len(),
+            self.next_index as usize,
+            "each index must be either in use or free"
+        );
+    }
 }
 
 impl core::ops::Index<Ix> for Roster {

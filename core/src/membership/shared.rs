@@ -126,7 +126,7 @@ impl SharedView {
     }
 }
 
-/// The part of a member's view that is persisted for the next run.
+/// The part of a member's view that is persisted for its next generation.
 ///
 /// A snapshot shares its records with the view. It excludes accusations and any state derived from
 /// them.
@@ -139,13 +139,13 @@ pub struct ViewSnapshot {
     generation: PreviousGeneration,
 }
 
-/// What the next run needs to know about the run that saved a view.
+/// What a restarted member needs to know about the generation that saved its view.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PreviousGeneration {
-    /// Whether it joined with enough contacts.
+    /// Whether that generation joined with enough contacts.
     pub(crate) is_confirmed: bool,
-    /// Whether it left a network that had other members. If those had left too, none of them is
-    /// saved, but the member is still not the first of its network.
+    /// Whether that generation left a network that had other members. If those members had left
+    /// too, none of them is saved, but this member is still not the first of its network.
     pub(crate) has_left_peers: bool,
 }
 
@@ -163,7 +163,7 @@ impl ViewSnapshot {
     /// and the certificates and notes of all other members that have not left. O(N).
     ///
     /// Skippable members are marked by an empty accusation. They may be running on the other side
-    /// of a partition, so the next run needs their addresses.
+    /// of a partition, so the next generation needs their addresses.
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if self.generation.has_left_peers {
             out.push(SAVED_LEFT_PEERS);
@@ -209,8 +209,9 @@ pub(crate) struct Restored {
 }
 
 impl Membership {
-    /// Restores the members that were not skippable in an earlier run, which already verified their
-    /// signatures. Skips members whose lease has expired according to the wall clock.
+    /// Restores the members that were not skippable in an earlier generation, which already
+    /// verified their signatures. Skips members whose lease has expired according to the wall
+    /// clock.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],

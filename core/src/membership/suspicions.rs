@@ -64,15 +64,16 @@ impl Membership {
         slots.iter().filter(|slot| slot.valid).map(|slot| &*slot.accusation)
     }
 
-    /// Returns the accusations that a sync compares: the valid ones or, while joining, all. A newcomer parks
-    /// most of those that its contacts consider valid, and would otherwise fetch them from each (R9).
+    /// Returns the accusations that a sync compares: the valid ones or, while joining, all. A
+    /// newcomer parks most of the accusations that its contacts consider valid, and would otherwise
+    /// fetch them again from each contact (R9).
     pub(crate) fn synced_accusations(&self, ix: Ix) -> impl Iterator<Item = &Accusation> {
         let slots = self.suspicion(ix).map_or(&[][..], |suspicion| &suspicion.slots);
         let is_joining = self.accusations.is_joining();
         slots.iter().filter(move |slot| slot.valid || is_joining).map(|slot| &*slot.accusation)
     }
 
-    /// Returns a valid accusation, which calls for a test of the member (R12).
+    /// Returns a valid accusation, which calls for a liveness check of the member (R12).
     pub(crate) fn evidence(&self, ix: Ix) -> Option<&Arc<Accusation>> {
         self.accusations.first_valid(ix)
     }

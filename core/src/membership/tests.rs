@@ -262,7 +262,7 @@ fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     fire_all(&mut state, now(SETTLED + 10 + timeout));
     assert!(state.is_skippable(ix(&state, 0)));
 
-    // A newer note immediately makes the member live again.
+    // A newer note immediately ends the member's skippable state.
     state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + timeout));
     assert!(!state.is_skippable(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);

@@ -2,6 +2,7 @@
 
 use crate::{
     Mono,
+    limits::SLOWDOWN_MAX,
     params::{NetworkParams, Params},
 };
 
@@ -23,6 +24,7 @@ impl Timing {
 
     /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
     pub(super) fn set_slowdown(&mut self, slowdown: u32) -> bool {
+        debug_assert!((1..=SLOWDOWN_MAX).contains(&slowdown), "the slowdown must be in range");
         let has_changed = self.params.slowdown != slowdown;
         self.params.slowdown = slowdown;
         has_changed
@@ -45,7 +47,7 @@ impl Timing {
             gossip_time: old.gossip_time.min(new.gossip_time),
             rebuttal_timeout: old.rebuttal_timeout.max(new.rebuttal_timeout),
             push_time: old.push_time.min(new.push_time),
-            ping_timeout: old.ping_timeout.max(new.ping_timeout),
+            max_round_trip: old.max_round_trip.max(new.max_round_trip),
             note_spread: old.note_spread.max(new.note_spread),
             slowdown: old.slowdown,
             ..new

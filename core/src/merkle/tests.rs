@@ -72,7 +72,7 @@ fn oracle(ids: &[MemberId], leaves: &BTreeMap<u32, u8>, prefix: &Prefix) -> Hash
     }
 }
 
-/// Chunks a walk to completion. Returns the differing members and the total size of all messages.
+/// Runs a walk to completion. Returns the differing members and the total size of all messages.
 fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, usize) {
     let (mut found, mut bytes) = (BTreeSet::new(), 0);
     let mut todo = SyncRequest::root(local).nodes;

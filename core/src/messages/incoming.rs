@@ -90,6 +90,26 @@ impl IncomingMessages {
         self.senders.remove(peer);
         self.expected.remove(peer);
     }
+
+    /// See [`Messages::assert_invariants`](super::Messages::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        for buffered in self.senders.values() {
+            debug_assert_eq!(
+                buffered.cost,
+                buffered.complete.iter().map(|message| cost(message.len())).sum::<usize>(),
+                "a sender's cost must be the total of its complete messages"
+            );
+            debug_assert!(buffered.cost <= UNANSWERED_MAX, "a sender must not exceed its window");
+            debug_assert!(
+                buffered.partial.len() <= MESSAGE_MAX,
+                "a partial message must not exceed the size limit"
+            );
+            debug_assert!(
+                self.inbox == Inbox::Paused || buffered.complete.is_empty(),
+                "complete messages must be delivered or refused unless the inbox is paused"
+            );
+        }
+    }
 }
 
 #[cfg(test)]

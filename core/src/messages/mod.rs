@@ -75,11 +75,11 @@ impl Messages {
 
     /// Returns `true` if a message to `to` is sent at once, and `false` if it is queued.
     ///
-    /// A stale link must be checked first (R35), unless it has messages in flight: the queue and
-    /// the link would then hold more than one window between them.
+    /// A stale link must first pass a keep-alive (R35). The exception is a link with messages in
+    /// flight, because the queue and the link together would otherwise hold more than one window.
     pub(crate) fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
-        let needs_check = is_stale && !self.outgoing.has_in_flight(to);
-        self.is_open(to, out) && !needs_check && !self.outgoing.has_queued(to)
+        let needs_keep_alive = is_stale && !self.outgoing.has_in_flight(to);
+        self.is_open(to, out) && !needs_keep_alive && !self.outgoing.has_queued(to)
     }
 
     /// Sends the queued messages over a link that has just come up, or has shown that it works.
@@ -153,6 +153,16 @@ impl Messages {
     pub(crate) fn on_link_down(&mut self, peer: MemberId, out: &mut Outbox) {
         self.outgoing.on_link_down(peer, out);
         self.incoming.on_link_down(&peer);
+    }
+
+    /// Checks this component's invariants in debug builds. Call it at the end of a turn.
+    ///
+    /// The cached costs agree with the messages, no peer occupies more than one window in any
+    /// buffer, and only a paused inbox holds complete messages. Takes time linear in the number of
+    /// links and of unanswered messages.
+    pub(crate) fn assert_invariants(&self) {
+        self.outgoing.assert_invariants();
+        self.incoming.assert_invariants();
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tracks outgoing messages until their outcome is known.
 
-use super::{MessageFrame, cost};
+use super::{MessageFrame, UNANSWERED_MAX, cost};
 use crate::{
     MemberId,
     api::{
@@ -18,7 +18,7 @@ use alloc::{
 
 #[derive(Debug, Default)]
 pub(crate) struct OutgoingMessages {
-    /// Messages that are waiting for a link, or for the check of one.
+    /// Messages that are waiting for a link, or for a stale link to pass a keep-alive.
     queued: BTreeMap<MemberId, Queue>,
     /// Total cost of `queued`.
     queued_cost: usize,
@@ -91,6 +91,7 @@ impl OutgoingMessages {
         mut bytes: &[u8],
         out: &mut Outbox,
     ) {
+        debug_assert!(!self.is_draining(&to), "a draining link must not carry new messages");
         self.await_response(to, token, bytes.len());
 
         while bytes.len() > PAGE {
@@ -209,6 +210,39 @@ impl OutgoingMessages {
 
     pub(crate) fn has_in_flight(&self, to: &MemberId) -> bool {
         self.channels.get(to).is_some_and(|channel| !channel.messages.is_empty())
+    }
+
+    /// See [`Messages::assert_invariants`](super::Messages::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert_eq!(
+            self.queued_cost,
+            self.queued.values().map(|queue| queue.cost).sum::<usize>(),
+            "`queued_cost` must be the total of all queues"
+        );
+
+        for queue in self.queued.values() {
+            debug_assert!(!queue.messages.is_empty(), "an empty queue must be removed");
+            debug_assert_eq!(
+                queue.cost,
+                queue.messages.iter().map(|message| cost(message.bytes.len())).sum::<usize>(),
+                "a queue's cost must be the total of its messages"
+            );
+            debug_assert!(queue.cost <= UNANSWERED_MAX, "a queue must not exceed one window");
+        }
+
+        for channel in self.channels.values() {
+            debug_assert_eq!(
+                channel.cost,
+                channel.messages.iter().map(|message| message.cost).sum::<usize>(),
+                "a link's cost must be the total of its messages in flight"
+            );
+            // The recipient would treat an excess as misbehaviour.
+            debug_assert!(channel.cost <= UNANSWERED_MAX, "a link must not exceed its window");
+            debug_assert!(
+                channel.is_draining || !(channel.has_sent_close || channel.has_received_close),
+                "a link must be draining once `Close` has been sent or received"
+            );
+        }
     }
 }
 

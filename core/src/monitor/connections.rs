@@ -33,6 +33,10 @@ impl Schedule {
         }
     }
 
+    pub(super) fn unlinked(&self) -> impl Iterator<Item = &MemberId> {
+        self.unlinked.iter()
+    }
+
     /// Stops dialling a member for its pings, because it has a link or is no longer monitored.
     pub(super) fn remove(&mut self, member: &MemberId) {
         self.unlinked.remove(member);
@@ -45,12 +49,13 @@ impl Monitor {
         self.schedule.is_stale = true;
     }
 
-    /// Makes the next dial due now, because a dial has ended, or a backoff has.
+    /// Makes the next dial due now, because a dial or a backoff has ended.
     pub(crate) fn on_dial_possible(&mut self, now: Mono) {
         self.schedule.next = now;
     }
 
-    /// Dials a member that has answered a probe until it has a link, if it is monitored.
+    /// Handles a member that has answered a probe. If it is monitored, it is dialled until it has a
+    /// link.
     pub(crate) fn request_link(&mut self, member: MemberId, out: &Outbox, now: Mono) {
         let is_missing = self.targets.contains_key(&member) && !out.is_connected(&member);
         if is_missing && self.schedule.unlinked.insert(member) {
@@ -87,14 +92,15 @@ impl Monitor {
         wanted.iter().chain(&self.schedule.unlinked).filter(move |id| !out.is_connected(id))
     }
 
-    /// Counts a member that was unknown, because many of them defer the dials.
+    /// Counts a newly discovered member, because a burst of new members defers the dials.
     pub(crate) fn on_new_member(&mut self, members: &Membership, now: Mono) {
         self.burst.on_new_member(now, members.slow_gossip_time());
     }
 
     /// Dials the neighbours that have no link (R1). During a burst of new members, dialling is
-    /// deferred for up to 4Δ (R9): few successors in a partial view remain successors in the full
-    /// view, and a handshake costs as much as the records of eight members.
+    /// deferred for up to four gossip times (R9). The reason is that few successors in a partial
+    /// view remain successors in the full view, and a handshake costs as much as the records of
+    /// eight members.
     pub(crate) fn connect(
         &mut self,
         dialer: &mut Dialer,

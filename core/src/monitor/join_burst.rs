@@ -4,10 +4,10 @@
 use crate::Mono;
 use core::time::Duration;
 
-/// Divisor of Δ that gives the pause after which a burst ends.
+/// A burst ends after a pause of the gossip time divided by this number.
 const PAUSE: u32 = 8;
-/// Maximum time to wait for a burst to end, in multiples of Δ. Without this limit, a peer that
-/// keeps announcing new members could prevent this member from joining and opening links.
+/// Maximum time to wait for a burst to end, in gossip times. Without this limit, a peer that keeps
+/// announcing new members could prevent this member from joining and opening links.
 pub(crate) const BURST_GOSSIP_TIMES_MAX: u32 = 4;
 
 /// The most recent burst of new members.
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn r9_burst_ends_after_pause_or_four_gossip_time() {
+    fn r9_burst_ends_after_pause_or_four_gossip_times() {
         let mut burst = JoinBurst::default();
         assert_eq!(burst.ends(GOSSIP_TIME), Mono(0), "no burst has started");
 
@@ -73,7 +73,7 @@ mod tests {
         assert_eq!(
             burst.ends(GOSSIP_TIME),
             at(1_150 + 3_200),
-            "a trickle must not extend the burst beyond 4Δ"
+            "a trickle must not extend the burst beyond four gossip times"
         );
     }
 }

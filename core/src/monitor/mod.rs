@@ -1,12 +1,13 @@
-//! The failure detector: decides which members to monitor and when to accuse an unresponsive member
-//! (R1, R6).
+//! Decides which members to monitor, and when to accuse an unresponsive member (R1, R6).
 //!
-//! [`survey`] selects the members to monitor, and [`turns`] schedules each monitor's pings. The verdict
-//! rests on a volley of probes, which needs no link and no estimate of the loss:
+//! [`survey`] selects the members to monitor. The monitors of a member take turns to ping it, and
+//! [`turns`] schedules those turns. A missed ping starts a *probe train*: several rounds of probes
+//! in quick succession. Only an unanswered train leads to an accusation. A train needs neither a
+//! link nor an estimate of the packet loss.
 //!
 //! ```text
-//!  turn ─► ping ── timeout ──► volley ── timeout ──► accusation ─► further pings
-//!   ▲───────┴────── any response ─┴─────────────────────────────────────┘
+//!  turn ─► ping ── timeout ──► train ── timeout ──► accusation ─► further pings
+//!   ▲───────┴──── any response ──┴─────────────────────────────────────┘
 //! ```
 //!
 //! **Acknowledgements.** The transport acknowledges each ping, and the acknowledgement counts as a
@@ -17,9 +18,10 @@
 //! pongs.
 //!
 //! **Overload.** An accusation is delayed by up to one patience after signs of overload
-//! ([`backoff`]), and while many members are unresponsive or suspected at the same time. To detect
-//! this, a monitor pings a few *witnesses* during its volley. A delay that is known in advance defers the
-//! volley too, so a short pause costs only a few pings.
+//! ([`backoff`]), and while many members are unresponsive or suspected at the same time. To find
+//! out whether other members are unresponsive, a monitor pings a few of them during its train.
+//! These members are the *witnesses*. If the monitor knows of the delay in advance, it defers the
+//! train too, so a short pause costs only a few pings.
 
 mod backoff;
 mod connections;
@@ -34,6 +36,7 @@ pub use statistics::{Monitored, RecentPings, RoundTrip};
 use crate::{
     MemberId, Mono, Now,
     limits::{SUSPECTS_SHARE, WITNESS_ROUND, WITNESSES, WITNESSES_SILENT},
+    links::Links,
     membership::{Ix, Membership, Touched},
     params::Params,
     util::id_map::{IdMap, IdSet},
@@ -54,13 +57,13 @@ use target::{Due, Target};
 pub(crate) enum Step {
     /// Send a ping or, without a link, a probe. [`Monitor::on_ping`] must follow.
     Ping(MemberId),
-    /// Send a round of the volley: one probe on each route.
+    /// Send a round of the probe train: one probe on each route.
     Probe(MemberId),
-    /// The member has not responded since before its volley.
+    /// The member has not responded to its ping, or to the probe train that followed.
     Accuse(MemberId),
 }
 
-/// The failure detector.
+/// The members that the local member monitors, and its ring neighbours.
 #[derive(Debug)]
 pub(crate) struct Monitor {
     me: MemberId,
@@ -118,6 +121,27 @@ impl Monitor {
             has_many_suspects: false,
             has_distant_member: false,
         }
+    }
+
+    /// Checks that the queue agrees with the targets, and that the targets agree with the ring
+    /// neighbours.
+    pub(crate) fn assert_invariants(&self, links: &Links) {
+        let deadlines = self.targets.iter().map(|(id, target)| (target.deadline(), *id));
+        debug_assert_eq!(self.queue, deadlines.collect(), "the queue disagrees with a target");
+
+        debug_assert!(!self.is_neighbour(&self.me), "the local member is its own neighbour");
+        debug_assert!(
+            self.targets.keys().all(|id| self.is_neighbour(id)),
+            "a monitored member is not a neighbour"
+        );
+        debug_assert!(
+            self.successors.iter().all(|id| self.targets.contains_key(id)),
+            "a successor on a gossip ring is not monitored"
+        );
+        debug_assert!(
+            self.schedule.unlinked().all(|id| self.targets.contains_key(id) && !links.contains(id)),
+            "a member is dialled for its pings, although it has a link or is not monitored"
+        );
     }
 
     // ---- monitored members ----
@@ -192,7 +216,8 @@ impl Monitor {
             self.schedule.remove(&id);
         }
 
-        // A monitor that is cut off would otherwise race through the whole view.
+        // Delay the first ping to a member that follows a suspect. A monitor that is cut off would
+        // otherwise accuse all members in quick succession (R1).
         let delay =
             if self.has_common_cause(None) { members.params().patience } else { Duration::ZERO };
         for (ix, assignment) in monitored {
@@ -217,7 +242,7 @@ impl Monitor {
         self.update_target(&note.id(), |target| target.update(note, assignment.rings, params, now));
     }
 
-    // ---- pings and volleys ----
+    // ---- pings and probe trains ----
 
     /// Returns the time at which the next step is due.
     pub(crate) fn next(&self) -> Option<Mono> {
@@ -249,8 +274,8 @@ impl Monitor {
         }
     }
 
-    /// Immediately pings a few other members, least recently pinged first. Limited to once per Δ,
-    /// unless none of them responds.
+    /// Immediately pings a few other members, least recently pinged first. Limited to once per
+    /// gossip time, unless none of them responds.
     fn ping_witnesses(&mut self, params: &Params, now: Mono) {
         let has_recent_witness = self.last_witness_ping.is_some_and(|at| {
             now < at + params.stretch(params.gossip_time) && self.last_response > at
@@ -297,8 +322,8 @@ impl Monitor {
         self.backoff.raise(params.patience / 2, params, now);
     }
 
-    /// Records a ping, or the probe in its place, and returns its token. `can_probe` is `false` if a volley
-    /// depends on a handshake or a retransmission.
+    /// Records a ping, or the probe that is sent in its place, and returns its token. `can_probe`
+    /// is `false` if a probe train would depend on a handshake or a retransmission.
     pub(crate) fn on_ping(&mut self, id: &MemberId, can_probe: bool, now: Mono) -> u64 {
         self.token += 1;
         let token = self.token;
@@ -330,8 +355,8 @@ impl Monitor {
         (true, Some(rtt))
     }
 
-    /// Handles an acknowledgement of the last datagram or a later packet. Returns `true` if it is the
-    /// first response to a ping.
+    /// Handles an acknowledgement of the last datagram or of any later data. Returns `true` if it
+    /// is the first response to a ping.
     pub(crate) fn on_acked(
         &mut self,
         id: &MemberId,
@@ -364,11 +389,12 @@ impl Monitor {
     }
 
     /// Pings the successors of `accused`, which may have crashed and missed its turn to ping them
-    /// (R1). Only the monitor whose turn is next does so. If all of their monitors did, too many
-    /// would accuse them at the same time, and no accusation would reach every member.
+    /// (R1). Only the monitor whose turn is next does so. If all their monitors pinged them, too
+    /// many monitors would accuse them at the same time, and no accusation would reach every
+    /// member.
     pub(crate) fn on_accused(&mut self, accused: &MemberId, members: &Membership, now: Now) {
         let params = members.params();
-        let next_turns = now.mono + params.ping_timeout + params.ping_period;
+        let next_turns = now.mono + params.max_round_trip + params.ping_period;
 
         for ring in 0..params.rings {
             let monitored = members.successor(ring, accused);

@@ -56,7 +56,8 @@ impl RecentPings {
     /// Number of pings that are remembered.
     pub const LEN: u32 = 20;
 
-    /// Misses that make a member lossy. At 2 % loss in each direction, that happens in one of 10,000 windows.
+    /// Number of misses among the remembered pings that makes a member *lossy*. At 2 % loss in each
+    /// direction, that happens in one of 10,000 windows.
     pub const LOSSY_MISSES: u32 = 6;
 
     /// Records the outcome of a ping.
@@ -66,7 +67,8 @@ impl RecentPings {
         self.is_lossy = self.missed() >= Self::LOSSY_MISSES || (self.is_lossy && self.missed() > 1);
     }
 
-    /// Returns `true` from [`RecentPings::LOSSY_MISSES`] misses until at most one is left.
+    /// Returns `true` if the member is lossy. It becomes lossy at [`RecentPings::LOSSY_MISSES`]
+    /// misses, and stays lossy until at most one remembered ping is a miss.
     pub fn is_lossy(&self) -> bool {
         self.is_lossy
     }
@@ -76,7 +78,7 @@ impl RecentPings {
         self.sent
     }
 
-    /// Returns how many of them were not answered in time.
+    /// Returns how many of the remembered pings were not answered in time.
     pub fn missed(&self) -> u32 {
         self.misses.count_ones()
     }
@@ -115,8 +117,9 @@ impl Monitor {
         self.targets.get(id).is_some_and(Target::is_silent)
     }
 
-    /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first
-    /// member whose round trips are all too slow for the preset. A slow member allows for its own delay (R25).
+    /// Returns `true` if this round trip should be reported: it exceeds half the gossip time, or
+    /// this is the first member whose round trips are all too slow for the preset. Both thresholds
+    /// grow with the local member's slowdown (R25).
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
         if rtt > params.slow_rtt() * params.slowdown {
             return true;
@@ -131,7 +134,7 @@ impl Monitor {
     pub(crate) fn is_distant(&self, id: &MemberId, params: &Params) -> bool {
         let round_trip =
             self.targets.get(id).map(|target| target.statistics().round_trip).unwrap_or_default();
-        round_trip.is_steady() && round_trip.min > params.ping_timeout * params.slowdown
+        round_trip.is_steady() && round_trip.min > params.max_round_trip * params.slowdown
     }
 
     pub(crate) fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {

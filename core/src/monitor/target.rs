@@ -1,4 +1,4 @@
-//! The pings and volleys of one monitored member (R1).
+//! The pings and probe trains of one monitored member (R1).
 
 use super::{
     statistics::{Monitored, RecentPings, RoundTrip},
@@ -15,7 +15,7 @@ use core::time::Duration;
 
 /// Ping timeout as a multiple of the round-trip time.
 const RTT_MULTIPLIER: u32 = 4;
-/// Longest interval between the pings to a silent member, as a multiple of the preset's round trip.
+/// Longest interval between the pings to a silent member, as a multiple of the max round-trip time.
 const RETRY_MULTIPLIER: u32 = 4;
 
 /// A monitored member.
@@ -31,22 +31,25 @@ pub(super) struct Target {
     stage: Stage,
     /// Time at which the stage ends.
     deadline: Mono,
-    /// Time of this member's next turn, which `deadline` precedes if there is a reason to ping sooner.
+    /// Time of the local member's next turn to ping. `deadline` is earlier if there is a reason to
+    /// ping sooner.
     turn: Mono,
     /// Counts the turns, from an arbitrary start.
     turns: u8,
 
-    /// The ping of the latest turn, whose pong measures even a long round trip, and the latest retry.
+    /// The ping of the latest turn, and the latest retry. The first is kept during the retries, so
+    /// that its pong can measure even a long round trip.
     ping: Option<Ping>,
     retry: Option<Ping>,
     pinged: Mono,
-    /// Whether a volley reaches the member without a handshake or a retransmission.
+    /// Whether a probe train reaches the member without a handshake or a retransmission.
     can_probe: bool,
     silence: Option<Silence>,
 
     round_trip: RoundTrip,
     recent: RecentPings,
-    /// Whether the pending or next ping only measures the loss, so that a miss starts no volley.
+    /// Whether the pending or next ping only measures the loss, so that a miss starts no probe
+    /// train.
     is_sample: bool,
 }
 
@@ -56,7 +59,7 @@ enum Stage {
     Waiting,
     /// A ping awaits its response.
     Pinged,
-    /// This many rounds of the volley have been sent.
+    /// This many rounds of the probe train have been sent.
     Probing(usize),
 }
 
@@ -65,7 +68,7 @@ enum Stage {
 struct Silence {
     since: Mono,
     misses: u32,
-    /// Whether a whole volley has gone unanswered.
+    /// Whether a whole probe train has gone unanswered.
     is_probed: bool,
 }
 
@@ -85,13 +88,14 @@ pub(super) enum Due {
     /// The ping of a turn has timed out.
     Miss,
     Ping,
-    /// The round of the volley with this number, counted from 1.
+    /// The round of the probe train with this number, counted from 1.
     Round(usize),
     Accusation,
 }
 
 impl Target {
-    /// Starts to monitor a member. `delay` is the time by which signs of overload delay a takeover.
+    /// Starts to monitor a member. `delay` is the time by which signs of overload delay the first
+    /// ping to a member that follows a suspect.
     pub(super) fn new(
         me: &MemberId,
         note: &Note,
@@ -169,12 +173,15 @@ impl Target {
     pub(super) fn poll(&mut self, delay: Duration, params: &Params, now: Now) -> Due {
         let Some(mut silence) = self.silence else { return self.poll_responsive(params, now) };
 
-        // A handshake can take as long as a pause, and so can the start of a member that has never responded.
+        // A slow handshake or a slow start must not look like a crash. If the probes need a
+        // handshake, or the member has never responded, the monitor waits as long as a liveness
+        // check takes.
         let is_quick = self.can_probe && self.is_measured();
         let delay = if is_quick { delay } else { params.check_duration() };
         let accuse_at = silence.since + params.stretch(delay);
 
-        // The volley, or else the last ping, times out just when the accusation is due.
+        // The probe train, or the last ping if the train is over, is sent so that it times out just
+        // when the accusation is due.
         let last_ping_at = accuse_at - self.timeout(params);
         let train: Duration = (1..TRAIN_ROUNDS).map(|round| self.spacing(round, params)).sum();
         let train_at = last_ping_at - train;
@@ -193,9 +200,10 @@ impl Target {
         self.silence = Some(silence);
         self.stage = Stage::Waiting;
 
-        let retry_max = params.stretch(params.ping_timeout * RETRY_MULTIPLIER);
+        let retry_max = params.stretch(params.max_round_trip * RETRY_MULTIPLIER);
         if silence.is_probed && accuse_at <= now.mono {
-            // This member may become the closest monitor at any time, unless its rings are disabled.
+            // Keep pinging, because the local member may become the closest monitor at any time.
+            // That does not matter if the target has disabled all rings on which it is monitored.
             self.turn = self.next_turn(params, now);
             self.deadline = if self.rings.count() > 0 { now.mono + retry_max } else { self.turn };
             return Due::Accusation;
@@ -244,18 +252,19 @@ impl Target {
         let spacing = self.spacing(round, params);
         self.stage = Stage::Probing(round);
 
-        // A monitor that wakes late catches up. Otherwise, each round would add its lateness to the volley.
+        // A monitor that wakes late catches up. Otherwise, each round would add its lateness to the
+        // train.
         let due = if round == 1 { now } else { self.deadline };
         self.deadline =
             if round < TRAIN_ROUNDS { due + spacing } else { now + self.timeout(params) };
         Due::Round(round)
     }
 
-    /// Returns the time from one round of the volley to the next. The first nearly always suffices, so it gets
-    /// the time for its answer to arrive.
+    /// Returns the time from one round of the probe train to the next. The first round is nearly
+    /// always answered, so the second round waits until that answer can have arrived.
     fn spacing(&self, round: usize, params: &Params) -> Duration {
         let spacing = params.stretch(params.monitor_spacing());
-        let round_trip = (self.round_trip.last * 3 / 2).min(params.stretch(params.ping_timeout));
+        let round_trip = (self.round_trip.last * 3 / 2).min(params.stretch(params.max_round_trip));
         if round == 1 { spacing.max(round_trip) } else { spacing }
     }
 
@@ -266,11 +275,12 @@ impl Target {
         self.is_sample = false;
     }
 
-    /// Returns the time allowed for a response. It follows the member's round trips up to Δ/2, so a member
-    /// that delays its responses only slows the detection of its own crash.
+    /// Returns the time allowed for a response. It follows the member's round trips up to half the
+    /// gossip time, so a member that delays its responses only slows the detection of its own
+    /// crash.
     fn timeout(&self, params: &Params) -> Duration {
         let min = params.stretch(params.ping_timeout_min);
-        let max = params.stretch(params.ping_timeout);
+        let max = params.stretch(params.max_round_trip);
         if !self.is_measured() {
             return max;
         }

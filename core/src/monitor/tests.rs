@@ -1,4 +1,4 @@
-//! Failure detector tests that run without a network.
+//! Tests of the monitor, without a network.
 
 use super::*;
 use crate::{
@@ -76,7 +76,7 @@ fn r1_missed_ping_starts_one_train() {
     assert_eq!(time.as_millis(), fixture.members.params().quick_accusation_time().as_millis());
 
     let (_, pings, rounds) = fixture.accuse();
-    assert_eq!((pings, rounds), (1, 0), "the member has been silent since that volley");
+    assert_eq!((pings, rounds), (1, 0), "the member has been silent since that train");
 }
 
 #[test]
@@ -103,14 +103,14 @@ fn r1_overload_defers_the_train() {
 }
 
 #[test]
-fn r1_monitor_that_cannot_probe_waits_for_a_whole_test() {
+fn r1_monitor_that_cannot_probe_waits_for_a_whole_liveness_check() {
     let mut fixture = Fixture::new();
     fixture.can_probe = false;
     let params = *fixture.members.params();
 
     let (time, ..) = fixture.accuse();
     let earliest = params.check_duration();
-    assert!((earliest..earliest + params.ping_timeout).contains(&time), "{time:?}");
+    assert!((earliest..earliest + params.max_round_trip).contains(&time), "{time:?}");
 }
 
 #[test]

@@ -2,10 +2,10 @@
 //!
 //! The monitors of a member take turns based on the wall clock. A cycle has one turn, lasting one
 //! ping period, for each of the member's enabled rings, and the monitor on that ring pings during
-//! its turn. Each member is thus pinged once per period, rather than by all k monitors at once and
-//! then not at all for most of a cycle. Clock skew only makes the pings less evenly spaced:
-//! regardless of the clock, a monitor never waits longer than one cycle plus a ping timeout, and
-//! nothing else depends on the turns.
+//! its turn. Each member is thus pinged once per period, rather than by all its monitors at once
+//! and then not at all for most of a cycle. Clock skew only makes the pings less evenly spaced:
+//! regardless of the clock, a monitor never waits longer than one cycle plus the max round-trip
+//! time, and nothing else depends on the turns.
 
 use crate::{MemberId, Mono, Now, params::Params, records::mask::Mask};
 use core::time::Duration;
@@ -30,7 +30,7 @@ pub(super) fn next_turn(
     let cycle_start = phase * period / PHASES;
 
     // Leave enough time for each ping to complete or time out before the next turn.
-    let pause = params.ping_timeout.as_millis() as u64;
+    let pause = params.max_round_trip.as_millis() as u64;
     let earliest = now.wall.0.wrapping_add(pause);
 
     let wait_for_turn = |ring: u8| {
@@ -74,7 +74,7 @@ mod tests {
             turns.sort();
 
             let first = turns[0].since(now.mono);
-            prop_assert!(first >= params.ping_timeout && first < params.ping_timeout + params.ping_period);
+            prop_assert!(first >= params.max_round_trip && first < params.max_round_trip + params.ping_period);
             for pair in turns.windows(2) {
                 prop_assert_eq!(pair[1].since(pair[0]), params.ping_period);
             }

@@ -1,6 +1,7 @@
 use super::*;
 
-/// Returns the default spec with ε = 10⁻³, for which the expected values below were derived.
+/// Returns the default spec with an accepted risk of 10⁻³, for which the expected values below were
+/// derived.
 fn spec_with_23_rings() -> NetworkSpec {
     NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
 }

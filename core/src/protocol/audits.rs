@@ -1,11 +1,12 @@
-//! Starts checks without an accusation: audits (R15), and alarms between neighbours (R16).
+//! Starts audits, both periodically (R15) and after alarms from ring neighbours (R16).
 
 use super::Protocol;
 use crate::{MemberId, Mono, limits::RING_STEP_WORK, types::id::IdPrefix};
 
 impl Protocol {
-    /// Turns audits and alarms off, **which voids completeness**. This is a test hook for the
-    /// simulator, because they would conceal faults in the rings. Call it before the first input.
+    /// Turns audits and alarms off, **which voids the guarantee that every crash is detected**.
+    /// This is a test hook for the simulator, in which audits would conceal faults in the rings.
+    /// Call it before the first input.
     #[doc(hidden)]
     pub fn disable_audits(&mut self) {
         self.liveness.disable_audits();
@@ -25,8 +26,8 @@ impl Protocol {
         }
     }
 
-    /// Handles an alarm. Only ring neighbours may raise one, so an attacker can provoke checks at
-    /// few members.
+    /// Handles an alarm. Only ring neighbours may send alarms, so an attacker can provoke audits at
+    /// only a few members.
     pub(super) fn on_alarm(&mut self, from: MemberId, named: &[IdPrefix], now: Mono) {
         if self.monitor.is_neighbour(&from) {
             self.links.charge(from, RING_STEP_WORK * named.len() as u64, now);
@@ -34,13 +35,13 @@ impl Protocol {
         }
     }
 
-    /// Checks those of the `named` members that are listed.
+    /// Audits each of the `named` members that is live, subject to its cooldown (R16).
     pub(super) fn audit_members(&mut self, named: &[IdPrefix], now: Mono) {
         if !self.is_auditing() {
             return;
         }
 
-        // A new member would count as listed until it is reviewed.
+        // A new member would count as live until it is reviewed.
         self.review_members();
 
         let cooldown =

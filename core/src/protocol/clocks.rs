@@ -25,8 +25,9 @@ impl Protocol {
     }
 
     fn update_slowdown(&mut self, run_queue_delay: Duration, now: Now) {
-        // Only pings and join steps count. Anybody can arm other timers at will, and an event loop that wakes at a
-        // fixed rate would be late for each.
+        // Only the timers for pings and for joining count. Any peer can arm the other timers as
+        // often as it likes, and an event loop that wakes at a fixed rate would be late for each of
+        // them.
         let own_timer =
             if self.is_monitoring() { self.monitor.next() } else { self.bootstrap.next() };
         let lateness = self.host.lateness(own_timer, self.now, now);
@@ -49,7 +50,8 @@ impl Protocol {
         clock.on_peer_time(from, wall, &mut voters, now);
     }
 
-    /// Handles clock skew with a peer. Either clock may be the wrong one, so both members take a vote.
+    /// Handles clock skew with a peer. Either clock may be wrong, so both members start a vote on
+    /// their own clock.
     pub(super) fn on_clock_skew(&mut self, from: MemberId, now: Now) {
         self.dissemination.handshakes_mut().send_clock(from, &self.membership, &mut self.out, now);
 

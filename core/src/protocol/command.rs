@@ -1,4 +1,4 @@
-//! Input admission and application commands.
+//! Decides whether an input is accepted, and handles the application's commands.
 
 use super::Protocol;
 use crate::{

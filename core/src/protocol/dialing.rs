@@ -19,7 +19,8 @@ impl Protocol {
         self.demand_link(member, now);
     }
 
-    /// Dials a member that has no link, or checks a link that is stale or soon will be.
+    /// Dials a member that has no link, or starts a keep-alive on a link that is stale or soon will
+    /// be (R35).
     pub(super) fn demand_link(&mut self, member: MemberId, now: Mono) {
         self.dialer.demand(member, &self.membership, &mut self.out, now);
         if self.links.is_half_stale(&member, self.membership.slow_gossip_time(), now) {
@@ -27,14 +28,16 @@ impl Protocol {
         }
     }
 
-    /// Dials again for whatever was waiting for a link that has closed.
+    /// Dials a member again if its link has closed while messages or the event loop were waiting
+    /// for that link.
     pub(super) fn renew_demand(&mut self, member: MemberId, now: Mono) {
         if self.dialer.is_needed(&member) || self.messages.outgoing().has_queued(&member) {
             self.demand_link(member, now);
         }
     }
 
-    /// Serves whatever is waiting for a link that has just come up, or has shown that it works.
+    /// Sends the queued messages and notifies the event loop, because a link has just come up or
+    /// has shown that it works.
     pub(super) fn serve_waiters(&mut self, member: MemberId) {
         self.messages.on_link_working(member, &mut self.out);
         self.dialer.report_link(member, Ok(()), &mut self.out);
@@ -60,20 +63,22 @@ impl Protocol {
         }
     }
 
-    /// Sends a member one probe on each route, outside any test.
+    /// Sends a member one probe on each route, outside any liveness check or audit.
     pub(super) fn probe_directly(&mut self, member: MemberId) {
         self.with_probes(|probes, _, ctx| probes.direct().send(member, ctx));
     }
 
-    /// Handles the verified answer to such a probe.
+    /// Handles the verified answer to a probe from [`Protocol::probe_directly`].
     pub(super) fn on_direct_answer(&mut self, member: MemberId, route: Route, now: Now) {
-        // If only an address answers a volley, the link may be dead.
+        // The member has missed a ping on its link but answers at an address, so the link may be
+        // dead.
         if self.monitor.is_silent(&member) && route != Route::Link {
             self.start_keep_alive(member, now.mono);
         }
         self.monitor.on_response(&member, now, self.membership.params());
 
-        // The links to neighbours are paced.
+        // The monitor dials ring neighbours itself, because it limits the number of concurrent
+        // dials.
         if self.monitor.is_neighbour(&member) {
             self.monitor.request_link(member, &self.out, now.mono);
         } else {

@@ -99,7 +99,8 @@ impl Protocol {
         }
         self.counters.received.datagram(bytes);
 
-        // Transports do not limit these, so they must cost no more than they do over UDP.
+        // Transports do not rate-limit probes and answers on a link, so these must cost no more
+        // than they do over UDP.
         if let [DATAGRAM_PACKET, packet @ ..] = bytes {
             let Some(parsed) = Packet::parse(packet, self.trust.network()) else {
                 self.counters.unknown += 1;
@@ -176,8 +177,8 @@ impl Protocol {
         is_response
     }
 
-    /// Records a round-trip time, and reports it if it is too long for the network's Δ or preset
-    /// (R5).
+    /// Records a round-trip time, and reports it if it is too long for the network's gossip time or
+    /// preset (R5).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
         planted!(OwnGossipTime => self.membership.set_gossip_time(round_trip * 4));
@@ -268,7 +269,8 @@ impl Protocol {
         dissemination.reply_busy(peer, is_settled, membership, out, rng, now);
     }
 
-    /// Returns `true` if the peer is a ring neighbour that has been connected for at least Δ.
+    /// Returns `true` if the peer is a ring neighbour that has been connected for at least the
+    /// gossip time.
     fn is_settled(&self, peer: &MemberId, now: Mono) -> bool {
         self.monitor.is_neighbour(peer)
             && self.links.is_older(peer, self.membership.gossip_time(), now)

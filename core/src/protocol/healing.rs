@@ -12,7 +12,7 @@ impl Protocol {
 
         for member in self.bootstrap.poll_heal(&self.membership, &self.links, &mut self.rng, now) {
             if self.links.contains(&member) {
-                // The pong makes the two members synchronise.
+                // The pong to this keep-alive starts a sync with the member.
                 self.start_keep_alive(member, now);
             } else {
                 self.probe_lost_member(member, now);

@@ -44,7 +44,7 @@ impl Protocol {
         self.bootstrap.sleep([next_step, next_seed, next_heal].into_iter().flatten().min());
     }
 
-    /// Advances the join. Returns the time of the next check.
+    /// Advances the join. Returns the time of the next poll.
     fn join(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
         if self.bootstrap.poll_sync(exchange!(self), now) {
@@ -73,21 +73,21 @@ impl Protocol {
 
         // Poll less often without links: a new link triggers a wake-up anyway, and members waiting
         // for a busy seed must not take CPU time from members that are joining.
-        let checks_per_gossip_time = if self.links.is_empty() { 2 } else { 16 };
+        let polls_per_gossip_time = if self.links.is_empty() { 2 } else { 16 };
         Some(
             now + self.membership.params().stretch(self.membership.gossip_time())
-                / checks_per_gossip_time,
+                / polls_per_gossip_time,
         )
     }
 
-    /// Tests the members of the synced view (R13).
+    /// Starts a liveness check of the members in the synced view (R13).
     fn begin_probing(&mut self, now: Mono) {
         // Enter the phase first, because a newcomer reviews no members while it is syncing.
         self.bootstrap.begin_probing(now);
         self.review_members();
         self.poll_liveness();
 
-        // The real deadline is known only now that the tests are queued.
+        // The real deadline is known only now that the checks are queued.
         let params = self.membership.params();
         let train = params.stretch(params.train_duration());
         self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + train);
@@ -111,7 +111,7 @@ impl Protocol {
         self.dissemination.announcements_mut().add(self.me, None);
     }
 
-    /// Keeps looking for contacts after joining with too few. Returns the time of the next check.
+    /// Keeps looking for contacts after joining with too few. Returns the time of the next poll.
     fn confirm(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
         if self.bootstrap.poll_confirmation() {

@@ -1,4 +1,5 @@
-//! Ends the links that no longer work, so that a member that is up can be used (R35).
+//! Runs keep-alives and closes the links that have stopped working, so that traffic to a live
+//! member gets a new link (R35).
 
 use super::Protocol;
 use crate::{
@@ -25,7 +26,7 @@ impl Protocol {
         true
     }
 
-    /// Starts to check the link to `peer`, if there is one.
+    /// Starts a keep-alive on the link to `peer`, if there is such a link.
     pub(super) fn start_keep_alive(&mut self, peer: MemberId, now: Mono) {
         if !self.links.contains(&peer) {
             return;
@@ -41,7 +42,8 @@ impl Protocol {
         self.links.is_stale(peer, self.membership.slow_gossip_time(), self.now.mono)
     }
 
-    /// Checks the links that have been silent for long, or owe the response to a message.
+    /// Starts a keep-alive on each link that has been silent for a long time. A shorter silence is
+    /// enough if a message on the link awaits its response.
     pub(super) fn keep_silent_links_alive(&mut self, now: Mono) {
         let gossip_time = self.membership.slow_gossip_time();
         let needs_check = |peer: &MemberId| {
@@ -56,7 +58,7 @@ impl Protocol {
         }
     }
 
-    /// Sends the pings that are due, and closes the links that have failed their check.
+    /// Sends the pings that are due, and closes the links whose keep-alive has failed.
     pub(super) fn poll_keep_alives(&mut self, now: Mono) {
         let due = self.probes.keep_alives().poll(self.membership.params(), now);
         for peer in due.to_ping {
@@ -77,8 +79,9 @@ impl Protocol {
             self.links.on_reported_up(member, self.now.mono);
             self.dialer.on_returned(*member, self.membership.params());
         } else if let Notification::Down { member, .. } = notification {
-            // The test has probed the link too. Without packets, it has probed nothing else, and only the
-            // link may be dead.
+            // The failed probes were also sent over the link, so the link is closed. On a transport
+            // without packets, the link was the only direct route. The fault may then lie with the
+            // link alone, so the member is dialled again.
             let needs_new_link = !self.has_packets && self.links.contains(member);
             self.disconnect(*member, DisconnectReason::Unresponsive);
             if needs_new_link {
@@ -91,7 +94,8 @@ impl Protocol {
         }
     }
 
-    /// Ends the link that a member's new note has made useless.
+    /// Closes the link to a member if its new note shows that the link leads to an earlier
+    /// generation.
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();
         planted!(OldGenerationLinkKept => return);

@@ -36,7 +36,8 @@ impl Protocol {
         call(probes, trust, &mut ctx)
     }
 
-    /// Borrows the two components that send probes, and what they need.
+    /// Borrows the two components that send probes, together with the state of other components
+    /// that they need.
     fn probing(&mut self) -> (&mut Liveness, &mut Probes, &mut Trust, Context<'_>) {
         let ctx = Context {
             me: self.me,
@@ -71,7 +72,7 @@ impl Protocol {
                 });
                 false
             }
-            // Another member used to have this address.
+            // The probe is for another member, which had this address before.
             Packet::Probe { observer: None, .. } => false,
             Packet::Answer(answer) => match self.probes.take_observer(answer) {
                 Some(observer) => {
@@ -114,6 +115,8 @@ impl Protocol {
 
         let has_addrs =
             self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
+        // The member has addresses, but has answered over its link. If no packet is ever answered,
+        // the event loop probably does not send packets, and the host warns about that.
         if self.has_packets && has_addrs && route == Route::Link {
             self.host.outcomes_mut().on_action(Unreported::Packet, now.mono);
         }
@@ -137,7 +140,8 @@ impl Protocol {
     }
 
     pub(super) fn answer_probes(&mut self, now: Mono) {
-        // The first set is signed only after the join, with a number of at least the generation (R31).
+        // The first set of values is signed only after the join. Its sequence number will be at
+        // least the generation, so earlier answers name that number (R31).
         let first = if self.values.has_local() { self.local.note().generation() } else { 0 };
         planted!(UnsignedOmitted => let first = 0);
         let values = || self.values.number(&self.me).max(first);
@@ -156,8 +160,8 @@ impl Protocol {
         }
     }
 
-    /// Passes on the changes to the records. While the view is being synced they accumulate, so
-    /// that each member is judged together with the accusations against it.
+    /// Passes the changed records to the liveness component. While a newcomer syncs its view, the
+    /// changes accumulate, so that each member is judged together with the accusations against it.
     pub(super) fn review_members(&mut self) {
         let mut notifications = self.membership.changes().take_notifications();
         for notification in &mut notifications {
@@ -168,8 +172,8 @@ impl Protocol {
             } else if let Notification::Updated { member, .. } = *notification
                 && self.liveness.not_live().contains(&member)
             {
-                // `Updated` implies a live member, but the grant still decides what its values
-                // may say.
+                // `Updated` is only for live members. The application must still learn of the
+                // change, because a member's grant decides what its values may say.
                 *notification = Notification::ValuesChanged { member };
             }
         }
@@ -191,7 +195,7 @@ impl Protocol {
         }
     }
 
-    /// Runs the tests that are due (R11).
+    /// Takes the steps of liveness checks, audits and reprobes that are due (R11).
     pub(super) fn poll_liveness(&mut self) {
         if self.next_check().is_some_and(|at| at <= self.now.mono) {
             self.with_liveness(|liveness, _, ctx| liveness.poll(ctx));
@@ -217,7 +221,7 @@ impl Protocol {
                 self.out.notify(notification.clone());
             }
 
-            // Missing values are not reported while their owner is unlisted.
+            // Missing values are not reported while their owner is not live.
             if let Notification::Up { member, .. } = notification
                 && self.values.is_overdue(&member)
             {

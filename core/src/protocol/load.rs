@@ -1,4 +1,4 @@
-//! Resources that a member holds on behalf of its peers. Each value is bounded by a constant in
+//! Resources that a member uses on behalf of its peers. Each value is bounded by a constant in
 //! [`limits`](crate::limits).
 
 use super::Protocol;

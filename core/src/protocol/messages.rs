@@ -44,7 +44,8 @@ impl Protocol {
         self.view().state_of(member).is_none_or(State::is_gone)
     }
 
-    /// Sends a message. Returns `true` if it must wait for a link, or for the check of one.
+    /// Sends a message. Returns `true` if it must wait for a link, or for the keep-alive of a stale
+    /// link.
     pub(super) fn on_send(&mut self, to: MemberId, token: u64, bytes: &[u8], now: Mono) -> bool {
         if self.is_gone(&to) {
             let result = Err(SendError::Unreachable(LinkError::NotLive));

@@ -1,8 +1,8 @@
 //! The top-level state machine. It routes inputs, records and changes between the components that
 //! implement the rules.
 //!
-//! Each input is followed by one turn: received records are processed, timers fire, and each
-//! component then reacts to the changes. `Protocol::turn` defines the order.
+//! An input that causes work is followed by one *turn*: received records are processed, timers
+//! fire, and each component then reacts to the changes. `Protocol::turn` defines the order.
 
 mod audits;
 mod clocks;
@@ -38,7 +38,7 @@ use crate::{
     dissemination::{Dissemination, Push},
     host::Host,
     intake::{Intake, trust::Trust},
-    limits::CHECK_WORK,
+    limits::VERIFY_WORK,
     links::{Dialer, Links, Outbox, Tally},
     liveness::{Liveness, Path, Probes, packet::Packet},
     local::LocalMember,
@@ -165,7 +165,7 @@ impl Protocol {
         seed: RngSeed,
         now: Now,
     ) -> Result<Self, ConfigError> {
-        // The check replaces the root if a saved revocation list carries a newer one.
+        // `Config::check` replaces the root if a saved revocation list carries a newer one.
         let configured = config.root.clone();
         let (certificate, revoked) = config.check(&me, &stored, now)?;
         let Config { root, addrs, tags, seeds, has_packets, verifier } = config;
@@ -230,7 +230,7 @@ impl Protocol {
         Ok(member)
     }
 
-    /// Restores the view that the previous run saved, and chooses the contacts from it.
+    /// Restores the view that the previous generation saved, and chooses the contacts from it.
     fn restore(&mut self, records: &[u8], now: Now) {
         let Self { membership, trust, .. } = self;
         let restored = membership.restore(records, &self.me, trust.root(), trust.store(), now);
@@ -273,7 +273,8 @@ impl Protocol {
             self.trust.refill();
         }
 
-        // The input that waited comes next, and no timer may fire before it has been read.
+        // This input only reports how long the next input has waited. No timer may fire before that
+        // next input has been read.
         if matches!(input, Input::RunQueueDelay(_)) {
             return Ok(());
         }
@@ -376,7 +377,7 @@ impl Protocol {
     /// socket.
     pub fn work_done(&self) -> u64 {
         let (verified, _) = self.trust.counts();
-        self.links.work_done() + verified * CHECK_WORK
+        self.links.work_done() + verified * VERIFY_WORK
     }
 
     /// Takes the signatures created since the last call, if the signer logs them for the recorder.
@@ -404,8 +405,8 @@ impl Protocol {
     fn turn(&mut self, is_wake: bool, now: Now) {
         self.timers.invalidate();
 
-        // What has arrived comes before any timeout, so that a queued rebuttal still counts (R5).
-        // New members must be on the rings before anything below queries them.
+        // Received records are processed before any timeout, so that a queued rebuttal still counts
+        // (R5). New members must be on the rings before anything below queries them.
         self.process_inboxes(now);
         self.poll_clock_vote(now.mono);
         self.membership.add_newcomers(now.mono);
@@ -416,7 +417,7 @@ impl Protocol {
         self.poll_validity(now);
 
         // React once to all of the above: update the monitored set, and sign any note that is due,
-        // such as a rebuttal or the clock check's renewal. The pings then go to the updated set.
+        // such as a rebuttal or a renewal after a clock vote. The pings then go to the updated set.
         self.propagate_changes(now);
         self.poll_monitor(now);
 
@@ -429,13 +430,15 @@ impl Protocol {
         // due goes out in any turn, not only on `Wake`.
         self.answer_probes(now.mono);
 
-        // The tests must see the changed records first, because a newer note cancels a test (R12).
+        // `Liveness` must see the changed records before it is polled, because a newer note cancels
+        // a liveness check (R12).
         self.review_members();
 
-        // Only `Wake` fails a test or a check, so that the driver can first pass in the answers
-        // that are waiting (R11). An audit schedules a check for `poll_liveness` to start. A member
-        // that fails there joins an alarm that is due (R16), and one that goes down loses its link,
-        // which then needs no check (R35).
+        // Liveness checks, audits and keep-alives can fail only on `Wake`, so that the driver can
+        // first pass in the answers that are waiting (R11). `poll_audit` only schedules an audit,
+        // which `poll_liveness` then starts. A member that fails a check in `poll_liveness` is
+        // included in an alarm that is due now (R16). A member that goes down there loses its link,
+        // which then needs no keep-alive (R35).
         if is_wake {
             self.poll_audit(now.mono);
             self.poll_liveness();
@@ -443,8 +446,8 @@ impl Protocol {
             self.poll_keep_alives(now.mono);
         }
 
-        // These depend on the verdicts above, because they wait for members to be tested (R9, R31).
-        // The join comes first, because values are exchanged only after it.
+        // These depend on the verdicts above, because they wait for members to be checked (R9,
+        // R31). The join comes first, because values are exchanged only after it.
         self.poll_bootstrap(now.mono);
         self.poll_values(now);
 
@@ -517,10 +520,12 @@ impl Protocol {
         self.sign_note(now);
     }
 
-    /// Sends the messages accumulated during this turn.
+    /// Sends the pushes, announcements and requests that have accumulated during this turn.
     fn flush(&mut self, now: Mono) {
         let has_joined = self.bootstrap.has_joined();
         let mut pushes = self.membership.changes().take_pushes();
+        // A newcomer learns of every old accusation at once, and the other members already have
+        // them.
         if !has_joined {
             pushes.clear();
         }
@@ -579,12 +584,23 @@ impl Protocol {
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
 
-    /// Checks each component's invariants, so that a simulation fails near the cause of a fault.
+    /// Checks the components' invariants, so that a simulation fails near the cause of a fault.
+    ///
+    /// This runs at each sweep, in the middle of a turn. The invariants must therefore hold between
+    /// any two steps of a turn, and for every input, however hostile.
     fn assert_invariants(&self) {
         self.local.assert_invariants(&self.membership);
+        self.membership.assert_invariants();
+        self.monitor.assert_invariants(&self.links);
         self.liveness.assert_invariants();
         self.probes.assert_invariants(&self.links);
         self.links.assert_invariants(&self.out);
+        self.dialer.assert_invariants();
+        self.intake.assert_invariants(&self.links);
+        self.dissemination.assert_invariants(&self.links);
+        self.bootstrap.assert_invariants();
+        self.values.assert_invariants();
+        self.messages.assert_invariants();
     }
 
     fn push(&mut self) -> Push<'_> {

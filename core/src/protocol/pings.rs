@@ -36,7 +36,8 @@ impl Protocol {
     fn on_unresponsive(&mut self, member: MemberId, now: Now) {
         self.counters.ping_failures += 1;
         self.start_keep_alive(member, now.mono);
-        // The member may have disabled this monitor's rings, or attackers may void the accusation.
+        // Audit the member too, because an accusation may have no effect: the member may have
+        // disabled this monitor's rings, or attackers may invalidate the accusation (R15).
         self.audit_members(&[member.prefix()], now.mono);
 
         for (accused, ring) in self.monitor.rings_to_accuse(&member, &self.membership) {

@@ -41,8 +41,8 @@ impl Protocol {
         }
     }
 
-    /// Returns `true` if the rejoin is complete. As in a join, any peer's view is accepted,
-    /// unconfirmed, once the contacts have had time to respond (R9).
+    /// Returns `true` if the rejoin is complete. Once the contacts have had time to respond, any
+    /// peer's view is accepted. As in a join, the result is then unconfirmed (R9).
     fn has_rejoined(&self, elapsed: Duration) -> bool {
         let may_join = self.bootstrap.is_confirmed()
             || elapsed >= self.membership.slow_gossip_time() * DIAL_GOSSIP_TIMES;
@@ -50,7 +50,8 @@ impl Protocol {
             || (may_join && self.links.peers().any(|peer| self.has_caught_up_with(peer)))
     }
 
-    /// Returns `true` if `peer` is not skippable, and its view equals the local one or was fetched.
+    /// Returns `true` if `peer` is not skippable, and its view either equals the local view or has
+    /// been synced completely.
     fn has_caught_up_with(&self, peer: &MemberId) -> bool {
         if self.membership.ix(peer).is_none_or(|ix| self.membership.is_skippable(ix)) {
             return false;

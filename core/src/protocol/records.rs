@@ -236,7 +236,7 @@ impl Protocol {
     fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Rejection> {
         let NewNote { certificate, note, is_pushed } = new;
 
-        // A newcomer receives every member's note at once, which is no flood.
+        // A newcomer receives every member's note at once, which must not be reported as a flood.
         if self.bootstrap.has_joined()
             && let Some(flood) = self.intake.count_note(&note, &self.membership, now.mono)
         {
@@ -252,7 +252,7 @@ impl Protocol {
             self.dialer.on_note(&note, &stored.note, self.membership.params());
         }
 
-        // This compares with the stored note, so it cannot wait until that is replaced.
+        // This compares with the stored note, so it must run before that note is replaced.
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.intern_note(note);
         let (ix, has_rebutted) = self.membership.apply_note(certificate, Arc::clone(&note), now);

@@ -22,8 +22,8 @@ impl Protocol {
         }
     }
 
-    /// Applies a verified revocation list if it adds to the stored ones: removes the listed members
-    /// immediately and forwards the list.
+    /// Applies a verified revocation list if it adds to the stored ones: removes the revoked
+    /// members immediately and forwards the list.
     pub(super) fn apply_list(
         &mut self,
         list: Revocations,

@@ -41,7 +41,8 @@ impl Protocol {
         self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
 
         // The accused gets the accusation and all its dependencies directly, even if another
-        // accuser's is being pushed (R7). A skippable member is told when it responds again.
+        // member's accusation is being pushed (R7). A skippable member is told when it responds
+        // again.
         if !self.membership.is_skippable(accused) {
             self.push().send_to_accused(&accusation, now.mono);
         }
@@ -89,7 +90,7 @@ impl Protocol {
 
         if note.leaving() {
             self.local.end(&self.membership, now.mono);
-            // The next run must know that it left other members behind.
+            // After a restart, this member must know that it left other members behind.
             self.dissemination.reconciler_mut().on_new_records(1);
             self.host.persistence_mut().save_soon(now.mono);
         }

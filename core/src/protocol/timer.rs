@@ -1,7 +1,7 @@
 //! Every reason for which a member wakes up.
 //!
-//! Each component keeps its own deadlines, next to the state that they concern. [`Timer`] names them, and the earliest
-//! one goes into [`Action::Wait`].
+//! Each component keeps its own deadlines, next to the state that they concern. [`Timer`] names
+//! them, and the earliest deadline goes into [`Action::Wait`].
 
 use super::Protocol;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 enum Timer {
     /// When to close the links after leaving.
     Leave,
-    /// When the vote on the local clock, or its verdict, ends (R20).
+    /// When the vote on the local clock ends, or its verdict expires (R20).
     ClockVote,
     /// When to sign the next note.
     OwnNote,
@@ -27,7 +27,7 @@ enum Timer {
     KeepAlive,
     /// When an accused member becomes skippable (R5).
     Rebuttal,
-    /// When to ping a monitored member, or a ping times out (R1).
+    /// When to ping a monitored member, or when a ping times out (R1).
     Ping,
     /// When to dial the ring neighbours that have no link (R1).
     NeighbourDial,
@@ -43,7 +43,7 @@ enum Timer {
     Values,
     /// When to take the next step of joining or healing (R9).
     Bootstrap,
-    /// When to dial the next address, or a dial round times out (R24).
+    /// When to dial the next address, or when a dial round times out (R24).
     Dial,
     /// When the event loop's response to an action is overdue.
     Unreported,
@@ -60,7 +60,8 @@ enum Timer {
 }
 
 impl Timer {
-    /// All timers. Of equal deadlines, the first in this list gives the reason for the wait.
+    /// All timers. If several have the same deadline, the first in this list gives the reason for
+    /// the wait.
     const ALL: [Self; 23] = [
         Self::Leave,
         Self::ClockVote,
@@ -103,7 +104,8 @@ impl Timer {
     }
 }
 
-/// The deadline that the event loop was last given, and the one timer that belongs to no component.
+/// The deadline that the event loop was last given, and the sweep timer, which belongs to no
+/// component.
 #[derive(Debug)]
 pub(super) struct Timers {
     until: Option<Mono>,
@@ -132,7 +134,7 @@ impl Timers {
         !self.is_current || self.until.is_some_and(|at| at <= now)
     }
 
-    /// Returns `true` if a sweep is due, in which case the one after it is due at `next`.
+    /// Returns `true` if a sweep is due, and in that case schedules the following sweep at `next`.
     pub(super) fn poll_sweep(&mut self, now: Mono, next: Mono) -> bool {
         let is_due = self.next_sweep <= now;
         if is_due {

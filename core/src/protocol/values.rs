@@ -136,7 +136,8 @@ impl Protocol {
         };
         self.counters.signed += 1;
 
-        // Those that receive a push assume that all ring neighbours did.
+        // A recipient of a push does not announce the change to the owner's other ring neighbours.
+        // The change is therefore pushed only if all of them have a link.
         if size <= VALUES_PUSH_MAX
             && self.monitor.neighbours().iter().all(|id| self.out.is_connected(id))
         {

@@ -1,4 +1,8 @@
-//! Queries on a member's view.
+//! Queries on a member's *view*, which is everything that it knows about all members.
+//!
+//! [`Protocol::view`] returns a [`View`]. The repository's `docs/PROTOCOL.md` defines the terms in
+//! its glossary, and describes the rules that are cited here by number, such as R12.
+//! Linear and logarithmic running times refer to the number of known members.
 
 use super::Protocol;
 pub use super::load::ResourceUsage;
@@ -30,9 +34,9 @@ pub use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// The member is alive and has no valid accusation against it.
+    /// The member is live and has no valid accusation against it.
     Live,
-    /// The member is alive but has a valid accusation against it.
+    /// The member is live but has a valid accusation against it.
     Accused,
     /// The member did not answer the local member's probes (R12), or its process has terminated
     /// (R21).
@@ -106,9 +110,10 @@ pub struct MemberView {
     pub since: Mono,
     /// Epoch of the member's note.
     pub epoch: u64,
-    /// Epoch of the first note of the member's current run. It changes when the member restarts.
+    /// Epoch of the first note of the member's current generation. It changes when the member
+    /// restarts.
     pub generation: u64,
-    /// The member's ring mask.
+    /// The member's ring mask, which names the rings on which it accepts accusations.
     pub mask: Mask,
     /// The member's advertised addresses.
     pub addrs: Vec<SocketAddr>,
@@ -123,7 +128,8 @@ pub struct MemberView {
 pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
-    /// Time at which the member becomes skippable unless it sends a rebuttal (R5).
+    /// Time at which the member becomes [skippable](View::is_skippable) unless it sends a rebuttal
+    /// (R5).
     pub deadline: Option<Mono>,
     /// All stored accusations for the member's current epoch.
     pub accusations: Vec<StoredAccusation>,
@@ -136,7 +142,8 @@ pub struct Explanation {
     pub suspicion: Suspicion,
     /// Time at which the member is reported down, unless it answers a probe or rebuts (R12).
     pub down_at: Option<Mono>,
-    /// The member's monitors: its closest predecessor on each enabled ring that is not skippable.
+    /// The member's monitors, each with its ring. On each ring that the member has enabled, its
+    /// monitor is its closest predecessor that is not skippable.
     pub monitors: Vec<(u8, MemberId)>,
     /// The member's minor protocol version, or `None` if it is not connected.
     pub minor: Option<u16>,
@@ -144,7 +151,8 @@ pub struct Explanation {
 
 /// What the local member has observed first-hand about its path to another member.
 ///
-/// In a large network, a member exchanges packets with few others. All fields are empty for the rest.
+/// In a large network, a member communicates directly with only a few other members. For the
+/// remaining members, all fields are empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reachability {
@@ -205,8 +213,8 @@ impl View<'_> {
         self.readiness() == Readiness::Ready
     }
 
-    /// Returns `true` if the local member has joined at some point in this run (R9). To check that
-    /// it is still a member, use [`View::is_ready`].
+    /// Returns `true` if the local member has joined at some point since it started (R9). To check
+    /// that it is still a member, use [`View::is_ready`].
     pub fn joined(&self) -> bool {
         self.0.bootstrap.has_joined()
     }
@@ -217,7 +225,8 @@ impl View<'_> {
         self.0.bootstrap.is_unconfirmed()
     }
 
-    /// Returns `true` if the CA or the operator has stated that there are no other members (R9).
+    /// Returns `true` if the local member may start a cluster alone, because the CA or the operator
+    /// has stated that there are no other members (R9).
     pub fn may_join_alone(&self) -> bool {
         self.0.bootstrap.is_only_member()
     }
@@ -245,8 +254,9 @@ impl View<'_> {
         if self.0.liveness.has_view() { local + others } else { local }
     }
 
-    /// Returns `true` if accusations may skip the member (R2): it has left, or an accusation against
-    /// it has timed out. This follows from the records alone, and does not make a member down.
+    /// Returns `true` if the rings skip the member, because it has left or has not rebutted an
+    /// accusation in time (R2). This follows from the records alone, and does not mean that the
+    /// member is down.
     pub fn is_skippable(&self, id: &MemberId) -> bool {
         self.0.membership.ix(id).is_some_and(|ix| self.0.membership.is_skippable(ix))
     }
@@ -269,8 +279,8 @@ impl View<'_> {
         members.remaining() - usize::from(is_remaining)
     }
 
-    /// Returns the number of members in each of [`State::ALL`], including the local member. O(N),
-    /// no allocation.
+    /// Returns the number of members in each of [`State::ALL`], including the local member. Takes
+    /// linear time, and does not allocate.
     pub fn tally(&self) -> [usize; State::ALL.len()] {
         let mut tally = [0; State::ALL.len()];
         for (_, ix) in self.0.membership.iter() {
@@ -279,22 +289,25 @@ impl View<'_> {
         tally
     }
 
-    /// Returns all members with a valid lease, including the local member, ordered by id. O(N).
+    /// Returns all members with a valid lease, including the local member, ordered by id. Takes
+    /// linear time.
     pub fn members(&self) -> impl Iterator<Item = MemberView> + '_ {
         self.0.membership.iter().map(|(_, ix)| self.member_view(ix))
     }
 
-    /// Returns the ids of all live members, including the local member. O(N), no allocation.
+    /// Returns the ids of all live members, including the local member. Takes linear time, and does
+    /// not allocate.
     pub fn live_members(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.0.membership.iter().filter(|(_, ix)| self.state(*ix).is_live()).map(|(id, _)| *id)
     }
 
-    /// Returns the ids of the members in one state, in order. O(N), no allocation.
+    /// Returns the ids of the members in one state, ordered by id. Takes linear time, and does not
+    /// allocate.
     pub fn members_in(&self, state: State) -> impl Iterator<Item = MemberId> + '_ {
         self.0.membership.iter().filter(move |(_, ix)| self.state(*ix) == state).map(|(id, _)| *id)
     }
 
-    /// Looks up a member by id. O(log N).
+    /// Looks up a member by id. Takes logarithmic time.
     ///
     /// A revoked member has epoch 0 and no addresses, because its records have been removed.
     pub fn member(&self, id: &MemberId) -> Option<MemberView> {
@@ -314,8 +327,11 @@ impl View<'_> {
         self.0.values.of(id, generation, &self.0.me)
     }
 
-    /// Returns the values that [`View::values`] hides, and the time until which they may stand in: the
-    /// patience after the restart of a member that stayed live, and otherwise a past time (R33).
+    /// Returns the outdated values that [`View::values`] hides after a member has restarted or
+    /// returned, and the time until which they may still be used (R33).
+    ///
+    /// If the member restarted but stayed live, that time is one patience after the restart was
+    /// reported. Otherwise, it is in the past.
     pub fn carried_over_values(
         &self,
         id: &MemberId,
@@ -323,9 +339,12 @@ impl View<'_> {
         self.0.values.carried_over(id).map(|(until, set)| (until, set.iter()))
     }
 
-    /// Returns `true` once the local member has the values that the live members named when it
-    /// joined, or has waited for them for a detection bound (R31). Also returns `true` while no
-    /// other member is live, even if the cause is a partition.
+    /// Returns `true` once the local member has received the values that the live members had when
+    /// it joined (R31).
+    ///
+    /// Also returns `true` once the local member has waited for those values for the
+    /// [detection bound](Params::detection), and while no other member is live, even if the cause
+    /// is a partition.
     pub fn has_all_values(&self) -> bool {
         self.0.values.is_complete() || (self.joined() && self.live() <= 1)
     }
@@ -336,26 +355,31 @@ impl View<'_> {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
 
-    /// Returns the time by which the other members have learned of [`Command::Drain`](crate::Command::Drain),
-    /// or `None` if its note has not been signed yet.
+    /// Returns the time by which the other members have learned of
+    /// [`Command::Drain`](crate::Command::Drain), or `None` if the note that announces the drain
+    /// has not been signed yet.
     ///
-    /// That is Δ/2 after signing, when the next note may follow (R24). It is an estimate: nobody confirms the note.
+    /// That time is half the gossip time after the note was signed, which is also when the next
+    /// note may follow (R24). It is an estimate, because no member acknowledges the note.
     pub fn drain_known_at(&self) -> Option<Mono> {
         let has_peers = self.is_ready() && self.live() > 1;
         let spread = if has_peers { self.0.membership.gossip_time() / 2 } else { Duration::ZERO };
         Some(self.0.local.note().drain_signed()? + spread)
     }
 
-    /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R29),
-    /// or fewer than `neighbours` have [confirmed](crate::Command::ConfirmValues) it. After 4Δ, one suffices.
+    /// Returns `true` if leaving now could lose a change to the local member's values.
+    ///
+    /// That is the case if the budget delays the change (R29), or if fewer than `neighbours` ring
+    /// neighbours have [confirmed](crate::Command::ConfirmValues) it. After four gossip times, one
+    /// confirmation is enough.
     pub fn has_unconfirmed_values(&self, neighbours: usize) -> bool {
         let since = self.0.now.mono - self.0.membership.gossip_time() * 4;
         (self.joined() || self.0.values.has_local())
             && self.0.values.is_unconfirmed(neighbours, since)
     }
 
-    /// Returns `true` if a member has named a newer set of values than the stored one, and that set has been
-    /// missing for the detection bound (R31). [`View::values`] is then out of date.
+    /// Returns `true` if a member has named a newer set of values than the stored set, and that set
+    /// has been missing for the detection bound (R31). [`View::values`] is then out of date.
     pub fn has_overdue_values(&self, id: &MemberId) -> bool {
         self.0.values.is_overdue(id)
     }
@@ -371,7 +395,7 @@ impl View<'_> {
         self.0.membership.revocations()
     }
 
-    /// Returns a member's state. O(log N), no allocation.
+    /// Returns a member's state. Takes logarithmic time, and does not allocate.
     pub fn state_of(&self, id: &MemberId) -> Option<State> {
         let known = self.0.membership.ix(id).map(|ix| self.state(ix));
         known.or_else(|| self.0.membership.is_revoked(id).then_some(State::Revoked))
@@ -393,31 +417,32 @@ impl View<'_> {
     }
 
     /// Returns the name and roles in a member's certificate, or an empty grant if the member is
-    /// neither known nor connected. O(log N).
+    /// neither known nor connected. Takes logarithmic time.
     pub fn grant(&self, id: &MemberId) -> Grant {
         let stored = self.0.membership.by_id(id).map(|peer| &peer.certificate);
         let certificate = stored.or_else(|| self.0.links.certificate(id));
         certificate.map(|certificate| self.revocations().grant(certificate)).unwrap_or_default()
     }
 
-    /// Returns the expiry time of a member's certificate. O(log N).
+    /// Returns the expiry time of a member's certificate. Takes logarithmic time.
     pub fn certificate_expiry(&self, id: &MemberId) -> Option<Wall> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.not_after)
     }
 
-    /// Returns a member's public key. O(log N).
+    /// Returns a member's public key. Takes logarithmic time.
     pub fn key(&self, id: &MemberId) -> Option<PublicKey> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.key())
     }
 
-    /// Returns the local member's successors and predecessors that are not skippable, which are its gossip partners.
+    /// Returns the local member's ring neighbours, with which it gossips. They are its successors
+    /// and predecessors that are not skippable.
     pub fn neighbours(&self) -> impl Iterator<Item = &MemberId> {
         self.0.monitor.neighbours().iter()
     }
 
-    /// Returns the local member's closest predecessor and successor on a ring that are not skippable. The result has
-    /// one entry if they are the same member, and is empty if the local member is alone or the ring
-    /// does not exist.
+    /// Returns the local member's closest predecessor and successor on a ring that are not
+    /// skippable. The result has one entry if both are the same member. It is empty if the local
+    /// member is alone or the ring does not exist.
     pub fn ring_neighbours(&self, ring: u8) -> Vec<MemberId> {
         let members = &self.0.membership;
         let me = &self.0.me;
@@ -444,7 +469,7 @@ impl View<'_> {
 
     /// Returns all members in ring order, starting with the local member. Each item holds the id,
     /// the state, and whether the member accepts accusations on this ring (R4). Empty if the ring
-    /// does not exist. O(N).
+    /// does not exist. Takes linear time.
     pub fn ring(&self, ring: u8) -> impl Iterator<Item = (MemberId, State, bool)> + '_ {
         let members = &self.0.membership;
         // `None` if the ring does not exist, in which case it is never queried.
@@ -473,7 +498,7 @@ impl View<'_> {
         self.0.monitor.monitored()
     }
 
-    /// Returns how well the local member reaches another. O(log N).
+    /// Returns how well the local member reaches another. Takes logarithmic time.
     pub fn reachability(&self, id: &MemberId) -> Reachability {
         let Protocol { monitor, dialer, links, liveness, .. } = self.0;
         let relay = liveness.relay(id);
@@ -553,19 +578,22 @@ impl View<'_> {
         }
     }
 
-    /// Returns the resources currently held on behalf of peers.
+    /// Returns the resources currently used on behalf of peers.
     pub fn load(&self) -> ResourceUsage {
         self.0.load()
     }
 
-    /// Returns `true` if messages, requests and streams from an authenticated peer should be accepted,
-    /// which they are unless it has left, expired or been revoked (R34). The peer may still be down or
-    /// unknown in this view: it cannot know when the local member will list it.
+    /// Returns `true` if messages, requests and streams from an authenticated peer should be
+    /// accepted (R34).
+    ///
+    /// They are accepted unless the peer has left, has expired or was revoked. The peer may still
+    /// be down or unknown in this view, because it cannot know when the local member will report it
+    /// up.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
         let Protocol { membership, links, now, .. } = self.0;
         match self.state_of(id) {
             Some(State::Revoked | State::Expired) => false,
-            // The note of a later run may not have arrived yet.
+            // The note of a later generation may not have arrived yet.
             Some(State::Left) => {
                 let left_generation = membership.by_id(id).map(|peer| peer.note.generation());
                 links.contains(id) && links.generation(id) != left_generation
@@ -575,16 +603,17 @@ impl View<'_> {
         }
     }
 
-    /// Returns `true` if the link to a member may be dead (R35): it has been silent for long, or
-    /// ever since the member was reported up.
+    /// Returns `true` if the link to a member may be dead (R35). That is the case if nothing has
+    /// arrived on the link for a long time, or since the member was reported up.
     ///
-    /// After [`Input::NeedLink`](crate::Input::NeedLink), it either stops being stale or is closed.
+    /// After [`Input::NeedLink`](crate::Input::NeedLink), the link either stops being stale or is
+    /// closed.
     pub fn is_link_stale(&self, id: &MemberId) -> bool {
         self.0.is_link_stale(id)
     }
 
-    /// Appends the records to persist for the next run (see
-    /// [`PersistedState`](crate::PersistedState)). O(N).
+    /// Appends the records that should be saved for the next start (see
+    /// [`PersistedState`](crate::PersistedState)). Takes linear time.
     pub fn snapshot(&self, out: &mut Vec<u8>) {
         self.saved().snapshot(&self.0.me, out);
     }

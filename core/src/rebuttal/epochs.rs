@@ -11,7 +11,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Epochs {
     current: u64,
-    /// First epoch of this run, or 0 before the first note.
+    /// First epoch of this generation, or 0 before the first note.
     generation: u64,
     /// Highest epoch seen in a validly signed note with this member's id that this process did not
     /// sign.
@@ -112,8 +112,9 @@ impl Epochs {
 
     /// Advances to the epoch of the next note.
     pub(super) fn advance(&mut self, now: Now, gossip_time: Duration) -> Reservation {
-        // After a jump, the run starts anew: it must be above the run of the other process.
-        let is_new_run = self.generation == 0 || self.must_jump();
+        // A jump begins a new generation, because this member's generation must be higher than that
+        // of the other process.
+        let is_new_generation = self.generation == 0 || self.must_jump();
         if self.must_jump() {
             mark!(R19Jump);
             self.jump_backoff =
@@ -122,7 +123,7 @@ impl Epochs {
         }
 
         self.current = self.highest().saturating_add(1 + Cause::WILLS).max(clock_epoch(now.wall));
-        if is_new_run {
+        if is_new_generation {
             self.generation = self.current;
         }
         self.has_twin = false;

@@ -2,18 +2,24 @@
 //!
 //! A rebuttal is a new note with a higher epoch. [`rings`] decides which rings it disables, and
 //! [`epochs`] ensures that epochs never repeat (R19). R24 limits the signing rate: peers accept a
-//! burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
+//! burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one note every half gossip
+//! time.
 //!
 //! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most
-//! `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an
-//! attacker precedes it with only attackers and skippable members in between. At most t rings are
-//! bad, except with probability ε. The number of rebuttals is therefore bounded as long as no
+//! `fan_out` peers: at most 4 × 300 B = 1.2 kB per member.
+//!
+//! A ring is *bad* for a member if an attacker precedes the member on that ring, with only
+//! attackers and skippable members in between. The number of bad rings is at most the *tolerance*,
+//! which is the number of rings that a member may disable. The probability that there are more is
+//! within the network's accepted risk. The number of rebuttals is therefore bounded as long as no
 //! correct member joins or leaves:
-//! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are
-//!   disabled, all by valid accusations, they are exactly the bad rings, so no further valid
-//!   accusation can re-enable one. A ring is re-enabled after 10 min, so this costs one
-//!   rebuttal per bad ring, and another each time the ring is re-enabled.
-//! * A victim with more than t bad rings rebuts once per Δ/2 indefinitely.
+//!
+//! * An attacker's valid accusation is on a bad ring, and disables that ring. If valid accusations
+//!   have disabled as many rings as the tolerance allows, those rings are exactly the bad rings. No
+//!   further valid accusation can then re-enable one of them. A ring is re-enabled after 10 min, so
+//!   the attack costs one rebuttal per bad ring, and another each time the ring is re-enabled.
+//! * A victim with more bad rings than the tolerance rebuts once every half gossip time,
+//!   indefinitely.
 
 mod epochs;
 mod rings;
@@ -77,11 +83,12 @@ pub(crate) struct Draft {
 }
 
 impl LocalNote {
-    /// Creates the initial state. An earlier run may have used any epoch below `ceiling` (R19).
+    /// Creates the initial state. An earlier generation may have used any epoch below `ceiling`
+    /// (R19).
     pub(crate) fn new(
         me: MemberId,
         (addrs, tags): (Vec<SocketAddr>, Vec<u8>),
-        k: u8,
+        rings: u8,
         ceiling: u64,
         now: Mono,
     ) -> Self {
@@ -94,7 +101,7 @@ impl LocalNote {
             is_leaving: false,
             has_ended: false,
             epochs: Epochs::new(ceiling, now),
-            rings: DisabledRings::new(k),
+            rings: DisabledRings::new(rings),
             accusations: BTreeMap::new(),
             is_stale: true,
             is_skipped_by_peer: false,
@@ -110,7 +117,7 @@ impl LocalNote {
         self.epochs.current()
     }
 
-    /// Returns the epoch of the first note of this run.
+    /// Returns the epoch of the first note of this generation.
     pub(crate) fn generation(&self) -> u64 {
         self.epochs.generation()
     }
@@ -203,8 +210,8 @@ impl LocalNote {
         self.accusations.insert(accusation.ring, accusation);
     }
 
-    /// Returns `true` if a note with this member's id needs a signature check (R19): either its
-    /// epoch is higher than any known epoch, or it is a different note with the current epoch.
+    /// Returns `true` if a note with this member's id needs its signature verified (R19): either
+    /// its epoch is higher than any known epoch, or it is a different note with the current epoch.
     /// Replays of a known note cost nothing.
     pub(crate) fn is_foreign(&self, epoch: u64, is_same: bool) -> bool {
         epoch > self.epochs.highest()
@@ -307,8 +314,9 @@ impl LocalNote {
         };
     }
 
-    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R24). Peers
-    /// accept only a small burst, so the last tokens in the bucket are reserved for rebuttals.
+    /// Returns the time at which the next note is due. Notes are at least half the gossip time
+    /// apart (R24). Peers accept only a small burst, so the last tokens in the bucket are reserved
+    /// for rebuttals.
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
         let spacing = limit.period;

@@ -1,8 +1,10 @@
 //! Decides which rings this member disables (R4).
 //!
-//! A valid accusation disables its ring. At the limit, it replaces the oldest disabled ring.
+//! A valid accusation disables its ring. If the member has already disabled as many rings as it
+//! may, the oldest disabled ring is re-enabled first.
 //!
-//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h.
+//! A ring is re-enabled after 10 min. That delay doubles each time the same ring is disabled, up to
+//! 24 h.
 
 use crate::{
     Mono,
@@ -28,8 +30,8 @@ struct DisabledRing {
 }
 
 impl DisabledRings {
-    pub(super) fn new(k: u8) -> Self {
-        Self { mask: Mask::all(k), disabled: Vec::new(), times_disabled: BTreeMap::new() }
+    pub(super) fn new(rings: u8) -> Self {
+        Self { mask: Mask::all(rings), disabled: Vec::new(), times_disabled: BTreeMap::new() }
     }
 
     pub(super) fn mask(&self) -> Mask {

@@ -216,8 +216,8 @@ impl<'a> Decoder<'a> {
             Frame::Want(wants) => ("want", self.list(wants.iter().map(|want| &want.id))),
             Frame::UpToDate(ids) => ("up-to-date", self.list(ids.iter())),
             Frame::Alarm(ids) => ("alarm", self.list(ids.iter())),
-            Frame::SyncRequest(walk) => ("sync-request", nodes(walk.nodes.len())),
-            Frame::SyncResponse(walk) => ("sync-response", nodes(walk.nodes.len())),
+            Frame::SyncRequest(sync) => ("sync-request", nodes(sync.nodes.len())),
+            Frame::SyncResponse(sync) => ("sync-response", nodes(sync.nodes.len())),
             Frame::Clock(wall) => ("clock", format!("{wall} ms since the Unix epoch")),
             Frame::ClockRequest => ("clock-request", String::new()),
             Frame::ListVersions(lists) => ("list-versions", format!("{} lists", lists.len())),
@@ -228,8 +228,8 @@ impl<'a> Decoder<'a> {
             Frame::ValuesWant(sets) => ("values-want", self.list(sets.iter().map(|set| &set.id))),
             Frame::Values(change) => ("values", size(&change.pairs)),
             Frame::ValuesPush(_, change) => ("values-push", size(&change.pairs)),
-            Frame::ValuesSyncRequest(walk) => ("values-sync-request", nodes(walk.nodes.len())),
-            Frame::ValuesSyncResponse(walk) => ("values-sync-response", nodes(walk.nodes.len())),
+            Frame::ValuesSyncRequest(sync) => ("values-sync-request", nodes(sync.nodes.len())),
+            Frame::ValuesSyncResponse(sync) => ("values-sync-response", nodes(sync.nodes.len())),
         }
     }
 

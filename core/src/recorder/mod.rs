@@ -1,4 +1,4 @@
-//! Records a member's run so that it can be reproduced with [`replay`].
+//! Records a member's inputs in a *trace*, so that its behaviour can be reproduced with [`replay`].
 //!
 //! ```text
 //!   driver ──► Recorder::handle(member, now, input) ──► Protocol::handle
@@ -16,8 +16,8 @@
 //! verifies against the certificate's key and passes to the member. **Keep it secret nonetheless:**
 //!
 //! - It contains the seed, which determines the nonces of the member's probes. A member reseeds every
-//!   10 s, so an old copy predicts nothing. Whoever can follow the file as it grows can collect answers in
-//!   advance, and so hide a crash from the member.
+//!   10 s, so an old copy predicts nothing. However, an attacker who can read the file while it grows
+//!   can collect the answers to those probes in advance, and so hide a crash from the member.
 //! - It contains the root certificate, with which anyone can join an open network.
 //! - It contains the payload of every application message sent or received, and all values.
 //!
@@ -34,7 +34,7 @@
 //! | 3 signature | 64 bytes; follows the input that caused it |
 //! | 4 check | actions drained since the last check `u32`, running digest `[16]` |
 //! | 5 gap | empty; later records were lost, so the replay ends here |
-//! | 6 end | empty; the run ended normally |
+//! | 6 end | empty; the recording ended normally |
 //!
 //! The header comes first, followed by a check covering the member's creation. Each input is
 //! followed by its signatures and a check. The digest covers all actions drained so far, in the
@@ -70,7 +70,7 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 use core::mem;
 
-/// Records the run of one member. After [`Recorder::start`], all calls to the member must go
+/// Records one member, from its start. After [`Recorder::start`], all calls to the member must go
 /// through the recorder.
 ///
 /// The overhead is one hash over all input and output, and one copy of the input.

@@ -37,7 +37,7 @@ pub struct Replayed {
     /// Number of records read, including the header.
     pub records: u64,
     /// Number of inputs that were replayed with identical results.
-    pub events: u64,
+    pub inputs: u64,
     /// Number of actions that those inputs produced.
     pub actions: u64,
     /// Time of the last replayed input, or the start time if there was none.
@@ -63,7 +63,7 @@ pub struct Step<'a> {
 /// How a trace ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The run ended normally.
+    /// The recording ended normally.
     Complete,
     /// The recorder's buffer overflowed, and later records were lost.
     Gap,
@@ -89,12 +89,12 @@ pub enum ReplayError {
     #[error("the trace header is truncated")]
     NoHeader,
     /// A record is damaged. All earlier records were replayed successfully.
-    #[error("record {record} is damaged; the preceding {events} events replayed successfully")]
+    #[error("record {record} is damaged; the preceding {inputs} inputs replayed successfully")]
     Damaged {
         /// Index of the damaged record. The header is record 0.
         record: u64,
         /// Number of inputs before the damaged record.
-        events: u64,
+        inputs: u64,
     },
     /// The root or certificate in the header is invalid.
     #[error("invalid certificate in the trace header: {0}")]
@@ -113,16 +113,16 @@ pub struct Difference {
     /// Record index of the input, or 0 if the replay diverged at startup.
     pub record: u64,
     /// Number of preceding inputs, all of which matched.
-    pub events: u64,
+    pub inputs: u64,
     /// Time of the input.
     pub at: Now,
     /// A description of the input.
-    pub event: String,
+    pub input: String,
     /// Kind of mismatch.
     pub mismatch: Mismatch,
     /// Descriptions of the first 32 actions that followed the input in the replay.
     pub actions: Vec<String>,
-    /// Number of actions that the recorded run drained before its next input, if known.
+    /// Number of actions that the recorded member drained before its next input, if known.
     pub recorded: Option<u32>,
     /// The version of this crate that recorded the trace.
     pub version: String,
@@ -147,15 +147,15 @@ impl fmt::Display for Difference {
         writeln!(f, "replay diverged from the recording at record {}", self.record)?;
         writeln!(
             f,
-            "  after {} matching events, at {} ns: {}",
-            self.events, self.at.mono.0, self.event
+            "  after {} matching inputs, at {} ns: {}",
+            self.inputs, self.at.mono.0, self.input
         )?;
 
         match self.mismatch {
             Mismatch::Actions => {
                 writeln!(f, "  the actions or the view differ from the recording")?
             }
-            Mismatch::Refused(refused) => writeln!(f, "  the event was rejected: {refused}")?,
+            Mismatch::Refused(refused) => writeln!(f, "  the input was rejected: {refused}")?,
             Mismatch::UnexpectedSignature => {
                 writeln!(f, "  the replay signed a message that is not in the recording")?
             }
@@ -282,7 +282,7 @@ impl<'a> Playback<'a> {
             member: certificate.id,
             version: header.version.to_owned(),
             records: 1,
-            events: 0,
+            inputs: 0,
             actions: 0,
             end: header.now,
             ended: Ended::Truncated { mid_record: false },
@@ -371,7 +371,7 @@ impl<'a> Playback<'a> {
 
         self.result.actions += actions.len() as u64;
         if let Some(fed) = fed {
-            self.result.events += 1;
+            self.result.inputs += 1;
             self.result.end = fed.now;
         }
 
@@ -393,7 +393,7 @@ impl<'a> Playback<'a> {
     }
 
     fn damaged(&self) -> ReplayError {
-        ReplayError::Damaged { record: self.records.number, events: self.result.events }
+        ReplayError::Damaged { record: self.records.number, inputs: self.result.inputs }
     }
 
     fn differs(
@@ -402,16 +402,16 @@ impl<'a> Playback<'a> {
         recorded: Option<u32>,
         actions: &[Action],
     ) -> ReplayError {
-        let (record, at, event) = match &self.last_input {
+        let (record, at, input) = match &self.last_input {
             Some(last) => (last.record, last.now, describe(&last.input)),
             None => (0, self.header.now, String::from("the start")),
         };
 
         ReplayError::Differs(Box::new(Difference {
             record,
-            events: self.result.events,
+            inputs: self.result.inputs,
             at,
-            event,
+            input,
             mismatch,
             actions: actions.iter().take(LISTED_ACTIONS_MAX).map(describe).collect(),
             recorded,
@@ -426,7 +426,7 @@ impl From<OpenError> for ReplayError {
             OpenError::Magic => Self::NotATrace,
             OpenError::Version(version) => Self::UnsupportedFormat(version),
             OpenError::Header(ReadError::Truncated) => Self::NoHeader,
-            OpenError::Header(ReadError::Damaged) => Self::Damaged { record: 0, events: 0 },
+            OpenError::Header(ReadError::Damaged) => Self::Damaged { record: 0, inputs: 0 },
         }
     }
 }

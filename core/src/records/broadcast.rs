@@ -10,13 +10,14 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// Identifies the broadcasts to one topic in one run of an author's process. They are numbered
-/// from 0.
+/// Identifies a series: the broadcasts that one author sends to one topic between its start and its
+/// exit. The broadcasts of a series are numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SeriesId {
     /// The author.
     pub author: MemberId,
-    /// An epoch from this run, higher than the epochs of all earlier runs (R19).
+    /// The author's generation: an epoch that is higher than all epochs from before the author's
+    /// last restart (R19).
     pub generation: u64,
     /// The [hash](SeriesId::topic_hash) of the topic.
     pub topic: [u8; 8],
@@ -34,9 +35,9 @@ impl SeriesId {
 
 /// A well-formed broadcast for this network. The signature is not necessarily valid.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time
-/// `u64`, length `u32`, bytes, and the topic (UTF-8, possibly empty) up to the end. Integers are
-/// big-endian.
+/// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, generation `u64`, sequence `u64`,
+/// time `u64`, length `u32`, bytes, and the topic (UTF-8, possibly empty) up to the end. Integers
+/// are big-endian.
 ///
 /// The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not
 /// expire, so without a timestamp an attacker could replay a broadcast years later to members that
@@ -146,12 +147,12 @@ impl BroadcastMessage {
         Some(Self { series_id, sequence, at, len, signed })
     }
 
-    /// Returns the author and its run.
+    /// Returns the series to which the broadcast belongs.
     pub fn series_id(&self) -> SeriesId {
         self.series_id
     }
 
-    /// Returns the sequence number within the run and topic.
+    /// Returns the sequence number within the series.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }

@@ -3,7 +3,7 @@
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// A set of rings, numbered 0 to k − 1.
+/// A set of rings, which are numbered from 0.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Mask([u64; 4]);
 
@@ -39,7 +39,7 @@ impl Mask {
     }
 
     /// Returns `true` if the mask is valid for a note in a network with `k` rings: no bit at or
-    /// above `k` is set, and at most t = (k − 1) / 2 rings are disabled.
+    /// above `k` is set, and at most `(k - 1) / 2` rings are disabled.
     pub fn is_legal(&self, k: u8) -> bool {
         let t = u32::from(k.saturating_sub(1) / 2);
         planted!(ExtraRing => let t = t + 1);
@@ -61,8 +61,8 @@ impl Mask {
         out.extend(bytes.take(usize::from(k).div_ceil(8)));
     }
 
-    /// Decodes the output of [`Mask::write`]. Preserves bits at or above k so that
-    /// [`Mask::is_legal`] can reject them.
+    /// Decodes the output of [`Mask::write`]. Preserves bits at or above the number of rings, so
+    /// that [`Mask::is_legal`] can reject them.
     pub(crate) fn read(bytes: &[u8]) -> Self {
         let mut words = [[0u8; 8]; 4];
         for (i, byte) in bytes.iter().take(32).enumerate() {

@@ -20,7 +20,7 @@ const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DRAINING | FLAG_REBUTTAL | FLAG_WILL
 
 /// Field number of the cause in a will.
 const FIELD_CAUSE: u8 = 1;
-/// Field number of the run. Omitted from the first note of a run.
+/// Field number of the generation. Omitted from the first note of a generation.
 const FIELD_GENERATION: u8 = 2;
 /// Field number of the current value set's sequence number. Omitted if there is no set.
 const FIELD_VALUES: u8 = 3;
@@ -46,7 +46,7 @@ pub struct NoteFields {
     pub addrs: Vec<SocketAddr>,
     /// Application data, at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
-    /// Epoch of the first note of the owner's current run, or `None` if this is that note.
+    /// Epoch of the first note of the owner's current generation, or `None` if this is that note.
     pub generation: Option<u64>,
     /// Sequence number of the set that holds the owner's current values, which may not be signed
     /// yet (R33). `None` if the owner has no set.
@@ -183,8 +183,8 @@ pub enum NoteError {
     /// The note is malformed, which counts as misbehaviour.
     #[error("malformed note")]
     Malformed,
-    /// The mask sets bits at or above k, or disables more than t rings. This counts as misbehaviour
-    /// if the signature is valid.
+    /// The mask sets bits for rings that do not exist, or disables more rings than the tolerance.
+    /// This counts as misbehaviour if the signature is valid.
     #[error("invalid ring mask")]
     IllegalMask,
 }
@@ -276,7 +276,7 @@ impl Note {
             body[EPOCH_AT..FLAGS_AT].copy_from_slice(&epoch.to_be_bytes());
             body[FLAGS_AT] = FLAG_LEAVING | FLAG_WILL;
 
-            // Without this field, the will would look like the first note of another run.
+            // Without this field, the will would look like the first note of another generation.
             if self.number(FIELD_GENERATION).is_none() {
                 write_number(FIELD_GENERATION, self.epoch(), &mut body);
             }
@@ -310,7 +310,8 @@ impl Note {
         self.tail().map_or(&[], |(_, tags)| tags)
     }
 
-    /// Returns the epoch of the first note of the owner's run. It changes when the owner restarts.
+    /// Returns the epoch of the first note of the owner's generation. It changes when the owner
+    /// restarts.
     pub fn generation(&self) -> u64 {
         self.number(FIELD_GENERATION).unwrap_or_else(|| self.epoch())
     }

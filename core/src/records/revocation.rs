@@ -1,5 +1,5 @@
 //! Revocation lists: members that the CA has removed before their certificates expire (PROTOCOL.md,
-//! "Identity").
+//! "Certificates and revocation").
 
 use crate::{
     MemberId, Wall,
@@ -50,7 +50,7 @@ impl PartialOrd for ListVersion {
 pub struct RevocationFields {
     /// Sequence number, which increases with every list. Must not be 0.
     pub sequence: u64,
-    /// The revoked members, in any order; at most [`REVOKED_MAX`].
+    /// The revoked members, in any order; at most 1,024.
     pub entries: Vec<RevocationEntry>,
     /// The root [bundle](Root::bundle) during a root rotation, otherwise empty.
     pub succession: Vec<u8>,
@@ -58,8 +58,8 @@ pub struct RevocationFields {
 
 impl RevocationFields {
     /// Signs the list with the root key. Duplicate entries are merged, keeping the later expiry.
-    /// Returns `None` if there are more than [`REVOKED_MAX`] entries, the bundle exceeds
-    /// [`BUNDLE_MAX`], or the sequence number is 0.
+    /// Returns `None` if there are more than 1,024 entries, the bundle exceeds 3 KiB, or the
+    /// sequence number is 0.
     pub fn sign(mut self, network: &NetworkParams, root: &mut dyn Signer) -> Option<Revocations> {
         // In descending order, the latest expiry of each id comes first and is the one kept.
         self.entries.sort_unstable_by(|a, b| b.cmp(a));
@@ -180,7 +180,8 @@ impl Revocations {
         self.until(id).is_some()
     }
 
-    /// Returns the time until which the member is listed, or `None` if it is not.
+    /// Returns the time at which the member's entry can be dropped, or `None` if the list has no
+    /// such entry.
     pub fn until(&self, id: &MemberId) -> Option<Wall> {
         self.entries_from(&id.0).next().filter(|entry| entry.id == *id).map(|entry| entry.until)
     }

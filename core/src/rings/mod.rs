@@ -33,20 +33,20 @@ impl Ids for Vec<MemberId> {
     }
 }
 
-/// The order of all known members on each of k rings.
+/// The order of all known members on each ring.
 ///
-/// Every call must pass the same `ids` table. Methods that take a `ring` panic if it is k or
-/// greater, so validate ring numbers received from peers first.
+/// Every call must pass the same `ids` table. Methods that take a `ring` panic if that ring does
+/// not exist, so validate ring numbers received from peers first.
 ///
-/// The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id.
-/// Members are ordered by position, then by id. [`Rings`] contains all known members, including
-/// skippable ones.
+/// The position of an id on a ring is the SHA-256 of a domain tag, the network id, the ring's
+/// number and the id. Members are ordered by position, then by id. [`Rings`] contains all known
+/// members, including skippable ones.
 ///
 /// An entry occupies 6 bytes: the first 2 bytes of the position, and an index into the caller's
 /// member table. If those 2 bytes are equal, the full position is computed again: in one of seven
-/// lookups among 10⁴ members, and about once per lookup among 10⁵. A ring is a list of short sorted chunks shared through `Arc`. An
-/// update therefore rewrites one chunk per ring, and a clone, which the simulator makes for each
-/// member, copies only k pointers.
+/// lookups among 10⁴ members, and about once per lookup among 10⁵. A ring is a list of short sorted
+/// chunks shared through `Arc`. An update therefore rewrites one chunk per ring, and a clone, which
+/// the simulator makes for each member, copies only one pointer per ring.
 #[derive(Clone)]
 pub struct Rings {
     hasher: PositionHasher,
@@ -77,7 +77,7 @@ impl Rings {
     }
 
     /// Adds the member at `index` to every ring. Returns `false` and does nothing if its id is
-    /// already present. Costs k hashes and k short copies.
+    /// already present. Costs one hash and one short copy per ring.
     pub fn insert<I: Ids + ?Sized>(&mut self, ids: &I, index: u32) -> bool {
         let mut is_new = false;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {

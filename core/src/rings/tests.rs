@@ -87,7 +87,7 @@ fn operations() -> impl Strategy<Value = Vec<(u8, Vec<u32>)>> {
 }
 
 /// Applies single and batch operations. Returns the members that are expected to be present.
-fn chunk(rings: &mut Rings, ids: &[MemberId], operations: &[(u8, Vec<u32>)]) -> Vec<u32> {
+fn apply(rings: &mut Rings, ids: &[MemberId], operations: &[(u8, Vec<u32>)]) -> Vec<u32> {
     let mut present = alloc::collections::BTreeSet::new();
     for (kind, indices) in operations {
         match kind {
@@ -119,7 +119,7 @@ proptest! {
         operations in operations(), crashes in any::<u64>(),
     ) {
         let (ids, mut rings) = (ids(48), rings(2 * half + 1, bits));
-        let present = chunk(&mut rings, &ids, &operations);
+        let present = apply(&mut rings, &ids, &operations);
         check(&rings, &ids, &present, &|i| crashes >> i & 1 == 1);
     }
 
@@ -129,7 +129,7 @@ proptest! {
         pairs in collection::vec((0usize..48, 0usize..48), 1..40),
     ) {
         let (ids, mut rings) = (ids(48), rings(3, bits));
-        let present = chunk(&mut rings, &ids, &operations);
+        let present = apply(&mut rings, &ids, &operations);
         for ((accuser, accused), ring) in pairs.iter().zip((0..3).cycle()) {
             let (accuser, accused) = (&ids[*accuser], &ids[*accused]);
             let found: Vec<u32> = rings.between(&ids, ring, accuser, accused).collect();
@@ -149,7 +149,7 @@ proptest! {
     #[test]
     fn rings_clone_is_independent(operations in operations(), more in operations()) {
         let (ids, mut rings) = (ids(48), rings(3, 3));
-        let present = chunk(&mut rings, &ids, &operations);
+        let present = apply(&mut rings, &ids, &operations);
         let mut clone = rings.clone();
         for i in more.iter().flat_map(|(_, indices)| indices) {
             clone.remove(&ids, *i);

@@ -46,11 +46,20 @@ impl Completeness {
     /// Completes if nothing is missing and no further owner may turn out to be live (`may_grow`),
     /// or `timeout` after the first call.
     pub(super) fn poll(&mut self, may_grow: impl Fn() -> bool, timeout: Duration, now: Mono) {
-        // `may_grow` scans the unlisted members, so an owner that withholds a set must not cause it.
+        // `may_grow` scans the members that are not live. It is called last, so that an owner that
+        // withholds a set cannot cause a scan on every poll.
         let is_waiting = !self.missing.is_empty() || may_grow();
         let since = *self.since.get_or_insert(now);
         if !is_waiting || now >= since + timeout {
             self.set_complete();
         }
+    }
+
+    /// See [`Values::assert_invariants`](super::Values::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(
+            !self.is_complete || self.missing.is_empty(),
+            "a member that is complete must not wait for any set"
+        );
     }
 }

@@ -7,12 +7,12 @@
 //! instead, and announced only to members beyond them.
 //!
 //! As with records (R8), anti-entropy repairs anything that was missed: each pong carries a digest
-//! of all sets, and members whose digests differ compare their sets. A new member starts without
-//! any sets, so its first comparison finds all of them.
+//! of all sets, and members whose digests differ sync their sets. A newcomer starts without any
+//! sets, so its first sync finds all of them.
 //!
 //! **Limits (R29, R30).** Each owner gets an equal share of the traffic that all Byzantine members
 //! combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange
-//! only their own. Requests, comparisons and their budgets are kept per peer (R31), so no peer can
+//! only their own. Requests, syncs and their budgets are kept per peer (R31), so no peer can
 //! cancel or hold up what another offers.
 
 mod completeness;
@@ -67,13 +67,13 @@ pub(crate) struct Values {
     local: LocalValues,
     store: SetStore,
     requests: Requests,
-    walks: BTreeMap<MemberId, Walk>,
-    /// Peers whose last pong had a different digest, in the order in which they are compared.
+    syncs: BTreeMap<MemberId, ValuesSync>,
+    /// Peers whose last pong had a different digest, in the order in which they will be synced.
     differing: VecDeque<(MemberId, Datagram)>,
-    /// Time at which the next comparison starts even if others are still running.
+    /// Time at which the next sync starts even if others are still running.
     next_sync: Mono,
-    /// Bytes spent on comparisons with each peer.
-    walked: BTreeMap<MemberId, TokenBucket>,
+    /// Bytes spent on syncs with each peer.
+    sync_spent: BTreeMap<MemberId, TokenBucket>,
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
     completeness: Completeness,
@@ -99,9 +99,9 @@ struct Required {
     until: Mono,
 }
 
-/// An ongoing comparison with a peer.
+/// An ongoing sync with a peer.
 #[derive(Debug)]
-struct Walk {
+struct ValuesSync {
     deadline: Mono,
     /// Mismatched trie nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
@@ -141,14 +141,14 @@ impl SetStore {
 }
 
 impl ValuesContext<'_> {
-    /// Returns the rate limit for serving a peer (R30): its comparisons, and twice all stored data.
+    /// Returns the rate limit for serving a peer (R30): its syncs, and twice all stored data.
     /// [`Values::put`] adds each change.
     fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
-        let walks = self.sync_limit();
-        RateLimit { burst: walks.burst + stored_bytes as u64 * 2, ..walks }
+        let sync = self.sync_limit();
+        RateLimit { burst: sync.burst + stored_bytes as u64 * 2, ..sync }
     }
 
-    /// Returns the rate limit for comparisons (R30).
+    /// Returns the rate limit for syncs (R30).
     fn sync_limit(&self) -> RateLimit {
         let burst = VALUES_BURST + VALUES_SYNC_BURST * self.members.len() as u64;
         RateLimit::per_second(burst, VALUES_SYNC_RATE)
@@ -197,8 +197,8 @@ impl Values {
     }
 
     /// Signs a new set if the values have changed and the rate limit allows it (R32). Its sequence
-    /// number is at least `epoch`, which no earlier run has reached, and exceeds that of any set
-    /// stored by peers. Returns the hash of the set and the size of the change.
+    /// number is at least `epoch`, which no earlier generation has reached, and exceeds that of any
+    /// set stored by peers. Returns the hash of the set and the size of the change.
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
@@ -293,6 +293,10 @@ impl Values {
     /// Stores a set, and lets each peer download the change. With a fixed rate instead, the changes
     /// of some owners could use up the budget for those of others (R31).
     fn put(&mut self, set: ValueSet, cost: usize, limit: RateLimit, ctx: &ValuesContext<'_>) {
+        debug_assert!(
+            set.head().version() > self.store.version(&set.head().owner()),
+            "a set must only be replaced by a greater version (R27)"
+        );
         self.store.put(set.head().owner(), set, cost, limit, ctx.now);
         for served in self.served.values_mut() {
             served.refund(cost as u64, ctx.sync_limit());
@@ -356,7 +360,7 @@ impl Values {
     }
 
     /// Queues a request for the set of `id`, unless its owner is over its rate limit (R29). A later
-    /// comparison then finds the newest version.
+    /// sync then finds the newest version.
     fn add_request(
         &mut self,
         id: MemberId,
@@ -413,7 +417,7 @@ impl Values {
         ctx.out.send(to, Lane::Sync, frame);
     }
 
-    /// Requests the sets that peers have offered, and starts the comparisons that are due.
+    /// Requests the sets that peers have offered, and starts the syncs that are due.
     pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
         self.send_requests(ctx);
         self.poll_syncs(ctx);
@@ -436,13 +440,13 @@ impl Values {
         }
     }
 
-    /// Ends the comparisons that have timed out, and starts those that are due.
+    /// Ends the syncs that have timed out, and starts those that are due.
     fn poll_syncs(&mut self, ctx: &mut ValuesContext<'_>) {
         let now = ctx.now;
-        self.walks.retain(|_, walk| walk.deadline > now);
+        self.syncs.retain(|_, sync| sync.deadline > now);
 
-        // Concurrent comparisons would find the same sets, so they are staggered.
-        while (self.next_sync <= now || (self.walks.is_empty() && self.requests.is_idle()))
+        // Concurrent syncs would find the same sets, so they are staggered.
+        while (self.next_sync <= now || (self.syncs.is_empty() && self.requests.is_idle()))
             && let Some((peer, pong)) = self.differing.pop_front()
         {
             if pong.values == self.digest(pong.token) {
@@ -451,12 +455,12 @@ impl Values {
 
             let gossip_time = ctx.members.gossip_time();
             self.next_sync = now + gossip_time / 4;
-            let walk = Walk {
+            let sync = ValuesSync {
                 deadline: now + ctx.members.params().stretch(gossip_time * 4),
                 frontier: alloc::vec![(Prefix::ROOT, self.store.root().into())],
                 budget: SYNC_MAX + ctx.members.len(),
             };
-            self.request_nodes(peer, walk, ctx);
+            self.request_nodes(peer, sync, ctx);
         }
     }
 
@@ -547,8 +551,8 @@ impl Values {
         let number = set.head().version().number;
         if id == ctx.me {
             planted!(OldGenerationKept => return false);
-            // An earlier run or another process with this member's key signed the set, so it must
-            // be superseded (R32).
+            // An earlier generation or another process with this member's key signed the set, so it
+            // must be superseded (R32).
             self.local.on_foreign(number);
             return false;
         }
@@ -581,7 +585,7 @@ impl Values {
         true
     }
 
-    // ---- comparisons ----
+    // ---- syncs ----
 
     /// Returns the digest of all sets for a pong. It is salted with the ping token, so an attacker
     /// cannot precompute sets with a colliding short digest.
@@ -594,29 +598,34 @@ impl Values {
         ValuesDigest([a, b, c, d])
     }
 
-    /// Handles the values digest in a pong. If it differs, queues a comparison with that peer.
+    /// Handles the values digest in a pong. If it differs, queues a sync with that peer.
     pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram, ctx: &ValuesContext<'_>) {
         let differs =
             pong.values != ValuesDigest::default() && pong.values != self.digest(pong.token);
         let may_sync =
-            self.walked.get(&from).is_none_or(|walked| walked.has(1, ctx.sync_limit(), ctx.now));
+            self.sync_spent.get(&from).is_none_or(|spent| spent.has(1, ctx.sync_limit(), ctx.now));
 
         if let Some((_, queued)) = self.differing.iter_mut().find(|(peer, _)| *peer == from) {
             *queued = *pong;
-        } else if differs && may_sync && !self.walks.contains_key(&from) {
+        } else if differs && may_sync && !self.syncs.contains_key(&from) {
             self.differing.push_back((from, *pong));
         }
     }
 
-    /// Requests nodes from the end of the frontier. A depth-first walk keeps the frontier short.
-    fn request_nodes(&mut self, peer: MemberId, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
-        let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(SYNC_MAX));
-        walk.budget = walk.budget.saturating_sub(nodes.len());
+    /// Requests nodes from the end of the frontier. A depth-first traversal keeps the frontier
+    /// short.
+    fn request_nodes(&mut self, peer: MemberId, mut sync: ValuesSync, ctx: &mut ValuesContext<'_>) {
+        let nodes = sync.frontier.split_off(sync.frontier.len().saturating_sub(SYNC_MAX));
+        sync.budget = sync.budget.saturating_sub(nodes.len());
 
         let frame = Frame::ValuesSyncRequest(SyncRequest { nodes }).encode();
-        self.walked.entry(peer).or_default().take(frame.len() as u64, ctx.sync_limit(), ctx.now);
+        self.sync_spent.entry(peer).or_default().take(
+            frame.len() as u64,
+            ctx.sync_limit(),
+            ctx.now,
+        );
         ctx.out.send(peer, Lane::Sync, frame);
-        self.walks.insert(peer, walk);
+        self.syncs.insert(peer, sync);
     }
 
     pub(crate) fn on_sync_request(
@@ -631,7 +640,7 @@ impl Values {
         }
     }
 
-    /// Handles a walk response by requesting all sets that differ. If the local set is newer, the
+    /// Handles a sync response by requesting all sets that differ. If the local set is newer, the
     /// peer requests it in turn.
     pub(crate) fn on_sync_response(
         &mut self,
@@ -640,17 +649,17 @@ impl Values {
         bytes: usize,
         ctx: &mut ValuesContext<'_>,
     ) {
-        let Some(mut walk) = self.walks.remove(&from) else { return };
-        self.walked.entry(from).or_default().take(bytes as u64, ctx.sync_limit(), ctx.now);
+        let Some(mut sync) = self.syncs.remove(&from) else { return };
+        self.sync_spent.entry(from).or_default().take(bytes as u64, ctx.sync_limit(), ctx.now);
 
         let differences = self.store.compare(response);
         for id in &differences.members {
             self.add_request(*id, from, None, ctx);
         }
 
-        walk.frontier.extend(differences.deeper);
-        if !walk.frontier.is_empty() && walk.budget > 0 {
-            self.request_nodes(from, walk, ctx);
+        sync.frontier.extend(differences.deeper);
+        if !sync.frontier.is_empty() && sync.budget > 0 {
+            self.request_nodes(from, sync, ctx);
         }
     }
 
@@ -730,12 +739,12 @@ impl Values {
     /// Removes token buckets that have fully refilled.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.store.sweep(now);
-        self.walked.retain(|_, walked| !walked.is_full(now));
+        self.sync_spent.retain(|_, spent| !spent.is_full(now));
     }
 
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.requests.on_link_down(peer);
-        self.walks.remove(peer);
+        self.syncs.remove(peer);
         self.differing.retain(|(other, _)| other != peer);
     }
 
@@ -795,10 +804,33 @@ impl Values {
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
         let local = self.local.next(publish_limit(ctx.members), ctx.now);
         let requests = self.requests.next(ctx.members.slow_gossip_time());
-        let walk = (!self.differing.is_empty()).then_some(self.next_sync);
+        let sync = (!self.differing.is_empty()).then_some(self.next_sync);
         let timeout = ctx.members.params().slow_detection();
         let complete = self.completeness.deadline(timeout).filter(|at| *at > ctx.now);
 
-        [local, requests, walk, complete, self.overdue.next()].into_iter().flatten().min()
+        [local, requests, sync, complete, self.overdue.next()].into_iter().flatten().min()
+    }
+
+    /// Checks this component's invariants in debug builds. Call it at the end of a turn.
+    ///
+    /// The trie indexes exactly the stored sets, the local values and the requests are within their
+    /// limits, and each peer has at most one sync, either queued or running. The time taken depends
+    /// on the number of peers and of local pairs, but not on the number of members.
+    pub(crate) fn assert_invariants(&self) {
+        self.local.assert_invariants();
+        self.store.assert_invariants();
+        self.requests.assert_invariants();
+        self.completeness.assert_invariants();
+        self.overdue.assert_invariants();
+
+        debug_assert_eq!(
+            self.differing.iter().map(|(peer, _)| peer).collect::<BTreeSet<_>>().len(),
+            self.differing.len(),
+            "a peer must be queued for at most one sync"
+        );
+        debug_assert!(
+            self.differing.iter().all(|(peer, _)| !self.syncs.contains_key(peer)),
+            "a peer must not be queued for a sync while its sync is running"
+        );
     }
 }

@@ -35,7 +35,8 @@ impl Overdue {
         }
 
         if let Some(deadline) = missing.deadline {
-            self.deadlines.remove(&(deadline, *owner));
+            let was_pending = self.deadlines.remove(&(deadline, *owner));
+            debug_assert!(was_pending, "a set that is not overdue yet must have a timer");
         }
         self.missing.remove(owner);
     }
@@ -55,8 +56,17 @@ impl Overdue {
         }
 
         let (_, owner) = self.deadlines.pop_first()?;
+        debug_assert!(self.missing.contains_key(&owner), "a timer must belong to a missing set");
         self.missing.get_mut(&owner)?.deadline = None;
         Some(owner)
+    }
+
+    /// See [`Values::assert_invariants`](super::Values::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(
+            self.deadlines.len() <= self.missing.len(),
+            "a missing set must have at most one timer"
+        );
     }
 }
 

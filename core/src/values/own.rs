@@ -19,11 +19,11 @@ pub(super) struct LocalValues {
     /// Earliest expiry time of any pair.
     expires: Option<Mono>,
     /// Whether a new set must be signed, because the pairs changed or peers have a set that this
-    /// run did not sign.
+    /// generation did not sign.
     is_stale: bool,
     /// The number under which a note has announced the next set, which must then be signed (R33).
     promised: Option<u64>,
-    /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
+    /// Highest sequence number of any set that this generation did not sign, or 0 if there is none.
     foreign: u64,
     spent: TokenBucket,
     /// The withdrawable keys in the last signed set.
@@ -119,13 +119,14 @@ impl LocalValues {
         has_changed
     }
 
-    /// Records that peers have a set for this member that this run did not sign (R32).
+    /// Records that peers have a set for this member that this generation did not sign (R32).
     pub(super) fn on_foreign(&mut self, number: u64) {
         self.foreign = self.foreign.max(number);
         self.is_stale = true;
     }
 
-    /// Returns the highest sequence number of a foreign set, unless this run has since exceeded it.
+    /// Returns the highest sequence number of a foreign set, unless this generation has since
+    /// exceeded it.
     pub(super) fn foreign_since(&self, last: u64) -> Option<u64> {
         (self.foreign > 0 && self.foreign >= last).then_some(self.foreign)
     }
@@ -196,6 +197,20 @@ impl LocalValues {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.pairs.iter().map(|(key, published)| (key.as_str(), &published.value[..]))
+    }
+
+    /// See [`Values::assert_invariants`](super::Values::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert_eq!(self.check(&[]), Ok(()), "the local values must be within their limits");
+        debug_assert!(
+            self.withdrawable.len() <= VALUES_WITHDRAWABLE_MAX,
+            "the last signed set must be within the limit on withdrawable keys"
+        );
+        debug_assert_eq!(
+            self.expires,
+            self.pairs.values().filter_map(|published| published.until).min(),
+            "the expiry timer must be that of the pair that expires first"
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Requests for value sets (R31).
 //!
 //! All state is kept per peer. The only effect that a peer has on another peer's offer is to delay
-//! it once, by at most Δ/4, so that a set is not normally fetched twice.
+//! it once, by at most a quarter of the gossip time, so that a set is not normally fetched twice.
 
 use crate::{MemberId, Mono, limits::VALUES_ASKED_PER_PEER, records::values::SetVersion};
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -28,7 +28,7 @@ impl Peer {
 
 #[derive(Clone, Copy, Debug)]
 struct Offer {
-    /// The announced version, or `None` if a comparison merely found a difference.
+    /// The announced version, or `None` if a sync merely found a difference.
     version: Option<SetVersion>,
     since: Mono,
 }
@@ -179,6 +179,14 @@ impl Requests {
         let requests = self.peers.values().flat_map(|peer| peer.in_flight.values());
         let offers = self.peers.keys().flat_map(|peer| self.offer_times(peer, gossip_time));
         requests.map(|request| request.deadline(gossip_time)).chain(offers.map(|(_, at)| at)).min()
+    }
+
+    /// See [`Values::assert_invariants`](super::Values::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(
+            self.load() <= VALUES_ASKED_PER_PEER,
+            "the requests in flight to a peer must be within their limit (R31)"
+        );
     }
 }
 

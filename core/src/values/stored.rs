@@ -122,6 +122,18 @@ impl SetStore {
     pub(super) fn compare(&self, response: &SyncResponse) -> Differences {
         walk::compare(&self.tree, &self.ids, response)
     }
+
+    /// See [`Values::assert_invariants`](super::Values::assert_invariants).
+    pub(super) fn assert_invariants(&self) {
+        debug_assert_eq!(self.tree.len(), self.sets.len(), "the trie must have one leaf per set");
+        debug_assert!(self.tree.is_settled(), "the digest must be up to date");
+        debug_assert_eq!(
+            self.sets.len() + self.free.len(),
+            self.ids.len(),
+            "each trie index must be either in use or free"
+        );
+        debug_assert_eq!(self.bytes == 0, self.is_empty(), "`bytes` must count only stored sets");
+    }
 }
 
 #[cfg(test)]

@@ -155,7 +155,7 @@ pub(crate) enum Frame<'a> {
     Revocations(&'a [u8]),
     /// Response indicating that the sender has no newer records for these members.
     UpToDate(Vec<IdPrefix>),
-    /// Names members that have failed the sender's test (R16).
+    /// Names members that have failed the sender's liveness check (R16).
     Alarm(Vec<IdPrefix>),
     /// Advertises the versions of the sender's value sets.
     ValuesAnnounce(Vec<AdvertisedSet>),

@@ -56,7 +56,7 @@ impl Ca {
 
     /// Tells the CA not to hand out this member as a contact any more.
     pub(crate) fn leave(self, now: Wall) -> Result<(), EnrolError> {
-        // A check-in that arrived later would undo it.
+        // Wait for a running check-in. If it arrived after the leave, the CA would hand out this member again.
         if let Some(exchange) = self.exchange {
             exchange.join().expect("the exchange does not panic");
         }

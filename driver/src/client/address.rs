@@ -1,8 +1,8 @@
 //! Automatic detection of the advertised address.
 //!
-//! If no address is configured, a member starts with the local address that routes to the CA, a seed
-//! or an arbitrary remote host. It reconsiders that [`choice`] while it runs, because the host may
-//! change networks. A configured host name is likewise resolved again periodically.
+//! If no address is configured, a member starts with the local address that routes to the CA, a seed or an
+//! arbitrary remote host. It reconsiders that [`choice`] while it runs, because the host may change networks.
+//! Likewise, a configured host name is resolved again periodically.
 
 mod choice;
 
@@ -93,7 +93,7 @@ impl AutoAddress {
         })))
     }
 
-    /// Starts from the addresses that earlier runs have proven. Blocks on disk I/O.
+    /// Loads the addresses that were proven before the restart. Blocks on disk I/O.
     pub(super) fn resume(&self, dir: PathBuf) {
         let mut targets = self.targets();
         let proven = store::proven_addresses(&targets.machine, &dir);
@@ -128,8 +128,8 @@ impl AutoAddress {
         targets.is_unspecified || targets.host.is_some()
     }
 
-    /// Returns the addresses to advertise at startup, or none if that is the socket's address. See
-    /// [`AutoAddress::detect`] for `skip_dns`.
+    /// Returns the addresses to advertise at startup. The list is empty if the member should advertise the socket's
+    /// address. See [`AutoAddress::detect`] for `skip_dns`.
     pub(super) fn initial(&self, skip_dns: bool) -> Vec<SocketAddr> {
         let targets = self.targets().clone();
         let addrs = targets.resolve_host().unwrap_or(targets.configured);
@@ -243,8 +243,8 @@ impl Targets {
 
     /// Returns the address to advertise, given the routes towards `targets`.
     fn choose(&self, targets: &[SocketAddr]) -> Option<IpAddr> {
-        // The host has an address if the kernel selects it as the source towards itself. Binding
-        // would be no test, because that may be allowed for any address.
+        // The host has an address if the kernel selects that address as the source for packets to it. Trying to
+        // bind the address would prove nothing, because the host may allow binding to any address.
         let host_has = |ip| self.machine.source_towards(SocketAddr::new(ip, 9)) == Some(ip);
         self.choice.choose(local_ips(&*self.machine, targets).first().copied(), host_has)
     }
@@ -254,7 +254,8 @@ impl Targets {
 #[derive(Debug)]
 struct Resolved {
     addrs: Vec<SocketAddr>,
-    /// Whether there is a CA or a seed, but none has resolved. The default route then yields a blind guess.
+    /// Whether a CA or a seed is configured, but no name has resolved. The address is then a blind guess from the
+    /// default route.
     is_blind: bool,
 }
 
@@ -282,7 +283,7 @@ async fn check<R: Runtime>(
     }
 
     let current = client.query(|node| own_addrs(&node.view()).first().map(SocketAddr::ip)).await?;
-    // One peer may reach a blind guess although the others cannot, so that proves nothing.
+    // A blind guess is never counted as proven. One peer may reach it although the other peers cannot.
     let is_blind = resolved.as_ref().is_none_or(|resolved| resolved.is_blind);
     if !is_blind
         && let Some(ip) = current

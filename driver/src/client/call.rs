@@ -13,13 +13,16 @@ use std::{
     time::Duration,
 };
 
-/// Default timeout of a call. It outlasts a round of dials, whose failure is the more useful error.
+/// Default timeout of a call. It outlasts a dial round, so that the caller gets the error of the failed dials,
+/// which is more useful than a timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent requests of one [`Responses`], which leaves capacity for other requests.
 const REQUEST_EACH_CONCURRENCY: usize = 64;
 
-/// The future of a request, a ping or the opening of a stream. It starts when it is first polled, and keeps the
-/// member running until it completes or is dropped.
+/// The future of a request, a ping or the opening of a stream.
+///
+/// The call starts when the future is first polled. The future keeps the member running until it completes or is
+/// dropped.
 #[must_use = "nothing is sent unless this is awaited"]
 pub struct PendingCall<T>(Deferred<BoxFuture<'static, T>>);
 
@@ -31,8 +34,10 @@ impl<T> PendingCall<T> {
         Self(Deferred::new(|timeout| start(timeout).boxed()))
     }
 
-    /// Sets the timeout, which includes the waits for a link and for capacity. It defaults to 10 s, and is at most
-    /// an hour. Has no effect once the call has started.
+    /// Sets the timeout, which defaults to 10 s and is at most an hour.
+    ///
+    /// The timeout includes the time that the call waits for a connection and for capacity. This method has no
+    /// effect once the call has started.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.0.timeout = timeout;
         self

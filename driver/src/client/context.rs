@@ -126,8 +126,8 @@ impl Context {
         self.client.upgrade()
     }
 
-    /// Completes when the member begins to [stop](Client::stopping). A handler that runs for long should then
-    /// finish its work, because the shutdown waits for it.
+    /// Completes when the member begins to [stop](Client::stopping). A long-running handler should then finish its
+    /// work, because the shutdown waits for the handler.
     ///
     /// ```
     /// # use ifrit_driver::{Context, Failure, MessageStream};

@@ -29,8 +29,8 @@ pub struct PastEvent {
     pub at: Mono,
     /// Time of the event on the local member's wall clock.
     pub wall: Wall,
-    /// The event. The affected member's epoch is as of the time of the event; its other fields are
-    /// current.
+    /// The event. The epoch of the member that it concerns is the epoch at the time of the event. That member's
+    /// other fields have their current values.
     pub event: Event,
 }
 

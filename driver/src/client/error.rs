@@ -206,8 +206,8 @@ impl From<EnrolError> for StartError {
 }
 
 impl StartError {
-    /// Returns `true` if the cause may end without a change to this member's configuration or files, so that a
-    /// later start can succeed. [`Builder::retry_start`](super::Builder::retry_start) waits for that.
+    /// Returns `true` if a later start can succeed without any change to this member's configuration or files.
+    /// [`Builder::retry_start`](super::Builder::retry_start) retries after such errors.
     pub fn is_transient(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
 

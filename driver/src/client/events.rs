@@ -10,20 +10,19 @@ use std::{
 
 /// A subscription to a member's events, created by [`Client::events`](super::Client::events).
 ///
-/// Buffers at most 4096 events, unless configured otherwise in
-/// [`Limits`](crate::Limits). The subscription implements
-/// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
+/// The subscription buffers at most 4096 events, unless [`Limits`](crate::Limits) says otherwise. It implements
+/// [`Stream`](futures_util::stream::Stream), and does not keep the member running.
 #[derive(Debug)]
 pub struct Events(pub(super) Subscription<Event>);
 
 /// A subscription to the broadcasts received after the call to
 /// [`Client::broadcasts`](super::Client::broadcasts).
 ///
-/// Buffers at most 4096 broadcasts and
-/// 16 MiB, unless configured otherwise in
-/// [`Limits`](crate::Limits). Authors take turns, and the one with the most buffered loses its
-/// oldest. The subscription implements
-/// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
+/// The subscription buffers at most 4096 broadcasts and 16 MiB, unless [`Limits`](crate::Limits) says otherwise. It
+/// yields the buffered broadcasts of different authors in round-robin order. When the buffer is full, it drops the
+/// oldest broadcast of the author with the most buffered data.
+///
+/// The subscription implements [`Stream`](futures_util::stream::Stream), and does not keep the member running.
 #[derive(Debug)]
 pub struct Broadcasts(pub(super) Subscription<Broadcast>);
 

@@ -7,10 +7,24 @@ use futures_util::FutureExt;
 use ifrit_node::{Code, Failure, Topic, TopicTooLong};
 use std::{fmt, future::Future, sync::Arc};
 
-/// A group of handlers for one topic. Pass it to [`Builder::handlers`](super::Builder::handlers), or
-/// to [`Client::register`] once the member is running.
+/// The async functions that handle what other members send to this member.
 ///
-/// Topics let independent components share a member. Callers address them with [`Client::topic`].
+/// Create a group of handlers with [`Handlers::new`], and add a handler for each kind of traffic that you accept.
+/// Then pass the group to [`Builder::handlers`](super::Builder::handlers), or to [`Client::register`] if the member
+/// is already running.
+///
+/// | the sender calls | the recipient runs | calls to the handler are |
+/// |---|---|---|
+/// | [`Client::request`] | [`on_request`](Self::on_request) | concurrent |
+/// | [`Client::open_stream`] | [`on_stream`](Self::on_stream) | concurrent |
+/// | [`Client::send`] | [`on_message`](Self::on_message) | sequential |
+/// | [`Client::broadcast`] | [`on_broadcast`](Self::on_broadcast) | sequential |
+/// | [`Client::set_gossip`] | [`on_gossip`](Self::on_gossip) | concurrent |
+///
+/// # Topics
+/// Each group belongs to one *topic*. A topic is a name that lets independent components share a member, each with
+/// its own handlers. [`Handlers::new`] uses the default topic. For another topic, create the group with
+/// [`Handlers::for_topic`], and address it with [`Client::topic`]:
 ///
 /// ```
 /// # use ifrit_driver::{Client, Handlers, MemberId};
@@ -41,14 +55,9 @@ impl Handlers {
 
     /// Sets the handler for requests from other members.
     ///
-    /// The handler receives the sender, authenticated by its certificate, and the request body.
-    /// Each call runs in its own task. The caller receives a [`Failure`] if the handler panics or
-    /// exceeds [`Limits::handler_timeout`](super::Limits::handler_timeout). Beyond
-    /// [`Limits::handlers`](super::Limits::handlers), requests [wait](Client#back-pressure). If the caller cancels
-    /// the request, times out or goes down, the handler's future is dropped; spawn a task for work
-    /// that must run to completion. [`Code::Busy`] and
-    /// [`Code::NoHandler`] mean that no handler ran, so a handler that returns them yields
-    /// [`Code::Error`].
+    /// The handler receives a [`Context`], which identifies the sender, and the body of the request. It returns the
+    /// response or a [`Failure`]. Each call runs in its own task. Once the member runs as many handlers as
+    /// [`Limits::handlers`](super::Limits::handlers) allows, further requests [wait](Client#back-pressure).
     ///
     /// ```
     /// use ifrit_driver::{Bytes, Context, Failure, Handlers};
@@ -63,8 +72,19 @@ impl Handlers {
     /// });
     /// ```
     ///
-    /// A [`Client`] captured by the handler keeps the member running, so use the [`Context`]
-    /// instead.
+    /// Do not capture a [`Client`] in the handler, because that client would keep the member running. Use
+    /// [`Context::client`] instead.
+    ///
+    /// # Cancellation
+    /// The handler's future is dropped if the caller cancels the request, times out or goes down. Spawn a task for
+    /// work that must run to completion.
+    ///
+    /// # Failures
+    /// The caller also receives a [`Failure`] if the handler panics, or exceeds
+    /// [`Limits::handler_timeout`](super::Limits::handler_timeout).
+    ///
+    /// [`Code::Busy`] and [`Code::NoHandler`] tell a caller that no handler ran. If your handler returns one of
+    /// these codes, the caller therefore receives [`Code::Error`] instead.
     pub fn on_request<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -77,10 +97,15 @@ impl Handlers {
 
     /// Sets the handler for streams opened by other members.
     ///
-    /// Each call runs in its own task, with no time limit. **Only [`MessageStream::finish`] completes the stream.**
-    /// If the handler drops it before that, the peer receives a reset, and may miss the last messages. The reset carries
-    /// the code of the handler's [`Failure`], [`Code::Panic`], or else [`Code::Dropped`]. The handler may also pass
-    /// the stream to another task, and return.
+    /// Each call runs in its own task, with no time limit. The handler may also pass the stream to another task,
+    /// and return.
+    ///
+    /// **Call [`MessageStream::finish`] to complete the stream.** If the stream is dropped before that, the peer
+    /// receives a reset, and may miss the last messages. The code of the reset tells the peer what happened:
+    ///
+    /// - If the handler returned a [`Failure`], the reset has the code of that failure.
+    /// - If the handler panicked, the code is [`Code::Panic`].
+    /// - Otherwise, the code is [`Code::Dropped`].
     ///
     /// ```
     /// use ifrit_driver::Handlers;
@@ -108,12 +133,11 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for broadcasts from all members.
+    /// Sets the handler for broadcasts from all members. This is equivalent to a loop over [`Client::broadcasts`].
     ///
-    /// The handler is called sequentially for each broadcast. If it falls
-    /// behind, it receives [`Broadcast::Lagged`] with the number of missed broadcasts. After a
-    /// panic, processing continues with the next broadcast. Equivalent to looping over
-    /// [`Client::broadcasts`].
+    /// The handler is called for one broadcast at a time. If the handler falls behind, it receives
+    /// [`Broadcast::Lagged`] with the number of broadcasts that it has missed. After a panic, processing continues
+    /// with the next broadcast.
     pub fn on_broadcast<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(WeakClient, Broadcast) -> Fut + Send + Sync + 'static,
@@ -125,14 +149,14 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for one-way messages (see [`Client::send`]). Only for the default topic.
+    /// Sets the handler for one-way messages; see [`Client::send`]. Only the default topic can have this handler.
     ///
-    /// The handler is called sequentially. If it falls behind, senders wait; no message is dropped.
-    /// After a panic, processing continues with the next message. Without a handler, messages are
-    /// refused.
+    /// The handler is called for one message at a time. If the handler falls behind, senders wait, so no message is
+    /// dropped. After a panic, processing continues with the next message. A member without this handler refuses
+    /// messages.
     ///
-    /// **Do not await [`Client::send`] in this handler**; spawn a task for it. As with any bounded
-    /// channels, two handlers that wait for each other's inbox deadlock once both inboxes are full.
+    /// **Do not await [`Client::send`] in this handler**, but spawn a task for the call. Each member's inbox is a
+    /// bounded queue. If the handlers of two members send to each other while both inboxes are full, they deadlock.
     pub fn on_message<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -144,9 +168,11 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for gossip from neighbours (see [`Client::set_gossip`]). The handler
-    /// receives the sender and the gossip content, and runs like the [`Handlers::on_request`]
-    /// handler. Failures are not reported to the sender. Only for the default topic.
+    /// Sets the handler for gossip from other members; see [`Client::set_gossip`]. Only the default topic can have
+    /// this handler.
+    ///
+    /// The handler receives the sender and the content of the gossip, and returns a reply. It runs like the handler
+    /// of [`Handlers::on_request`], but its failures are not reported to the sender.
     pub fn on_gossip<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -157,9 +183,10 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for neighbours' replies to this member's gossip. The handler receives the
-    /// replying member and its reply, and runs like the [`Handlers::on_request`] handler. Only for
-    /// the default topic.
+    /// Sets the handler for the replies to this member's gossip. Only the default topic can have this handler.
+    ///
+    /// The handler receives the replying member and its reply. It runs like the handler of
+    /// [`Handlers::on_request`].
     pub fn on_gossip_reply<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -170,7 +197,7 @@ impl Handlers {
         self
     }
 
-    /// Returns the topic. An invalid one is reported on registration.
+    /// Returns the topic, or the default topic if it is invalid. Registration reports an invalid topic.
     fn topic(&self) -> Topic {
         self.topic.clone().unwrap_or_default()
     }
@@ -223,8 +250,8 @@ impl fmt::Debug for Handlers {
     }
 }
 
-/// Replaces the codes that tell a caller that no handler ran, which a handler may have received
-/// from a request of its own.
+/// Replaces the codes that tell a caller that no handler ran. A handler can return such a code by accident, when it
+/// forwards the error of a request that it has sent itself.
 fn handler_failure(mut failure: Failure) -> Failure {
     if matches!(u32::from(failure.code).into(), Code::Busy | Code::NoHandler) {
         failure.code = Code::Error;
@@ -233,12 +260,14 @@ fn handler_failure(mut failure: Failure) -> Failure {
 }
 
 impl Client {
-    /// Adds handlers to the running member. Until then, requests, streams and messages for them
-    /// fail, and broadcasts for them are retained only [at startup](Client::broadcasts). To avoid that, see
-    /// [`Builder::start_unannounced`](super::Builder::start_unannounced).
+    /// Adds handlers to the running member.
+    ///
+    /// Requests, streams and messages that arrive before their handler is registered fail. Broadcasts that arrive
+    /// before their handler are kept only [shortly after startup](Client::broadcasts). To register handlers before
+    /// anything arrives, use [`Builder::start_unannounced`](super::Builder::start_unannounced).
     ///
     /// # Errors
-    /// Fails without adding any handler if one of the same kind and topic exists.
+    /// Fails without adding any handler if the member already has a handler of the same kind and topic.
     ///
     /// # Cancel safety
     /// If cancelled, the handlers are added either all or not at all.

@@ -97,13 +97,26 @@ pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
 const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 
-/// A handle to a running member. It is cheap to clone and can be used from any thread and any
-/// runtime.
+/// A handle to a running member. It is cheap to clone and can be used from any thread and any runtime.
 ///
-/// A read sees all writes that this member has completed. Each async method documents its cancel
-/// safety. When the last clone is dropped, the member stops in the background as if
-/// [`Client::stop`] had been called: its peers detect that it is unresponsive and accuse it. To
-/// leave gracefully, call [`Client::leave`].
+/// [`Builder::start`] returns the first client. The most common methods are:
+///
+/// | to | use |
+/// |---|---|
+/// | wait until this member has joined | [`joined`](Self::joined) |
+/// | find other members | [`peers`](Self::peers), [`watch`](Self::watch), [`owner`](Self::owner) |
+/// | follow changes and diagnose faults | [`events`](Self::events), [`problems`](Self::problems), [`explain`](Self::explain) |
+/// | send data to one member | [`request`](Self::request), [`send`](Self::send), [`open_stream`](Self::open_stream) |
+/// | send data to all members | [`broadcast`](Self::broadcast), [`values`](Self::values), [`set_tags`](Self::set_tags) |
+/// | shut down | [`leave`](Self::leave), [`stop`](Self::stop) |
+///
+/// On this page, *this member* is the member that the client belongs to. Its *view* is everything that it knows
+/// about all members. Methods that read the membership use that local view, and send nothing. A read sees all
+/// writes that this member has completed. Each async method documents its cancel safety.
+///
+/// # Dropping the client
+/// When the last clone is dropped, the member stops in the background, as if [`Client::stop`] had been called. Its
+/// peers then notice that it does not respond, and report it down. To leave gracefully, call [`Client::leave`].
 ///
 #[doc = include_str!("isolation.md")]
 #[derive(Clone)]
@@ -152,8 +165,10 @@ impl Client {
         self.shared.member.local_addr
     }
 
-    /// Returns the network parameters as of this member's startup. Only the patience can change
-    /// afterwards.
+    /// Returns the network parameters as they were when this member started.
+    ///
+    /// Only the *patience* can change afterwards. The patience is the longest pause that a healthy member can take
+    /// without being reported down.
     pub fn network(&self) -> &NetworkParams {
         &self.shared.member.network
     }
@@ -181,9 +196,10 @@ impl Client {
         Ok(())
     }
 
-    /// Waits up to 30 s for the member to join the network (R9). Once it has joined,
-    /// its view matches the network's, and members that crashed earlier are not mistaken for live
-    /// members.
+    /// Waits up to 30 s for this member to join the network.
+    ///
+    /// Once the member has joined, its view matches the network's. In particular, it does not mistake members that
+    /// crashed earlier for live members.
     ///
     /// ```no_run
     /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -195,9 +211,11 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member
-    /// keeps trying to join, so the call can be retried. Returns [`JoinError::RefusedAsDuplicate`] instead if
-    /// the likely cause is a copy of this member.
+    /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member keeps trying to
+    /// join, so the call can be retried.
+    ///
+    /// Returns [`JoinError::RefusedAsDuplicate`] instead if the likely cause is another process that uses this
+    /// member's key. See [`JoinError`] for the other errors.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -259,8 +277,10 @@ impl Client {
         self.downgrade().wait(condition).await
     }
 
-    /// Returns the other live members, except those that are [draining](Member::is_draining), sorted by id. To
-    /// track changes, use [`Client::watch`].
+    /// Returns the other live members, sorted by id.
+    ///
+    /// The result omits members that are [draining](Member::is_draining), because they are about to leave. To track
+    /// changes, use [`Client::watch`].
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -270,8 +290,8 @@ impl Client {
         Ok(peers)
     }
 
-    /// Returns all known members in any [`State`], including this member, sorted by id. Runs in
-    /// O(N).
+    /// Returns all known members in any [`State`], including this member, sorted by id. Takes time linear in the
+    /// number of members.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -305,8 +325,9 @@ impl Client {
         self.query(inspect).await
     }
 
-    /// Returns the faults that this member has diagnosed, and that have not ended. Each was reported as
-    /// [`Event::Problem`], and is followed by [`Event::Resolved`].
+    /// Returns the open problems: the faults that this member has diagnosed, and that have not ended.
+    ///
+    /// [`Event::Problem`] reports the start of each problem, and [`Event::Resolved`] reports its end.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -314,8 +335,8 @@ impl Client {
         self.query(|node| node.problems().iter().cloned().collect()).await
     }
 
-    /// Returns up to 4096 of the most recent events across
-    /// all members, oldest first.
+    /// Returns the most recent events about all members, oldest first. By default, the history holds up to 4096
+    /// events.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -323,7 +344,7 @@ impl Client {
         self.query(|node| past_events(node, None)).await
     }
 
-    /// Returns the digest of the view. Members with equal views have equal digests.
+    /// Returns the digest of this member's view, which is a hash. Members with equal views have equal digests.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -331,8 +352,12 @@ impl Client {
         self.query(|node| node.view().digest()).await
     }
 
-    /// Returns whether a ring neighbour's view equals this member's, based on the neighbour's last
-    /// ping or pong. Sends no messages. Returns `None` if `id` is not a neighbour.
+    /// Returns whether a ring neighbour's view equals this member's view. Returns `None` if `id` is not a ring
+    /// neighbour.
+    ///
+    /// Ifrit arranges all members in several rings. This member's *ring neighbours* are the members directly before
+    /// and after it on any ring. The result is based on the neighbour's last ping or pong, so this method sends no
+    /// messages.
     ///
     /// Views differ briefly while an event propagates. To wait for agreement, use
     /// [`Client::wait_for`] with [`View::agrees_with`], or exchange [`Client::digest`] in your own
@@ -344,8 +369,8 @@ impl Client {
         self.query(move |node| node.view().agrees_with(&id)).await
     }
 
-    /// Runs `f` on the event loop with read access to the node. All read methods are built on this
-    /// one.
+    /// Runs `f` on the event loop, with read access to the [`Node`]. All methods that read the member's state are
+    /// built on this method.
     ///
     /// `f` blocks the event loop, so it must be fast. If it panics, the member stops.
     ///
@@ -374,20 +399,23 @@ impl Client {
 
     /// Subscribes to the member's events, with a bounded buffer; see [`Events`].
     ///
-    /// The first subscription receives all events since startup if it is created within
-    /// 60 s. Any other
-    /// subscription receives only subsequent events.
+    /// A subscription receives the events that occur after it was created. The first subscription also receives all
+    /// events since startup, provided that it is created within 60 s of startup.
     pub fn events(&self) -> Events {
         Events(self.shared.member.events.subscribe_with_backlog(Topic::default()))
     }
 
-    /// Sends a request to a member and waits for the response, [by default](PendingCall::timeout) for up to 10 s.
+    /// Sends a request to a member, and waits for the response.
     ///
-    /// Both sides are authenticated by their certificates. The request is delivered at most once.
-    /// After an error, [`RequestError::may_have_run`] says whether the peer may have processed it.
-    /// The request fails as soon as the peer is down. A request addressed to this member is passed to the local handler.
+    /// The recipient handles the request in [`Handlers::on_request`]. A request to this member goes to the local
+    /// handler. Both sides are authenticated by their certificates. The request and the response are each limited
+    /// to [`REQUEST_MAX`] bytes.
     ///
-    /// Each body is limited to [`REQUEST_MAX`] bytes. Under load, the request [waits for its share](Client#isolation).
+    /// The [timeout](PendingCall::timeout) is 10 s by default. Under load, the request
+    /// [waits for capacity](Client#isolation) within that time. The request fails as soon as the recipient is down.
+    ///
+    /// A request is delivered at most once. After an error, [`RequestError::may_have_run`] tells whether the
+    /// recipient may have processed the request.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -413,8 +441,8 @@ impl Client {
     /// Sends the same request to several members, up to 64 at a time, and
     /// yields the responses as they arrive.
     ///
-    /// The stream yields exactly one response or error per member. It keeps this member running
-    /// until it is dropped, which cancels the remaining requests.
+    /// The stream yields exactly one response or error per member. The stream keeps this member running. Dropping
+    /// the stream cancels the remaining requests.
     ///
     /// ```no_run
     /// # use futures_util::StreamExt;
@@ -434,11 +462,11 @@ impl Client {
         self.default_topic().request_each(members, body)
     }
 
-    /// Checks whether a member is responsive, dialling it if there is no link. The reply comes from
-    /// the peer's node, not from its application.
+    /// Checks whether a member responds, and connects to it first if necessary. The reply comes from Ifrit itself
+    /// on the peer, so the peer's application is not involved.
     ///
-    /// To measure the round-trip time, time this call. For monitored members, it is already
-    /// available from [`View::monitored`].
+    /// To measure the round-trip time, time this call. For the members that this member monitors,
+    /// [`View::monitored`] already has the round-trip time.
     ///
     /// # Errors
     /// Same as [`Client::request`].
@@ -464,7 +492,7 @@ impl Client {
         self.default_topic().request_addr(addr, body)
     }
 
-    /// Makes a call that is cancelled if this future is dropped. Returns `None` if the member stops before it
+    /// Makes a call that is cancelled if this future is dropped. Returns `None` if the member stops before the call
     /// has an outcome.
     async fn cancellable_call<T>(
         &self,
@@ -483,13 +511,14 @@ impl Client {
         Ok(outcome)
     }
 
-    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to any member, including this one,
-    /// and dials it if necessary. The recipient handles it in [`Handlers::on_message`].
+    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to a member, which may be this member.
     ///
-    /// Returns `Ok` once the recipient has queued the message for its handler. A message is
-    /// delivered at most once, and messages to one member arrive in the order in which their calls were
-    /// first polled. To avoid a round trip per message, await several calls concurrently. If the
-    /// recipient's handler is slow, the call waits, without a timeout.
+    /// The recipient handles the message in [`Handlers::on_message`]. This member connects to the recipient first
+    /// if necessary. The call returns `Ok` once the recipient has queued the message for its handler. If that
+    /// handler is slow, the call waits, without a timeout.
+    ///
+    /// A message is delivered at most once. Messages to one member arrive in the order in which their calls were
+    /// first polled. To avoid a round trip per message, await several calls concurrently.
     ///
     /// ```no_run
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -517,29 +546,44 @@ impl Client {
         Ok(sent.await.map_err(|_| Stopped)??)
     }
 
-    /// Broadcasts `body` to all other members and returns its sequence number within the current
-    /// run and topic. Each member receives the broadcast once, in send order for each topic; the sender does not.
-    /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes.
+    /// Broadcasts `body` to all other members.
     ///
-    /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
-    /// broadcasts, and save how far it has received those of others. Broadcasts are stored in memory only, so
-    /// one is lost if all members that have it stop before the others fetch it. **After a crash**, the
-    /// sender's last broadcasts may be lost. A receiver that has crashed receives the broadcasts of the
-    /// last ten minutes again, back to its last clean stop and including its own; it can recognise them by author, run, topic and
-    /// sequence number.
+    /// Each other member receives the broadcast once, in [`Handlers::on_broadcast`] or from [`Client::broadcasts`].
+    /// The sender does not receive its own broadcast. One sender's broadcasts to one topic arrive in the order in
+    /// which they were sent. `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes.
     ///
-    /// A member receives nothing from before its first start, unless it asks for
-    /// [history](Builder::broadcast_history). Without a data directory, every start is the first. The
-    /// exceptions are broadcasts that were still in transit, also across a partition, those that a
-    /// Byzantine neighbour replays, and, when a neighbour restarts, those that are younger than the clock
-    /// skew. Check the timestamp if that matters.
+    /// Returns the broadcast's sequence number. Each topic has its own sequence numbers, which start again with
+    /// each *generation* of this member. A generation is the life of a member from one start to its exit.
     ///
-    /// Broadcasts are timestamped. A receiver discards a broadcast that, according to its own
-    /// clock, is older than the retention time plus the network's max clock skew.
+    /// # Rate limit
+    /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It also waits if
+    /// this member would send faster than its fastest neighbour receives. A member whose links cannot keep up gets
+    /// [`Broadcast::Missed`], and does not delay other members.
     ///
-    /// Waits if this member would exceed the rate that peers accept
-    /// (1 MiB/s), or outrun its fastest neighbour. A member whose
-    /// links cannot carry that rate gets [`Broadcast::Missed`], and delays nobody.
+    /// # Restarts and crashes
+    /// Broadcasts are stored only in memory. A broadcast is therefore lost if all members that have it stop before
+    /// the other members have fetched it.
+    ///
+    /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's broadcasts. They
+    /// also save which broadcasts this member has received from other members. **A crash skips both steps**, with
+    /// these results:
+    ///
+    /// - The crashed member's last broadcasts may be lost.
+    /// - After its restart, the member receives the broadcasts of the last ten minutes again, but none from before
+    ///   its last clean stop. These include its own broadcasts. It can recognise a duplicate by its author,
+    ///   generation, topic and sequence number.
+    ///
+    /// # Old broadcasts
+    /// A member normally receives no broadcasts from before its first start, unless it asks for
+    /// [history](Builder::broadcast_history). Without a data directory, every start counts as the first start. An
+    /// earlier broadcast can still arrive in three cases:
+    ///
+    /// - The broadcast was still in transit, possibly across a partition.
+    /// - A Byzantine neighbour replays the broadcast.
+    /// - A neighbour restarts, and the broadcast's age is less than the clock skew.
+    ///
+    /// Every broadcast has a timestamp, which you can check if its age matters. A receiver discards a broadcast
+    /// that is older, by the receiver's clock, than the retention time plus the network's max clock skew.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
@@ -553,21 +597,20 @@ impl Client {
 
     /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
     ///
-    /// The first subscription or handler for a topic receives all broadcasts since startup if it is
-    /// created within 60 s.
-    /// Any other subscription receives
-    /// only subsequent broadcasts.
+    /// A subscription receives the broadcasts that arrive after it was created. The first subscription or handler
+    /// for a topic also receives all broadcasts since startup, provided that it is created within 60 s of startup.
     pub fn broadcasts(&self) -> Broadcasts {
         self.default_topic().broadcasts()
     }
 
-    /// Signs application data with this member's key. Runs in the caller's task and takes about 0.1
-    /// ms.
+    /// Signs application data with this member's key. Runs in the caller's task, and takes about 0.1 ms.
     ///
-    /// Any member can [verify](Client::verify) the signature for as long as it knows this member: until
-    /// this member is revoked, or its certificate or lease expires. The signature also
-    /// covers a [domain separation prefix](ifrit_core::records), so it is safe to sign untrusted
-    /// data.
+    /// Any member can [verify](Client::verify) the signature for as long as it knows this member. Members forget
+    /// this member when it is revoked, or when its certificate or its lease expires. (A running member keeps
+    /// renewing its lease.)
+    ///
+    /// It is safe to sign untrusted data. The signature also covers a
+    /// [domain separation prefix](ifrit_core::records), so it cannot be used as a signature in the protocol.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.shared.member.signer.sign(bytes)
     }
@@ -606,9 +649,13 @@ impl Client {
         self.verify(id, bytes, signature).await
     }
 
-    /// Opens a message stream to a member, possibly this one, waiting [by default](PendingCall::timeout) up to 10 s
-    /// until the member accepts it. That takes a round trip, given a link and capacity. If the member has no handler for
-    /// streams, the first send or receive fails.
+    /// Opens a message stream to a member, which may be this member.
+    ///
+    /// The recipient handles the stream in [`Handlers::on_stream`]. The call waits until the recipient has accepted
+    /// the stream, [by default](PendingCall::timeout) for up to 10 s. If the two members are connected and have
+    /// capacity, this takes one round trip.
+    ///
+    /// If the recipient has no handler for streams, the first send or receive on the stream fails.
     ///
     /// # Cancel safety
     /// If cancelled, a stream that has already been opened is reset.
@@ -616,9 +663,11 @@ impl Client {
         self.default_topic().open_stream(to)
     }
 
-    /// Installs a renewed certificate (DER) with the same id and key (R18), for use on new links
-    /// and in other members' records. The certificate is stored in the data directory, if any. Not
-    /// needed with automatic renewal; see [`Builder::ca`](self::Builder::ca).
+    /// Installs a renewed certificate (DER), which must have the same id and key as the current certificate.
+    ///
+    /// The member uses the certificate for new links, and distributes it to the other members. It also stores the
+    /// certificate in its data directory, if it has one. You do not need this method with automatic renewal; see
+    /// [`Builder::ca`](self::Builder::ca).
     ///
     /// # Cancel safety
     /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
@@ -645,11 +694,13 @@ impl Client {
     /// Sets the content that this member gossips, up to [`GOSSIP_MAX`](ifrit_node::GOSSIP_MAX)
     /// bytes. `None` stops gossiping.
     ///
-    /// Once per [interval](Builder::gossip_interval), the content is sent to the nearest live
-    /// member in each direction on one ring, cycling through the rings. Recipients do not forward
-    /// it. They reply from [`Handlers::on_gossip`], and this member receives the replies in
-    /// [`Handlers::on_gossip_reply`]. An unresponsive neighbour does not delay gossip to other
-    /// members.
+    /// Use this method to build your own anti-entropy protocol. Once per [interval](Builder::gossip_interval), this
+    /// member picks the next of the rings in which Ifrit arranges all members. It sends the content to the nearest
+    /// live member in each direction on that ring. Recipients do not forward the content. An unresponsive recipient
+    /// does not delay the gossip to other members.
+    ///
+    /// Recipients reply from [`Handlers::on_gossip`], and this member receives the replies in
+    /// [`Handlers::on_gossip_reply`].
     ///
     /// # Cancel safety
     /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
@@ -657,7 +708,7 @@ impl Client {
         Ok(self.apply(|node, now| node.set_gossip(now, content)).await??)
     }
 
-    /// Replaces the seeds (`host:port`). Seeds in excess of
+    /// Replaces the seeds, which are the addresses (`host:port`) of members to join through. Seeds in excess of
     /// [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) are ignored.
     ///
     /// # Cancel safety

@@ -30,8 +30,8 @@ impl Client {
     /// Sets one tag and publishes it. The name and the other tags are unaffected, even if another
     /// task is changing them.
     ///
-    /// Tags are for facts that rarely change. Peers report a member that keeps changing them more than
-    /// once in 10 s as a [`NoteFlood`](crate::Notice::NoteFlood). Publish load and the like as
+    /// Tags are for facts that rarely change. If a member keeps changing its tags more often than once in 10 s, its
+    /// peers report a [`NoteFlood`](crate::Notice::NoteFlood). Publish data that changes often, such as load, as
     /// [values](Client::values).
     ///
     /// # Errors

@@ -13,17 +13,19 @@ use sha2::{Digest, Sha256};
 use std::{borrow::Borrow, collections::BinaryHeap, fmt, sync::Arc};
 
 impl Client {
-    /// Returns the live member that owns `key`, which may be this member. Returns `None` if this
-    /// member is not [ready](Client::readiness) or no member is live.
+    /// Returns the live member that owns `key`, which may be this member. Use this method to shard data or work.
     ///
-    /// A member that is [draining](Member::is_draining) owns no keys, unless all members are.
+    /// Keys are assigned by rendezvous hashing, so members with equal views agree on the owner without
+    /// communicating. A member that is [draining](Member::is_draining) owns no keys, unless all members are
+    /// draining. If only some members serve the keys, use [`Client::among`].
     ///
-    /// Views differ briefly while a member joins or leaves, so a request can reach a member that does not own its key,
-    /// or is not ready yet. A handler that cannot serve such a request checks [`Client::owns`], and its caller retries.
+    /// Returns `None` if this member is not [ready](Client::readiness), or if no member is live. The owner of a key
+    /// can change with each snapshot of [`Client::watch`], and at no other time.
     ///
-    /// Ownership is not a lock: during a partition, each
-    /// side has its own owner. Every item of [`Client::watch`] may change the owners, and nothing
-    /// else does. If not all members serve the keys, use [`Client::among`].
+    /// **Ownership is not a lock.** During a partition, each side has its own owner. Views also differ briefly
+    /// while a member joins or leaves. A request can therefore reach a member that does not own the key, or that is
+    /// not ready yet. If your handler cannot serve such a request, check [`Client::owns`] in the handler, and let
+    /// the caller retry:
     ///
     /// ```
     /// # use ifrit_driver::{Client, Context, error::RequestError};
@@ -47,7 +49,7 @@ impl Client {
     /// /// Serves a request on the key's owner.
     /// async fn handle(context: Context, key: Bytes) -> Result<Bytes, Failure> {
     ///     let me = context.client()?;
-    ///     // Peers can list a restarted member before it has joined.
+    ///     // Peers can see a restarted member as live before it has joined.
     ///     me.joined().await?;
     ///     if !me.owns(&key).await? {
     ///         return Err(Failure::new(WRONG_OWNER, "another member owns this key: retry"));
@@ -62,8 +64,10 @@ impl Client {
         self.among(|_| true).owner(key).await
     }
 
-    /// Returns the top `count` live members for `key`, starting with the owner. Useful for placing
-    /// replicas. The list is empty until this member has [joined](Client::joined), and handlers can run before that.
+    /// Returns the top `count` live members for `key`, starting with the owner. Use this method to place replicas.
+    ///
+    /// The list is empty until this member has [joined](Client::joined). Note that handlers can run before the
+    /// member has joined.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -84,9 +88,9 @@ impl Client {
         self.among(|_| true).owns(key).await
     }
 
-    /// Restricts key ownership to the members that match `filter`, such as those that run a
-    /// service. All members must use the same filter. It runs on the event loop, so it must be
-    /// fast.
+    /// Restricts key ownership to the members that match `filter`, such as the members that run a service.
+    ///
+    /// All members must use the same filter. The filter runs on the event loop, so it must be fast.
     ///
     /// ```
     /// # use ifrit_driver::{Client, error::Stopped};
@@ -205,7 +209,8 @@ impl Snapshot {
     }
 }
 
-/// Returns the first `count` of the ranked members that are not draining, or of all if there is no such member.
+/// Returns the first `count` ranked members that are not draining. If all members are draining, returns the first
+/// `count` of those.
 fn first_owners<M: Borrow<Member>>(ranked: impl Iterator<Item = M>, count: usize) -> Vec<M> {
     let mut serving = Vec::new();
     let mut draining = Vec::new();
@@ -239,7 +244,7 @@ fn weight(key: u64, id: &MemberId) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// Orders members by descending weight. Takes O(N) time, plus O(log N) per member taken.
+/// Orders members by descending weight. Takes linear time, plus logarithmic time per member taken.
 fn rank(key: u64, members: impl Iterator<Item = MemberId>) -> impl Iterator<Item = MemberId> {
     let mut heap: BinaryHeap<_> = members.map(|id| (weight(key, &id), id)).collect();
     std::iter::from_fn(move || heap.pop().map(|(_, id)| id))

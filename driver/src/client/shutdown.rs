@@ -21,15 +21,21 @@ use std::{
 impl Client {
     /// Leaves the network without losing work.
     ///
-    /// 1. The member announces that it is [draining](super::Member::is_draining). It stays live, but owns no keys,
-    ///    and [`Client::watch`] no longer offers it. It keeps serving for Δ/2 (0.45 s on a LAN) while that spreads.
-    /// 2. It drains as in [`Client::stop`], and also waits until neighbours have its last [values](Client::values).
-    /// 3. It tells all members that it has left, which takes another Δ/2, and stops. [`Client::owner`] returns `None` by then.
+    /// Leaving has three steps. The first and the last step each take half the network's gossip time (0.45 s on a
+    /// LAN), so that all members learn of them.
     ///
-    /// Requests that are routed by [`Client::owner`] or [`Client::watch`] therefore do not fail, provided that they
-    /// reach the member within that Δ/2. A later one fails with [`Refused`](super::error::RequestError::Refused), and can
-    /// safely go to the new owner. With handlers that observe [`Context::stopping`](super::Context::stopping), leaving
-    /// takes about a second.
+    /// 1. The member announces that it is [draining](super::Member::is_draining), and keeps serving while the
+    ///    announcement spreads. It stays live, but it owns no keys, and [`Client::watch`] reports it as removed.
+    /// 2. The member finishes its work, as in [`Client::stop`]. It also waits until its neighbours have its last
+    ///    [values](Client::values).
+    /// 3. The member tells all members that it has left, and stops. By then, [`Client::owner`] returns `None` on
+    ///    this member.
+    ///
+    /// A request that is routed with [`Client::owner`] or [`Client::watch`] therefore does not fail, provided that
+    /// it reaches the member before the first step ends. A later request fails with
+    /// [`Refused`](super::error::RequestError::Refused), and can safely be sent to the new owner.
+    ///
+    /// If your handlers observe [`Context::stopping`](super::Context::stopping), leaving takes about a second.
     ///
     /// ```
     /// # async fn example(me: ifrit_driver::Client) -> Result<(), ifrit_driver::error::ShutdownError> {
@@ -39,9 +45,10 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Same as [`Client::stop`], and [`ShutdownError::NotLeft`] if another task stops the member
-    /// first. Returns [`ShutdownError::Unheard`] if the member lists others, but none of them has
-    /// acknowledged its departure. It has stopped nevertheless.
+    /// Returns the same errors as [`Client::stop`], and two more. The member has stopped in every case.
+    ///
+    /// - [`ShutdownError::NotLeft`]: another task stopped the member before it had left.
+    /// - [`ShutdownError::Unheard`]: other members are live, but none of them has acknowledged the departure.
     ///
     /// # Cancel safety
     /// If cancelled, the member may still shut down, but the outcome is not reported.
@@ -49,22 +56,31 @@ impl Client {
         Shutdown::new(self, ShutdownMode::Leave)
     }
 
-    /// Stops the member without announcing anything, for a restart that is quicker than the network's patience.
-    /// Calls to it fail in the meantime; to avoid that, use [`Client::leave`].
+    /// Stops the member without telling its peers.
     ///
-    /// First the member *drains*, by default for up to 5 s. It refuses new requests, streams and messages, and
-    /// [`Client::stopping`] completes. It waits until its handlers have returned and their responses are delivered.
-    /// From then on, its own new calls fail with `Stopped`, and it waits for those in flight. Only connected neighbours
-    /// confirm broadcasts: a member that is unreachable gets them later only from a member that still runs.
+    /// Use this method for a restart that takes less than the network's *patience*, which is the longest pause that
+    /// a member can take without being reported down. Calls to the member fail until it is back. To avoid that, use
+    /// [`Client::leave`].
     ///
-    /// A stream that this member has opened may be idle, so draining waits for it only while it is being finished.
-    /// Complete your own transfers before you stop.
+    /// Stopping has three steps. The first two are called *draining*, and by default take at most 5 s together.
     ///
-    /// The member then closes its links, completes pending saves, and releases the socket and the
-    /// data directory, which takes at most 5 s.
+    /// 1. The member refuses new requests, streams and messages, and [`Client::stopping`] completes. The member
+    ///    waits until its handlers have returned and their responses are delivered.
+    /// 2. The member's own new calls fail with `Stopped`. The member waits for its calls that are in flight.
+    /// 3. The member closes its links, completes pending saves, and releases the socket and the data directory.
+    ///    This step takes at most 5 s.
     ///
-    /// **In one of the member's handlers**, this call and [`Client::leave`] only begin the shutdown, because it waits for that
-    /// handler and its response. `Ok` then says nothing about the outcome; spawn a task to await that.
+    /// # Work that draining does not wait for
+    /// A stream that this member has opened may be idle, so draining waits for such a stream only if it is being
+    /// finished. Complete your own transfers before you stop the member.
+    ///
+    /// Draining waits only for connected neighbours to confirm this member's broadcasts. A member that is
+    /// unreachable can get those broadcasts later only from a member that is still running.
+    ///
+    /// # Calling from a handler
+    /// **In one of the member's handlers**, this method and [`Client::leave`] only begin the shutdown, and return
+    /// at once. They cannot wait, because the shutdown itself waits for that handler and its response. `Ok` then
+    /// says nothing about the outcome. To learn the outcome, make the call in a spawned task.
     ///
     /// # Errors
     /// Returns [`ShutdownError::Unfinished`] with the work that was cut off, if any. The member has
@@ -87,7 +103,9 @@ impl Client {
     }
 
     /// Completes when the member begins to refuse new work, because it is leaving or stopping for any reason.
-    /// Use it as the shutdown signal of a server that runs on this member's streams. It does not keep the member running.
+    ///
+    /// Use this future as the shutdown signal of a server that runs on this member's streams. The future does not
+    /// keep the member running.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.shared.member.stopping.wait()
     }
@@ -97,8 +115,10 @@ impl Client {
         self.shared.member.closed.wait()
     }
 
-    /// Begins the shutdown and waits for its outcome. Unless it aborts, returns `None` at once in one
-    /// of the member's handlers, because draining waits for that handler.
+    /// Begins the shutdown, and waits for its outcome.
+    ///
+    /// In one of the member's handlers, returns `None` at once, because draining waits for that handler. An abort
+    /// does not drain, so it always waits for the outcome.
     async fn shut_down(
         &self,
         mode: ShutdownMode,
@@ -128,8 +148,9 @@ impl<'a> Shutdown<'a> {
         Self { client, mode, drain_timeout: DRAIN_TIMEOUT, running: None }
     }
 
-    /// Sets the time after which unfinished work is cut off. Defaults to 5 s. A member that leaves spends at most
-    /// half of it on its announcement.
+    /// Sets the time after which unfinished work is cut off. Defaults to 5 s.
+    ///
+    /// A member that leaves spends at most half of this time on announcing that it is draining.
     pub fn drain_timeout(self, drain_timeout: Duration) -> Self {
         Self { drain_timeout, ..self }
     }

@@ -19,11 +19,13 @@ use std::{
 /// A bidirectional message stream to another member. Messages arrive whole and in order. Each
 /// direction is closed independently.
 ///
-/// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and
-/// affects nothing else. An idle stream stays open as long as its link, possibly for hours, but
-/// does not keep the member running. If either side drops the stream without having called
-/// [`finish`](Self::finish), the peer receives [`StreamError::Reset`], so an abandoned stream never looks complete.
-/// A stream fails as soon as its peer is down, but what the peer has finished can still be read.
+/// A receiver that stops reading applies back-pressure to the peer's [`StreamSender::send`], and affects nothing
+/// else. An idle stream stays open for as long as the link between the two members, possibly for hours. A stream
+/// does not keep the member running.
+///
+/// If either side drops the stream without having called [`finish`](Self::finish), the peer receives
+/// [`StreamError::Reset`]. An abandoned stream therefore never looks complete. A stream also fails as soon as the
+/// peer is down. If the peer had already finished its direction, however, its messages can still be read.
 ///
 /// ```
 /// # use ifrit_driver::{Client, MemberId, error::StreamError};

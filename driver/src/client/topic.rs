@@ -13,9 +13,9 @@ use std::net::SocketAddr;
 /// A [`Client`] whose requests, streams and broadcasts go to the [handlers](super::Handlers::for_topic)
 /// for one topic. Created by [`Client::topic`]. It keeps the member running.
 ///
-/// A request to a member without a handler for the topic fails with
-/// [`Code::NoHandler`](super::Code::NoHandler), and so does the first receive on a stream. Members
-/// relay all broadcasts, and ignore those for topics that they do not use.
+/// If the recipient has no handler for the topic, a request fails with [`Code::NoHandler`](super::Code::NoHandler),
+/// and so does the first receive on a stream. Broadcasts need no handler: members forward all broadcasts, and
+/// ignore those for topics that they do not use.
 #[derive(Clone, Debug)]
 pub struct TopicClient {
     client: Client,

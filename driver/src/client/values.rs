@@ -48,12 +48,14 @@ impl Client {
 /// known to be current.
 ///
 /// # Update rate
-/// A change normally reaches all members within a second. It creates work for all of them, however,
-/// so each member has a budget (R29): a burst of 16 KiB, refilled at 1 kB/s in a network of up to
-/// 19 members and at 10 B/s among 1,000. A change costs its size plus 768 bytes. **That is a burst
-/// of about 19 small changes, and then one per second among 10 members, or one per 90 s among
-/// 1,000.** Further changes, to any key, are coalesced and delayed; [`Scheduled::delay`] says by
-/// how much.
+/// A change normally reaches all members within a second. Every change creates work for all members, however, so a
+/// token bucket limits each member's changes (R29). This *budget* allows a burst of 16 KiB. It refills at 1 kB/s in
+/// a network of up to 19 members, and at 10 B/s in a network of 1,000 members. A change costs its size plus 768
+/// bytes.
+///
+/// **A member can therefore make a burst of about 19 small changes. After that, it can make one change per second
+/// among 10 members, or one change per 90 s among 1,000 members.** Further changes, to any key, are coalesced and
+/// delayed. [`Scheduled::delay`] tells you for how long.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 
@@ -209,10 +211,13 @@ impl Values<'_> {
         self.0.query(move |node| pairs_of(node, &member, "")).await
     }
 
-    /// Waits until this member has the values that the live members had published when it joined, but
-    /// at most for the network's detection bound (23 s among 1,000 members on a LAN). Members that
-    /// started at the same time as this one, or later, are not waited for. Returns
-    /// immediately while this member has joined and sees no other live member.
+    /// Waits until this member has the values that the live members had published when it joined.
+    ///
+    /// The wait does not cover members that started at the same time as this member, or later. It lasts at most for
+    /// the network's *detection bound*, the time that the rings need to detect a crash (23 s among 1,000 members on
+    /// a LAN).
+    ///
+    /// Returns immediately if this member has joined and sees no other live member.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -247,7 +252,7 @@ impl Values<'_> {
         let feed = Feed { state: Arc::downgrade(&state), prefix: prefix.into() };
         self.0.call(Call::Observe(Box::new(move |node, event| feed.update(node, event)))).await?;
 
-        // Calls are handled in order, so the existing values are queued once this one returns.
+        // Calls are handled in order, so the existing values are queued once this query returns.
         self.0.query(|_| ()).await?;
         Ok(ValueWatch { state, changes: VecDeque::new() })
     }

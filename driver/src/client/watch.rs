@@ -21,17 +21,21 @@ use std::{
 /// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The other live members, except those that are [draining](Member::is_draining). The map is shared with the [`Watch`], which clones it only if a
-    /// snapshot is still in use when the next change occurs.
+    /// The other live members, except those that are [draining](Member::is_draining).
+    ///
+    /// The map is shared with the [`Watch`], which clones it only if a snapshot is still in use when the next
+    /// change occurs.
     pub members: Arc<BTreeMap<MemberId, Member>>,
     /// The local member. It owns no keys while its state is not live.
     pub me: Member,
     /// Whether the local member is [ready](Client::readiness).
     pub is_ready: bool,
-    /// Changes to `members` since the previous snapshot, in order. Empty if only something else
-    /// has changed. The first snapshot reports every member as added.
+    /// Changes to `members` since the previous snapshot, in order. The first snapshot reports every member as
+    /// added.
+    ///
+    /// The list is empty if `members` is unchanged, for example because only the local member has changed.
     pub changes: Vec<Change>,
-    /// The other members that are draining, which own the keys if nobody else can.
+    /// The other members that are draining. They own the keys if all members are draining.
     pub(super) draining: BTreeMap<MemberId, Member>,
 }
 

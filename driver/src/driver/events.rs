@@ -201,7 +201,8 @@ impl<T: Publish> EventQueue<T> {
     fn drop_oldest(&mut self, source: Source) {
         self.pop(&source);
 
-        // Counts take memory too, so beyond a limit they lose their source.
+        // The counts of missed items take memory too. Beyond a limit, they are merged into one count without a
+        // source.
         if self.sources.len() > EVENTS_MAX && self.sources[&source].items.is_empty() {
             let missed = self.sources.remove(&source).map_or(0, |queue| queue.missed);
             self.source(None).missed += missed + 1;

@@ -34,7 +34,8 @@ pub(super) struct HandlerPool {
     /// The jobs that have a task. A cancelled job keeps its slot until its task has ended; otherwise a peer
     /// could pile up tasks on a busy runtime by cancelling each request.
     slots: Budget<Option<Topic>, MemberId>,
-    /// The node bounds these, because it counts a request until it is answered or cancelled.
+    /// The jobs that wait for a slot. The node bounds their number, because it counts a request until the request
+    /// is answered or cancelled.
     waiting: RoundRobin<Source, JobId>,
 }
 
@@ -148,7 +149,8 @@ impl HandlerPool {
             self.resume(tasks, id);
         }
 
-        // That search is bounded, so it may have missed this source, and a topic that has become idle.
+        // The search above is bounded. It may have missed this source, or another source of the same topic, which
+        // may now be idle.
         self.resume_source(tasks, &source);
         if let Some(other) = self.waiting.any_of(&source.0).cloned() {
             self.resume_source(tasks, &other);

@@ -58,7 +58,7 @@ pub(crate) enum Call {
     },
     Send(MemberId, Bytes, MessageReply),
     Broadcast(Topic, Bytes, BroadcastReply),
-    /// Stands for a message or a broadcast, and for all earlier ones.
+    /// The position of a message or a broadcast in the sequencer. Handling it also handles all earlier calls there.
     Ordered(Position<Self>),
     Register(Vec<Registration>, oneshot::Sender<Result<(), HandlerError>>),
     /// Evaluates a condition after each notification and at the given interval.
@@ -246,8 +246,10 @@ pub(crate) struct StreamHalf {
     guard: Arc<ReleaseGuard>,
 }
 
-/// Releases a half when it is dropped. A handler's task shares it during each poll, so that a half that
-/// the handler drops on its way out can still carry the handler's error.
+/// Releases a half when the guard is dropped.
+///
+/// A handler's task holds a reference to the guard during each poll. If the handler drops the half as it returns an
+/// error, the reset can therefore still carry the code of that error.
 pub(super) struct ReleaseGuard {
     id: StreamId,
     side: Side,

@@ -16,7 +16,7 @@ pub(crate) const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
 /// Maximum bytes of broadcasts buffered per subscriber: eight times the burst that a member accepts
 /// from one author.
 pub(super) const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Maximum disk space for the traces of all runs. One run may use half of it.
+/// Maximum disk space for all traces. The trace of one generation may use half of it.
 const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Limits that each member can configure independently, because no other member relies on them.
@@ -25,16 +25,21 @@ const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 pub struct Limits {
     /// Maximum bytes of responses that wait to be sent (at least 2 MiB). Defaults to 320 MiB.
     ///
-    /// Each running request reserves the size of its topic's recent responses, and further requests wait. If hundreds of
-    /// running handlers return larger responses than that, the peer with the most unsent data loses the excess.
+    /// Each running request reserves as many bytes as its topic's recent responses had. When the limit is reached,
+    /// further requests wait. The limit can still be exceeded if hundreds of running handlers return larger
+    /// responses than they have reserved. The excess responses to the peer with the most unsent data are then
+    /// dropped.
     pub response_bytes: usize,
-    /// Maximum number of transitions in the history. Defaults to 4096.
+    /// Maximum number of events in the [history](crate::Client::history). Defaults to 4096.
     pub history: usize,
-    /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
+    /// Maximum bytes of broadcasts stored for forwarding to other members. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests handled concurrently (at least one). Further ones wait. A topic gets half, and one
-    /// sender a third for each topic. Beyond that, each sender gets one handler per topic, until only a sixteenth is left
-    /// for topics that have none. Defaults to 8192.
+    /// Maximum number of requests that are handled concurrently (at least one). Further requests wait. Defaults to
+    /// 8192.
+    ///
+    /// One topic can use half of the limit, and one sender's requests to one topic can use a third. Beyond those
+    /// shares, each sender can still have one running handler per topic. The last sixteenth of the limit is
+    /// reserved for topics that have no running handler.
     pub handlers: usize,
     /// Timeout for handling a request. Defaults to 30 s.
     pub handler_timeout: Duration,

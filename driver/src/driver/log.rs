@@ -1,7 +1,7 @@
-//! Logs events, so that the last line about anything is its current state.
+//! Logs events. The last line about a member or a problem always shows its current state.
 //!
 //! The info level covers lasting changes and the end of problems, so a stable network logs nothing.
-//! Warnings need an operator's attention. Peers can trigger many events at will, so each [`Topic`]
+//! Warnings need an operator's attention. Peers can trigger many events at will, so each [`EventGroup`]
 //! has a rate limit. A change of state that exceeds it is logged later, unless a newer change has
 //! replaced it.
 
@@ -22,10 +22,10 @@ const CHANGES: RateLimit = RateLimit::every(8, LOG_INTERVAL);
 /// The limit for other events.
 const REPEATS: RateLimit = RateLimit::every(1, LOG_INTERVAL);
 
-/// A group of events that share a rate limit. Each member's state is a separate topic, so that a
+/// A group of events that share a rate limit. Each member's state is a separate group, so that a
 /// flapping Byzantine member cannot mask the events about others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Topic {
+enum EventGroup {
     /// Whether a member is live.
     State(MemberId),
     /// Whether a problem is open.
@@ -34,8 +34,8 @@ enum Topic {
     Occurrence(&'static str, Option<MemberId>),
 }
 
-impl Topic {
-    /// Returns the topic of an event, or `None` if it needs no limit.
+impl EventGroup {
+    /// Returns the group of an event, or `None` if it needs no limit.
     fn of(event: &Event) -> Option<Self> {
         let subject = event.member().map(|member| member.id);
         match event {
@@ -82,16 +82,16 @@ struct Throttle {
 #[derive(Debug, PartialEq)]
 struct Line {
     event: Event,
-    /// Number of events on the same topic that were omitted before it.
+    /// Number of events in the same group that were omitted before it.
     suppressed: Option<NonZeroU64>,
 }
 
 /// Writes events to the log.
 #[derive(Default)]
 pub(super) struct EventLog {
-    throttles: BTreeMap<Topic, Throttle>,
-    /// The topics that have a pending change, by the time at which it may be logged.
-    due: BTreeSet<(Mono, Topic)>,
+    throttles: BTreeMap<EventGroup, Throttle>,
+    /// The groups that have a pending change, by the time at which it may be logged.
+    due: BTreeSet<(Mono, EventGroup)>,
     /// Time at which idle throttles are next removed.
     sweep_at: Mono,
     phase: Phase,
@@ -102,15 +102,15 @@ pub(super) struct EventLog {
 enum Phase {
     #[default]
     Joining,
-    ListingMembers,
+    ReportingMembers,
     Joined,
 }
 
 impl EventLog {
     pub(super) fn write(&mut self, event: &Event, now: Mono) {
         match (self.phase, event) {
-            (Phase::Joining, Event::Joined { .. }) => self.phase = Phase::ListingMembers,
-            (Phase::ListingMembers, Event::Up { .. }) => {
+            (Phase::Joining, Event::Joined { .. }) => self.phase = Phase::ReportingMembers,
+            (Phase::ReportingMembers, Event::Up { .. }) => {
                 debug!(event = "up", "{event}");
                 return;
             }
@@ -124,7 +124,7 @@ impl EventLog {
 
     /// Logs the pending changes that are due. Call this whenever the node has no more output.
     pub(super) fn flush(&mut self, now: Mono) {
-        if self.phase == Phase::ListingMembers {
+        if self.phase == Phase::ReportingMembers {
             self.phase = Phase::Joined;
         }
 
@@ -138,7 +138,7 @@ impl EventLog {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Returns the line for an event, unless it exceeds the limit of its topic.
+    /// Returns the line for an event, unless it exceeds the limit of its group.
     fn admit(&mut self, event: &Event, now: Mono) -> Option<Line> {
         // Throttles outlive their member, because an expired member may return at once.
         if self.sweep_at <= now {
@@ -146,16 +146,16 @@ impl EventLog {
             self.throttles.retain(|_, throttle| !throttle.is_idle(now));
         }
 
-        let Some(topic) = Topic::of(event) else {
+        let Some(group) = EventGroup::of(event) else {
             return Some(Line { event: event.clone(), suppressed: None });
         };
 
-        let throttle = self.throttles.entry(topic).or_default();
-        if throttle.pending.is_none() && throttle.lines.try_take(topic.limit(), now) {
+        let throttle = self.throttles.entry(group).or_default();
+        if throttle.pending.is_none() && throttle.lines.try_take(group.limit(), now) {
             return Some(throttle.line(event.clone()));
         }
 
-        if matches!(topic, Topic::Occurrence(..)) {
+        if matches!(group, EventGroup::Occurrence(..)) {
             throttle.suppressed += 1;
             return None;
         }
@@ -165,7 +165,7 @@ impl EventLog {
         if superseded.is_some() {
             throttle.suppressed += 1;
         } else {
-            self.due.insert((throttle.lines.ready_at(1, topic.limit()), topic));
+            self.due.insert((throttle.lines.ready_at(1, group.limit()), group));
         }
         None
     }
@@ -175,11 +175,11 @@ impl EventLog {
         if self.deadline()? > now {
             return None;
         }
-        let (_, topic) = self.due.pop_first()?;
+        let (_, group) = self.due.pop_first()?;
 
-        let throttle = self.throttles.get_mut(&topic)?;
+        let throttle = self.throttles.get_mut(&group)?;
         let event = throttle.pending.take()?;
-        throttle.lines.take(1, topic.limit(), now);
+        throttle.lines.take(1, group.limit(), now);
         Some(throttle.line(*event))
     }
 }

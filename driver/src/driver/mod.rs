@@ -56,7 +56,7 @@ use self::{
     },
     lendable::Lendable,
     log::EventLog,
-    pause::{Alarm, cooperative, when, yield_now},
+    pause::{LoopTimer, cooperative, when, yield_now},
     persister::Persister,
     registry::Registry,
     run_queue::RunQueue,
@@ -114,7 +114,7 @@ const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
 /// Default time for which leaving or stopping waits for unfinished work. Together with the other
 /// phases, it fits in the 10 s that `docker stop` allows, unless the disk is slow.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time beyond Δ allowed for leaving. The core closes its links after Δ/2.
+/// Time allowed for leaving, in addition to the gossip time. The core closes its links after half the gossip time.
 pub(crate) const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for stopping, not counting draining and leaving. Allows for a slow disk.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -154,7 +154,7 @@ pub(crate) struct Driver<R: Runtime> {
     inbox_warning: Option<Mono>,
     mux: StreamMux,
     trace: Option<TraceWriter>,
-    alarm: Alarm,
+    timer: LoopTimer,
     node_state: NodeState,
     phase: Phase,
     /// Fires when the member begins to refuse new work.
@@ -188,8 +188,8 @@ enum Phase {
     /// The loop serves calls, but neither runs the node nor reads the socket.
     Unannounced,
     Running,
-    /// The member has announced that it is draining, and serves until `limit`, by which that has spread.
-    /// `deadline` is that of the next phase.
+    /// The member has announced that it is draining. It keeps serving until `limit`, by which time the announcement
+    /// has spread. `deadline` is the deadline of the next phase.
     Announcing {
         limit: Mono,
         deadline: Mono,
@@ -259,7 +259,7 @@ impl<R: Runtime> Driver<R> {
             handlers: HandlerPool::new(config.limits),
             mux,
             trace: config.trace,
-            alarm: Alarm::default(),
+            timer: LoopTimer::default(),
             node_state: NodeState::Waiting(Some(Mono(0))),
             phase: if config.is_announced { Phase::Running } else { Phase::Unannounced },
             stopping: config.stopping,
@@ -326,8 +326,8 @@ impl<R: Runtime> Driver<R> {
     fn turn(&mut self, reason: WakeReason) -> bool {
         let mut now = self.now();
 
-        // The node fires its timers and reads its links only once its other output has been taken.
-        // New input could renew that output without end, so it waits until the node is idle.
+        // The node fires its timers and reads its links only once its other output has been taken. New input could
+        // keep producing such output, so input waits until the node is idle.
         let has_output = self.node_state == NodeState::Busy && self.is_online();
         if !has_output {
             now = self.handle_input(now, reason);
@@ -492,6 +492,8 @@ impl<R: Runtime> Driver<R> {
                 }
                 NodeOutput::Packet { to, local, segment, bytes, reply: Some(reply), .. } => {
                     let path = Path { to, local };
+                    // The core's own packets, such as answers, may come from another port. QUIC's replies must come
+                    // from the member's port.
                     if network.is_packet(bytes) {
                         self.udp.send_answer(path, bytes, reply, now.mono);
                     } else {
@@ -549,7 +551,7 @@ impl<R: Runtime> Driver<R> {
                 self.log.write(&event, now.mono);
                 self.events.publish(&event);
 
-                // Only a new start can take the new id.
+                // A running member cannot change its id, so it must restart to use the new identity.
                 if let Event::Notice(Notice::IdentityReplaced { .. }) = *event {
                     self.begin_shutdown(now, ShutdownMode::Stop, DRAIN_TIMEOUT);
                 }
@@ -772,7 +774,7 @@ impl<R: Runtime> Driver<R> {
     fn begin_shutdown(&mut self, now: Now, mode: ShutdownMode, timeout: Duration) {
         let deadline = now.mono + timeout;
         match (mode, self.phase) {
-            // Nobody knows of this run, so there is nothing to drain or to announce.
+            // No peer knows of this generation, so there is nothing to drain or to announce.
             (_, Phase::Unannounced) => {
                 self.outcome.has_left = true;
                 self.stopping.fire();
@@ -835,8 +837,8 @@ impl<R: Runtime> Driver<R> {
         self.node_state = NodeState::Busy;
     }
 
-    /// Returns `true` if only the application's own calls remain to be drained. New ones then fail; otherwise
-    /// a task that keeps calling would keep the member running until the deadline.
+    /// Returns `true` if only the application's own calls remain to be drained. New calls then fail. Otherwise, a
+    /// task that keeps calling would keep the member running until the deadline.
     fn is_winding_down(&self) -> bool {
         match self.phase {
             Phase::Unannounced | Phase::Running | Phase::Announcing { .. } => false,
@@ -961,7 +963,7 @@ impl<R: Runtime> Driver<R> {
     /// Waits for the next input or deadline. All branches are cancel-safe.
     async fn wait(&mut self) -> WakeReason {
         if let Some(at) = self.deadline().and_then(|at| self.clock.instant(at)) {
-            self.alarm.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
+            self.timer.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
         }
 
         let is_online = self.is_online();
@@ -974,12 +976,12 @@ impl<R: Runtime> Driver<R> {
         let writable = when(is_online && self.udp.is_full(), socket.writable()).fuse();
         let calls = when(accepts_calls, self.calls.next()).fuse();
         let results = self.results.next().fuse();
-        let alarm = self.alarm.wait().fuse();
-        pin_mut!(readable, writable, calls, results, alarm);
+        let timer = self.timer.wait().fuse();
+        pin_mut!(readable, writable, calls, results, timer);
 
         select_biased! {
             result = readable => wake_reason(&result),
-            () = alarm => WakeReason::Ready,
+            () = timer => WakeReason::Ready,
             result = writable => wake_reason(&result),
             result = results => result.map_or(WakeReason::Ready, WakeReason::TaskResult),
             call = calls => WakeReason::Call(call),

@@ -8,22 +8,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Minimum interval between postponements of the alarm. Resetting the timer costs as much as a
-/// short turn of the loop, so under load the alarm may fire spuriously up to once per interval
+/// Minimum interval between postponements of the timer. Resetting it costs as much as a
+/// short turn of the loop, so under load the timer may fire spuriously up to once per interval
 /// instead.
 const POSTPONE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The event loop's timer. Firing early would wake an idle process needlessly, so the alarm tracks
+/// The event loop's timer. Firing early would wake an idle process needlessly, so it tracks
 /// the deadline whether it moves earlier or later.
 #[derive(Default)]
-pub(crate) struct Alarm {
+pub(crate) struct LoopTimer {
     sleep: Option<(Instant, BoxFuture<'static, ()>)>,
-    /// Time at which the alarm was last postponed.
+    /// Time at which the timer was last postponed.
     postponed_at: Option<Instant>,
 }
 
-impl Alarm {
-    /// Sets the alarm to fire at `at`. It may fire earlier if it was postponed very recently.
+impl LoopTimer {
+    /// Sets the timer to fire at `at`. It may fire earlier if it was postponed very recently.
     pub(crate) fn set<R: Runtime>(&mut self, runtime: &R, now: Instant, at: Instant) {
         match &self.sleep {
             Some((current, _)) if *current == at => return,
@@ -96,18 +96,18 @@ mod tests {
     use crate::driver::testing::ImmediateRuntime;
 
     #[test]
-    fn alarm_is_postponed_at_most_once_per_millisecond() {
-        let (mut alarm, origin) = (Alarm::default(), ImmediateRuntime.now());
+    fn timer_is_postponed_at_most_once_per_millisecond() {
+        let (mut timer, origin) = (LoopTimer::default(), ImmediateRuntime.now());
         let ms = |ms| origin + Duration::from_millis(ms);
         let mut set = |now, at| {
-            alarm.set(&ImmediateRuntime, ms(now), ms(at));
-            alarm.sleep.as_ref().map(|(at, _)| *at)
+            timer.set(&ImmediateRuntime, ms(now), ms(at));
+            timer.sleep.as_ref().map(|(at, _)| *at)
         };
         assert_eq!(set(10, 100), Some(ms(100)));
         assert_eq!(set(10, 50), Some(ms(50)));
         assert_eq!(set(10, 200), Some(ms(200)), "a stale deadline should not wake an idle process");
         assert_eq!(set(10, 300), Some(ms(200)), "postponing should be rate-limited");
-        assert_eq!(set(10, 150), Some(ms(150)), "the alarm must never fire late");
+        assert_eq!(set(10, 150), Some(ms(150)), "the timer must never fire late");
         assert_eq!(set(11, 300), Some(ms(300)));
     }
 }

@@ -1,4 +1,4 @@
-//! Reads how long the event loop's thread has waited for a CPU (R25).
+//! Reads how long the event loop's thread has waited for a CPU. The core derives its slowdown from that (R25).
 
 use ifrit_core::Mono;
 use std::{fs::File, io, time::Duration};

@@ -142,8 +142,8 @@ pub trait Socket: Send + Sync + 'static {
     /// Returns the maximum number of packets that [`Socket::try_send`] accepts per call.
     fn batch_max(&self) -> usize;
 
-    /// Returns `true` if the OS's send buffer is at least half full (see
-    /// [`Udp::is_congested`](super::Udp::is_congested)). The rest is then reserved for links.
+    /// Returns `true` if the OS's send buffer is at least half full; see
+    /// [`Udp::is_congested`](super::Udp::is_congested). The event loop then reserves the other half for links.
     fn is_congested(&self) -> bool {
         false
     }

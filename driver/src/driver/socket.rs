@@ -1,15 +1,15 @@
 //! A socket wrapper with small send and receive buffers.
 //!
-//! Linux charges a packet that waits for ARP or neighbour discovery to its socket for three
-//! seconds. A few hundred packets to absent hosts on the local subnet thus fill the send buffer,
-//! and mute the member. Half of the buffer is therefore reserved for links. While the other half is
-//! full:
+//! While a packet waits for ARP or neighbour discovery, Linux counts it against its socket's send buffer for three
+//! seconds. A few hundred packets to absent hosts on the local subnet can therefore fill the buffer, so that the
+//! member cannot send anything. To prevent that, half of the buffer is reserved for links. While the other half is
+//! full, other packets are sent as follows:
 //!
-//! | packet | goes |
-//! |---|---|
-//! | a probe, which may be for a dead host | through an overflow socket that awaits the answer |
-//! | a reply to an unauthenticated packet, whose source may be spoofed | within a small budget: one for live members' addresses, one for all others |
-//! | an answer beyond that budget | through an overflow socket of its own. QUIC's replies must come from the member's port, and are dropped |
+//! - A probe, which may be for a dead host, goes through an overflow socket that waits for the answer.
+//! - A reply to an unauthenticated packet, whose source may be spoofed, uses the member's socket within a small
+//!   budget. There is one budget for the addresses of live members, and one for all other addresses.
+//! - An answer to a probe that exceeds its budget goes through a separate overflow socket.
+//! - A QUIC reply that exceeds its budget is dropped, because it must come from the member's port.
 
 use super::{
     overflow::Overflow,
@@ -32,10 +32,10 @@ use std::{
 /// tail-dropped, as in a router, and QUIC retransmits their contents.
 pub(super) const SEND_QUEUE_MAX: usize = 64;
 
-/// Maximum number of sockets for probes. Each holds about 400 probes, so together they cover the
-/// tests of 900 dead hosts. Beyond that, the oldest socket is closed early.
+/// Maximum number of sockets for probes. Each holds about 400 probes, so together they cover the liveness checks of
+/// 900 dead hosts. Beyond that, the oldest socket is closed early.
 const PROBE_SOCKETS_MAX: usize = 64;
-/// Maximum number of sockets for answers. Nothing responds to those, so a full socket is replaced.
+/// Maximum number of sockets for answers. An answer gets no response, so a full socket can simply be replaced.
 const ANSWER_SOCKETS_MAX: usize = 1;
 /// Rate at which replies of each [kind](Reply) may use the reserved half of the send buffer, so
 /// that peers can connect to a member that is busy sending. Three seconds' worth is at most 70 kB.
@@ -58,7 +58,7 @@ pub(crate) struct BufferedSocket<S> {
     probe_overflow: Overflow,
     answer_overflow: Overflow,
     member_budget: TokenBucket,
-    stranger_budget: TokenBucket,
+    unknown_peer_budget: TokenBucket,
     /// Whether the last read drained the socket.
     is_drained: bool,
     failures: SendFailures,
@@ -92,7 +92,7 @@ impl<S: Socket> BufferedSocket<S> {
             probe_overflow: Overflow::new(PROBE_SOCKETS_MAX),
             answer_overflow: Overflow::new(ANSWER_SOCKETS_MAX),
             member_budget: TokenBucket::default(),
-            stranger_budget: TokenBucket::default(),
+            unknown_peer_budget: TokenBucket::default(),
             is_drained: false,
             failures: SendFailures::default(),
             last_error: None,
@@ -177,7 +177,7 @@ impl<S: Socket> BufferedSocket<S> {
         }
     }
 
-    /// Returns the event that describes why packets cannot be sent, while that is so.
+    /// Returns the problem that describes why packets cannot be sent, for as long as it lasts.
     pub(crate) fn failure(&mut self, now: Mono) -> Option<&Problem> {
         self.failures.fault(now)
     }
@@ -235,7 +235,7 @@ impl<S: Socket> BufferedSocket<S> {
     fn admits(&mut self, reply: Reply, now: Mono) -> bool {
         let budget = match reply {
             Reply::ToMember => &mut self.member_budget,
-            Reply::ToStranger => &mut self.stranger_budget,
+            Reply::ToUnknownPeer => &mut self.unknown_peer_budget,
         };
         !self.socket.is_congested() || budget.try_take(REPLIES, now)
     }

@@ -127,7 +127,7 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
     (Driver::new(config), calls)
 }
 
-/// Shuts down a member, and returns the elapsed time and Δ.
+/// Shuts down a member, and returns the elapsed time and the gossip time.
 fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     let dir = tempfile::tempdir().expect("create temp dir");
     let (driver, calls) = driver(FullSocket, Some(Store::open(dir.path()).expect("open store")));
@@ -236,6 +236,6 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
         driver.turn(WakeReason::Ready);
     }
 
-    // Like the tests of other members, a dial needs the node to get past its pending answers.
+    // Like a liveness check, a dial can start only if the node gets past its pending answers.
     assert_eq!(*sent.lock().expect("lock is not poisoned"), BTreeSet::from([PEER, FLOODER]));
 }

@@ -22,7 +22,7 @@ use std::{
 /// Maximum number of chunks queued for the writer thread. Each chunk holds at most 4 MiB. Further
 /// data stays in the recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
-/// Maximum number of traces of earlier runs, so that a crash loop does not fill the directory.
+/// Maximum number of traces of earlier generations, so that a crash loop does not fill the directory.
 const OLD_TRACES_MAX: usize = 20;
 
 /// The event loop's handle to the writer thread.
@@ -42,9 +42,9 @@ pub(crate) struct TraceTail {
 }
 
 impl TraceWriter {
-    /// Creates the trace file, after rotating the traces of earlier runs so that all of them
-    /// together stay within `limit` bytes. This function blocks. If startup fails later, an empty
-    /// file is left behind, which is reused at the next startup.
+    /// Creates the trace file, after rotating the traces of earlier generations so that all traces together stay
+    /// within `limit` bytes. This function blocks. If startup fails later, an empty file is left behind, which is
+    /// reused at the next startup.
     pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
         rotate(path, limit / 2)?;
         let output = Capped { file: create_private(path)?, left: limit / 2 };
@@ -299,7 +299,7 @@ mod tests {
             replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
                 .expect("replay matches");
         assert_eq!(replayed.ended, Ended::Gap);
-        assert!((5..100).contains(&replayed.events), "{replayed:?}");
+        assert!((5..100).contains(&replayed.inputs), "{replayed:?}");
     }
 
     #[test]
@@ -346,19 +346,20 @@ mod tests {
     }
 
     #[test]
-    fn traces_of_earlier_runs_are_kept_within_the_limit() {
+    fn traces_of_earlier_generations_are_kept_within_the_limit() {
         let dir = tempfile::tempdir().unwrap();
         let (path, limit) = (dir.path().join("trace"), 1000);
-        for run in 0..10 {
-            let len = if run == 9 { 5000 } else { 200 };
-            let last = [&MAGIC[..], &vec![run; len - MAGIC.len()]].concat();
+        for generation in 0..10 {
+            let len = if generation == 9 { 5000 } else { 200 };
+            let last = [&MAGIC[..], &vec![generation; len - MAGIC.len()]].concat();
             TraceTail { trace: TraceWriter::create(&path, limit).unwrap(), last }.write_blocking();
         }
         let mut files: Vec<_> =
             fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path()).collect();
         files.sort();
         let contents: Vec<_> = files.iter().map(|file| fs::read(file).unwrap()).collect();
-        let runs: Vec<_> = contents.iter().map(|bytes| (bytes[MAGIC.len()], bytes.len())).collect();
-        assert_eq!(runs, [(9, 500), (8, 200), (7, 200)], "{files:?}");
+        let generations: Vec<_> =
+            contents.iter().map(|bytes| (bytes[MAGIC.len()], bytes.len())).collect();
+        assert_eq!(generations, [(9, 500), (8, 200), (7, 200)], "{files:?}");
     }
 }

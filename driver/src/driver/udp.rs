@@ -79,7 +79,7 @@ impl Udp {
         sent
     }
 
-    /// Returns `true` if `socket` is not writable, which Linux reports from half of the send buffer.
+    /// Returns `true` if `socket` is not writable. On Linux, that is the case once half of the send buffer is full.
     #[cfg_attr(not(unix), expect(unused_variables))]
     pub fn is_congested<'s>(socket: impl Into<SockRef<'s>>) -> bool {
         #[cfg(unix)]
@@ -197,7 +197,7 @@ mod tests {
         let (mut udp, mut peer) = (bind_loopback(0), bind_loopback(0));
         let path = Path { to: peer.socket.local_addr().unwrap(), local: None };
 
-        for reply in [ifrit_node::Reply::ToStranger, ifrit_node::Reply::ToMember] {
+        for reply in [ifrit_node::Reply::ToUnknownPeer, ifrit_node::Reply::ToMember] {
             let queued = udp.send_queue.len();
             udp.send_quic_reply(path, &[0; 1000], Some(1), reply, Mono(0));
             assert!((1..SEND_QUEUE_MAX / 4).contains(&(udp.send_queue.len() - queued)));

@@ -53,7 +53,7 @@ pub enum EnrolError {
         /// The local time of the request.
         local_time: Wall,
     },
-    /// The directory holds a member of another network than the invite's.
+    /// The directory holds a member of one network, but the invite is for another network.
     #[error(
         "{} holds a member of network {stored}, but the invite or root given is for network {given}: remove that \
          setting to keep the member, or use a new directory to join the other network", dir.display()
@@ -109,7 +109,7 @@ pub enum EnrolError {
         /// The underlying error.
         source: io::Error,
     },
-    /// The member's key belongs to another workload than its token.
+    /// The member's key and its token belong to different workloads.
     #[error(
         "this member's key belongs to another workload than its token: restart it to enrol anew"
     )]
@@ -183,9 +183,9 @@ impl EnrolError {
         )
     }
 
-    /// Returns `true` if a renewal may have failed because the CA no longer accepts the
-    /// certificate. Such requests share the rate limit of their source address, whereas enrolments
-    /// do not.
+    /// Returns `true` if a renewal may have failed because the CA does not accept the certificate. That includes a
+    /// rate limit: renewals with such a certificate count against the limit of their source address, whereas
+    /// enrolments do not.
     pub(super) fn may_be_unrenewable(&self) -> bool {
         matches!(self, Self::NotRenewable | Self::RateLimited)
     }

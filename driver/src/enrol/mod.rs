@@ -53,7 +53,7 @@ pub fn perform(request: CaRequest) -> CaResponse {
     perform_on(&System, request)
 }
 
-/// Like [`perform`], on another host than the operating system.
+/// Like [`perform`], but uses `host` instead of the operating system.
 pub fn perform_on(host: &dyn Host, request: CaRequest) -> CaResponse {
     let CaRequest { ca, identity, admission, kind, now } = request;
     let endpoint = Endpoint::new(host, &ca, &identity.root);
@@ -88,8 +88,7 @@ pub fn perform_on(host: &dyn Host, request: CaRequest) -> CaResponse {
     CaResponse { result, requested: Some(now), ca_time }
 }
 
-/// Renews a running member's certificate. If the CA no longer does that, enrols again with
-/// its invite.
+/// Renews a running member's certificate. If the CA refuses to renew it, enrols again with the member's invite.
 fn renew_or_enrol(
     host: &dyn Host,
     ca: &str,
@@ -146,8 +145,8 @@ pub fn request(
     request_enrolment(&System, invite, key, None, addr, now)
 }
 
-/// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R18).
-/// Writes nothing to disk.
+/// Requests a renewed certificate, with the same id and key, from the CA at `ca` (`host:port`). Writes nothing to
+/// disk.
 ///
 /// # Errors
 /// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid

@@ -45,7 +45,7 @@ pub enum OpenError {
 ifrit_core::debug_as_display!(OpenError);
 
 /// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and
-/// its PEM encoding. The network stops working when the root expires, after [`ROOT_VALIDITY`].
+/// its PEM encoding. The network stops working when the root expires, after ten years.
 ///
 /// One member creates the network and distributes its root certificate to the other members, which
 /// pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no

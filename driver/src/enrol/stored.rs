@@ -27,11 +27,11 @@ use std::net::SocketAddr;
 /// | the directory holds | result |
 /// |---|---|
 /// | a valid identity | that identity; renewed first only if the invite names an unknown root |
-/// | an expired certificate | renewed, if the CA's grace period allows; otherwise as in the next row |
+/// | an expired certificate | renewed if the CA's grace period allows; otherwise enrolled with `invite` |
 /// | a certificate that is not valid yet | renewed, which succeeds unless the local clock is behind |
 /// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
 /// | a revoked member | [`EnrolError::Revoked`] |
-/// | a member of another network than the invite's | [`EnrolError::OtherNetwork`] |
+/// | a member of a network other than the invite's | [`EnrolError::OtherNetwork`] |
 ///
 /// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed
 /// certificate is used without being saved. `addrs` are the addresses at which peers will reach
@@ -105,10 +105,14 @@ pub fn obtain_identity(
 /// | the directory holds | result |
 /// |---|---|
 /// | a member that enrolled with an invite | as for [`obtain_identity`] |
-/// | a valid identity, and the token is this workload's or is unreadable | that identity, without a request |
-/// | the same, but it is revoked | [`EnrolError::Revoked`], or the token's error: the next token may be a replacement's |
+/// | a valid identity; the token is this workload's or unreadable | that identity, without a request to the CA |
+/// | a revoked identity; the token is this workload's | [`EnrolError::Revoked`] |
+/// | a revoked identity; the token is unreadable | the token's error |
 /// | another workload's identity | a new key, enrolled with the token |
 /// | an expired identity, or none | renewed or enrolled with the token |
+///
+/// An unreadable token does not yield [`EnrolError::Revoked`], because the next token may belong to a new workload
+/// that replaces the revoked member.
 ///
 /// # Errors
 /// See [`obtain_identity`].

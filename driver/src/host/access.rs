@@ -20,11 +20,14 @@ pub struct Untrusted {
 /// Checks that only this user and root can modify `dir` and the named files in it. Paths that do
 /// not exist pass.
 ///
-/// Write permissions are ignored on a read-only file system, such as a Kubernetes Secret. The
-/// primary group of this process may have them, and so may its other groups if the directory is
-/// set-group-ID, as `fsGroup` leaves it. A volume that root owns may be world-writable, as an
-/// `emptyDir` is; the files in it are still checked. On other platforms than Unix, nothing is
-/// checked.
+/// There are three exceptions, for the volumes of Kubernetes:
+///
+/// - Write permissions are ignored on a read-only file system, such as a Secret.
+/// - The primary group of this process may have write permission. If the directory is set-group-ID, as `fsGroup`
+///   leaves it, so may the process's other groups.
+/// - A volume that root owns may be world-writable, as an `emptyDir` is. The files in it are still checked.
+///
+/// On platforms other than Unix, nothing is checked.
 ///
 /// # Errors
 /// Returns [`Untrusted`] for the first path that fails.

@@ -1,7 +1,7 @@
 //! The machine on which a member or a CA runs: its connections, name lookups, randomness and files.
 //!
 //! Enrolment, the data directory and the CA reach the operating system only through a [`Host`], so the simulator
-//! can run them unchanged. [`System`] is the real one, which you get unless you ask for another.
+//! can run them unchanged. The default host is [`System`], the real operating system.
 
 mod access;
 mod files;
@@ -35,8 +35,8 @@ use std::{
 
 /// The blocking services of an operating system. Timers, tasks and a member's UDP socket belong to the runtime.
 ///
-/// Errors have the same [kinds](io::ErrorKind) as those of `std`. Atomic writes and other sequences of calls are
-/// methods of `dyn Host`, so that every implementation runs the same ones.
+/// Errors have the same [kinds](io::ErrorKind) as the errors of `std`. Atomic writes and other sequences of calls
+/// are methods of `dyn Host`, so that they are the same for every implementation.
 pub trait Host: fmt::Debug + Send + Sync + 'static {
     /// Resolves `host:port`. May block for a minute if the name server does not respond.
     fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>>;
@@ -47,7 +47,8 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
     /// Opens a TCP connection to `host:port`. The lookup, the handshake and all reads and writes share `timeout`.
     fn connect(&self, addr: &str, timeout: Duration) -> io::Result<Box<dyn Connection>>;
 
-    /// Probes members as their peers do (R10). Returns `true` if any answers, and fails if none can be sent to.
+    /// Probes members as their peers do (R10). Returns `true` if any target answers, and fails if no probe can be
+    /// sent.
     fn probe(&self, targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool>;
 
     /// Returns an environment variable.

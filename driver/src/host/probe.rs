@@ -18,8 +18,8 @@ use std::{
 const ATTEMPTS: u32 = 3;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Returns `true` if any of the `targets` answers. Blocks for about a second per address family. The first
-/// target gets a head start, so the others are usually spared.
+/// Returns `true` if any of the `targets` answers. Blocks for about a second per address family. The first target
+/// is probed first, so the other targets usually need no probe.
 ///
 /// # Errors
 /// Returns an error if this host cannot send to any of them.
@@ -44,7 +44,8 @@ fn probe_family(targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<
     }
 
     for _ in 0..ATTEMPTS {
-        // An address without a route does not answer, but says nothing unless all are like that.
+        // An address without a route counts as one that does not answer. It is an error only if no address has a
+        // route.
         let sent = targets.iter().map(|target| prober.send(target));
         sent.reduce(io::Result::or).transpose()?;
 
@@ -91,7 +92,8 @@ impl Prober {
         }
     }
 
-    /// Spends the nonce first, so that each probe costs at most one signature check.
+    /// Returns `true` if `bytes` answer a pending probe. Removes the nonce first, so that each probe costs at most
+    /// one signature check.
     fn is_answer(&mut self, bytes: &[u8]) -> bool {
         let Some(nonce) = ExternalProbe::answered_nonce(bytes, &self.network) else { return false };
         let Some(ProbeTarget { member, key, .. }) = self.pending.remove(&nonce) else {

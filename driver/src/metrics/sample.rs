@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of members that a metric names. It bounds the series of a mass failure.
+/// Maximum number of members that a metric names. It bounds the number of time series after a mass failure.
 const NAMED_MAX: usize = 64;
 
 /// A snapshot of the stats from which the [`METRICS`](super::METRICS) are derived.
@@ -36,7 +36,7 @@ pub struct MetricsSample {
     pub agreeing: usize,
     /// Members monitored with pings.
     pub monitored: Vec<Monitored>,
-    /// The network's Δ.
+    /// The network's gossip time: the time allowed for gossip to reach all members.
     pub gossip_time: Duration,
     /// [`Params::slowdown`](ifrit_core::params::Params::slowdown).
     pub slowdown: u32,

@@ -1,13 +1,16 @@
 //! A member's data directory, which stores its identity and state in a crash-safe way.
 //!
 //! ```text
-//! root.pem cert.pem key.pem   the identity (see [`ifrit_node::pki`])
+//! root.pem cert.pem key.pem   the identity (see `ifrit_node::pki`)
 //! lock                        locked while the directory is in use; contains the process id
 //! epoch   epoch.old           upper bound on the epochs that may have been used (R19)
 //! records records.old         the last saved view
 //! contacts                    addresses provided by the CA at enrolment
 //! version                     directory format version; any other format is refused
 //! ca                          address of the CA, for renewals
+//! delivered                   how far broadcasts had been delivered at the last clean stop
+//! port                        the UDP port, if it was chosen automatically
+//! address                     the detected addresses at which the member has been reached
 //! wills                       notes sent to peers if this process exits (see `publish_will`)
 //! ```
 //!
@@ -65,16 +68,16 @@ pub struct Store {
     wills: WillFile,
     /// Highest epoch ceiling on disk. Never decreases.
     ceiling: u64,
-    /// Whether this run has written the epoch ceiling. If not, `ceiling` may come from the previous
-    /// version of the file.
+    /// Whether this generation has written the epoch ceiling. If not, `ceiling` may come from the previous version
+    /// of the file.
     is_ceiling_written: bool,
     loaded: SavedState,
-    /// The identity that was obtained for this run, which a read-only directory may not hold.
+    /// The identity that was obtained for this generation. It may be missing from a read-only directory.
     identity: Option<Identity>,
     _lock: Box<dyn Lock>,
 }
 
-/// State saved by an earlier run.
+/// State that the member saved before its restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SavedState {
@@ -96,8 +99,7 @@ pub struct SavedState {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Warning {
-    /// The file is corrupt, or an earlier run exited while replacing it. The previous version is
-    /// used instead.
+    /// The file is corrupt, or the member exited while replacing it. The previous version is used instead.
     #[error("{}: {reason}; falling back to the previous version", path.display())]
     PreviousUsed {
         /// Path of the file.
@@ -274,7 +276,7 @@ impl Store {
         Self::open_on(host::system(), dir)
     }
 
-    /// Like [`Store::open`], on another host than the operating system. Enrolment then uses that host too.
+    /// Like [`Store::open`], but uses `host` instead of the operating system. Enrolment then uses that host too.
     ///
     /// # Errors
     /// Same as [`Store::open`].
@@ -299,7 +301,7 @@ impl Store {
         };
         store.read()?;
 
-        // If cleanup fails, the next run retries it.
+        // If cleanup fails, the next start retries it.
         let cleanup =
             store.host.remove_temp_files(dir).and_then(|()| write_version(store.host(), dir));
         if let Err(error) = cleanup {
@@ -374,10 +376,11 @@ impl Store {
         self.loaded.admission = admission;
     }
 
-    /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently
-    /// with your event loop, call this before the member sends anything. Otherwise, the member
-    /// could use an epoch that is not yet on disk, be killed, and restart within a second, before
-    /// the clock has passed the ceiling. It would then reuse that epoch for a different note (R19).
+    /// Reserves the first epochs for a member that starts at `now`, so that epochs never repeat (R19).
+    ///
+    /// If you save state concurrently with your event loop, call this method before the member sends anything.
+    /// Otherwise, the member could use an epoch that is not on disk yet. If it is then killed and restarts within a
+    /// second, its clock may not have passed that epoch. The member would reuse the epoch for a different note.
     ///
     /// # Errors
     /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every
@@ -429,7 +432,7 @@ impl Store {
     /// Saves the address of the CA (`host:port`).
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The address still applies to this run.
+    /// Returns [`StoreError::Io`] if the write fails. The address still applies until the member restarts.
     pub fn save_ca(&mut self, ca: &str) -> Result<(), StoreError> {
         self.loaded.ca = Some(ca.to_owned());
         self.ca.write(ca.as_bytes())
@@ -438,7 +441,7 @@ impl Store {
     /// Saves the first [`CONTACTS_MAX`] addresses from the CA.
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The contacts still apply to this run.
+    /// Returns [`StoreError::Io`] if the write fails. The contacts still apply until the member restarts.
     pub fn save_contacts(&mut self, mut contacts: Contacts) -> Result<(), StoreError> {
         contacts.addrs.truncate(CONTACTS_MAX);
         let lines: Vec<String> = contacts.addrs.iter().map(Contact::to_string).collect();
@@ -546,7 +549,8 @@ pub(crate) fn proven_addresses(host: &Arc<dyn Host>, dir: &Path) -> Vec<std::net
 
 /// Checks the directory's owner and format, and locks it.
 fn lock(host: &dyn Host, dir: &Path) -> Result<Box<dyn Lock>, StoreError> {
-    // The state decides which members are revoked, and `ca` where certificates come from.
+    // The state files are checked too: `records` decides which members are revoked, and `ca` decides where
+    // certificates come from.
     let trusted = [KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"];
     host.check_trusted(dir, &trusted)?;
     // This precedes the lock, so that a refused directory stays unchanged.

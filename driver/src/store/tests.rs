@@ -18,16 +18,16 @@ fn addr(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// Writes two generations of every state file.
+/// Writes two versions of every state file.
 fn fill(dir: &Path) {
     let mut store = open(dir);
-    for generation in [1, 2] {
-        store.save(&Save::EpochCeiling(10_000 * generation)).expect("failed to save");
-        store.save(&Save::Records(vec![generation as u8; 300])).expect("failed to save");
+    for version in [1, 2] {
+        store.save(&Save::EpochCeiling(10_000 * version)).expect("failed to save");
+        store.save(&Save::Records(vec![version as u8; 300])).expect("failed to save");
         store
-            .save_contacts(Contacts { addrs: vec![addr(generation as u16).into()], others: None })
+            .save_contacts(Contacts { addrs: vec![addr(version as u16).into()], others: None })
             .expect("failed to save");
-        store.save_ca(&format!("ca.example:{generation}")).expect("failed to save");
+        store.save_ca(&format!("ca.example:{version}")).expect("failed to save");
     }
 }
 
@@ -203,8 +203,7 @@ fn failed_save_keeps_old_state() {
 
 const NOW: Wall = Wall(1_800_000_000_000);
 
-/// Simulates a run that starts at `now` and is killed before saving anything else. Returns its
-/// first epoch.
+/// Simulates a member that starts at `now`, and is killed before it saves anything else. Returns its first epoch.
 fn start_and_kill(dir: &Path, now: Wall) -> u64 {
     let mut store = open(dir);
     store.reserve(now).expect("failed to reserve epochs");

@@ -30,7 +30,8 @@ pub enum StreamError {
     /// The stream could not be opened in time.
     #[error("timed out opening the stream")]
     Timeout,
-    /// The peer refused the stream, because it is stopping or does not list the local member. No handler has run.
+    /// The peer refused the stream, because the peer is stopping or the local member is not live in
+    /// its view. No handler has run.
     #[error("the member refused the stream")]
     Refused,
     /// The peer reset the stream.
@@ -91,10 +92,12 @@ impl From<StreamError> for io::Error {
 
 /// An error that a handler returns, and that is sent to its caller.
 ///
-/// Anything that implements `Display` converts into a `Failure` with `?`, including `Box<dyn Error>` and
-/// `anyhow::Error`. The code is then [`Code::Error`], and the text is the error's message. Do not propagate errors
-/// whose message other members must not see. That conversion is why this type implements neither `Display` nor
-/// `Error` itself; its `Debug` output is the message.
+/// Anything that implements `Display` converts into a `Failure` with `?`, including
+/// `Box<dyn Error>` and `anyhow::Error`. The failure's code is then [`Code::Error`], and the text
+/// is the error's message. Do not propagate errors whose message other members must not see.
+///
+/// Because of this conversion, `Failure` itself implements neither `Display` nor `Error`. Its
+/// `Debug` output contains the message.
 ///
 /// ```
 /// use ifrit_node::Failure;
@@ -141,8 +144,8 @@ impl<E: fmt::Display> From<E> for Failure {
     }
 }
 
-/// The reason that a request failed. [`RequestError::may_have_run`] says whether it is safe to
-/// repeat.
+/// The reason that a request failed. [`RequestError::may_have_run`] says whether the request is
+/// safe to repeat.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
@@ -156,7 +159,8 @@ pub enum RequestError {
     /// The request timed out.
     #[error("the request timed out; the handler may have run")]
     Timeout,
-    /// The peer refused the request, because it is stopping or does not list the local member.
+    /// The peer refused the request, because the peer is stopping or the local member is not live
+    /// in its view.
     #[error("the member refused the request; the handler did not run")]
     Refused,
     /// The peer's handler returned an error. With [`Code::NoHandler`] or [`Code::Busy`], no handler
@@ -175,8 +179,9 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member; the request was not sent")]
     UnknownMember,
-    /// The recipient has used up its share of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes). Only a
-    /// `Node` reports this: the requests of a `Client` wait instead.
+    /// The pending requests to this recipient have used up its share of
+    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes). Only a `Node` reports
+    /// this error. A `Client` makes the request wait instead.
     #[error("too many pending requests; the request was not sent")]
     Busy,
     /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the
@@ -211,22 +216,23 @@ impl RequestError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unfinished {
-    /// Own broadcasts that too few neighbours have confirmed.
+    /// Number of this member's broadcasts that too few ring neighbours have confirmed.
     pub broadcasts: usize,
-    /// Whether a change to the own values is delayed by the rate limit, or too few neighbours have
-    /// confirmed it. It matters only when leaving, because the next run replaces the values.
+    /// Whether a change to this member's values is delayed by the rate limit, or has been confirmed
+    /// by too few ring neighbours. This matters only when the member leaves, because a restart
+    /// replaces the values anyway.
     pub values: bool,
-    /// Own messages without an outcome.
+    /// Number of outgoing one-way messages that have no outcome yet.
     pub messages: usize,
-    /// Incoming requests whose response has not been delivered.
+    /// Number of incoming requests whose response has not been delivered.
     pub requests: usize,
-    /// Own requests without a response. Counted only by the `Client`.
+    /// Number of outgoing requests that have no response yet. Counted only by the `Client`.
     pub outgoing_requests: usize,
-    /// Incoming streams that this member has not finished, and finished streams whose data has not
-    /// been delivered.
+    /// Number of incoming streams that this member has not finished, and of finished streams whose
+    /// data has not been delivered.
     pub streams: usize,
-    /// Handlers that are still running, and the broadcasts and messages queued for them. Counted
-    /// only by the `Client`.
+    /// Number of handlers that are still running, and of the broadcasts and messages queued for
+    /// them. Counted only by the `Client`.
     pub handlers: usize,
 }
 
@@ -273,8 +279,8 @@ pub enum BroadcastError {
         /// Maximum number of topics.
         limit: usize,
     },
-    /// The broadcast would exceed the per-author rate limit that other members enforce
-    /// (1 MiB/s), or outrun the fastest neighbour.
+    /// The broadcast would exceed the per-author rate limit that other members enforce (1 MiB/s),
+    /// or this member is broadcasting faster than its fastest ring neighbour can receive.
     #[error("too many broadcasts: try again in {wait:?}")]
     Busy {
         /// Time to wait before retrying.

@@ -1,5 +1,5 @@
-//! Queues the requests and streams that wait for a link, or for their share of one. The core decides how to
-//! open a link (R24).
+//! Queues the requests and streams that wait for a link, or for their share of a link. The core
+//! decides how to open a link (R24).
 
 use super::api::{RequestId, StreamId};
 use crate::{
@@ -71,7 +71,7 @@ pub(crate) struct Dials {
     open: BTreeMap<MemberId, Slots>,
     /// Members whose waiters may now be able to open a stream.
     ready: VecDeque<MemberId>,
-    /// Members to whom the core has yet to be asked for a working link.
+    /// Members that need a working link, which has not been requested from the core yet.
     needed: BTreeSet<MemberId>,
 }
 

@@ -10,7 +10,8 @@ pub(crate) trait Directory {
     fn is_gone(&self, member: &MemberId) -> bool;
     /// Returns `true` if the member is revoked. Its link may still be open to deliver the proof.
     fn is_revoked(&self, member: &MemberId) -> bool;
-    /// Returns `true` if the link to the member must pass a check before it is used (R35).
+    /// Returns `true` if the link to the member may have died, and must pass a keep-alive before it
+    /// is used (R35).
     fn is_link_stale(&self, member: &MemberId) -> bool;
     /// Returns `true` if the member is in the view.
     fn is_known(&self, member: &MemberId) -> bool;

@@ -53,8 +53,9 @@ pub enum NodeEvent {
         /// `Ok` if the recipient's node has accepted the message.
         result: Result<(), SendError>,
     },
-    /// The result of an output has not been reported within 45 s. The text names the output and the
-    /// consequence, and is also logged as a warning. Emitted once per kind of output.
+    /// The event loop has not reported the result of a [`NodeOutput`](crate::NodeOutput) within
+    /// 45 s. The text names the output and the consequence, and is also logged as a warning.
+    /// Emitted once per kind of output.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
     /// [`Requests::respond`](crate::Requests::respond).
@@ -118,8 +119,8 @@ pub enum StreamEvent {
         /// stopped reading.
         result: Result<(), StreamError>,
     },
-    /// A partially received message was evicted to stay within 128 MiB. The receiving half is
-    /// closed.
+    /// A partially received message was evicted, because the incomplete messages of all streams
+    /// exceeded their limit of 128 MiB. The receiving half is closed.
     Evicted {
         /// The stream.
         id: StreamId,
@@ -137,16 +138,18 @@ pub enum StreamEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Broadcast {
-    /// The next message from an author. Messages are delivered exactly once, and in order within a
-    /// run and topic.
+    /// The next message from an author.
+    ///
+    /// The messages that an author sends on one topic in one generation form a *series*. The
+    /// messages of a series are delivered exactly once, and in order.
     Message {
         /// The message's author, whose signature has been verified.
         author: MemberId,
-        /// The author's run. Later runs have higher numbers.
+        /// The author's generation, which increases whenever the author restarts.
         generation: u64,
-        /// The sequence number within the run and topic, starting at 0.
+        /// The sequence number within the series, starting at 0.
         sequence: u64,
-        /// Time at which it was sent, by the author's clock.
+        /// Time at which the message was sent, by the author's clock.
         timestamp: Wall,
         /// The topic to which the message is addressed.
         topic: Topic,
@@ -157,9 +160,9 @@ pub enum Broadcast {
     Missed {
         /// The author of the missed messages.
         author: MemberId,
-        /// The author's run.
+        /// The author's generation.
         generation: u64,
-        /// The topic to which they were addressed.
+        /// The topic to which the missed messages were addressed.
         topic: Topic,
         /// The first missed sequence number.
         from: u64,
@@ -171,7 +174,7 @@ pub enum Broadcast {
     Equivocation {
         /// The equivocating author.
         author: MemberId,
-        /// The author's run.
+        /// The author's generation.
         generation: u64,
         /// The message accepted locally, in signed form (see [`ifrit_core::records`]).
         one: Bytes,

@@ -195,7 +195,8 @@ impl App {
         .min()
     }
 
-    /// Returns `true` if a stream has data that was not read in this turn, or one that waits may now open.
+    /// Returns `true` if a stream has data that was not read in this turn, or if a waiting stream
+    /// may now open.
     pub(crate) fn has_backlog(&self) -> bool {
         self.streams.has_readable() || self.parts.messages.has_deferred() || self.dials.has_ready()
     }
@@ -246,7 +247,7 @@ impl App {
         }
     }
 
-    /// Resumes broadcast delivery from the positions that an earlier run has saved.
+    /// Resumes broadcast delivery from the positions that an earlier generation has saved.
     pub(crate) fn restore_broadcasts(&mut self, now: Now, saved: &[u8], wants_history: bool) {
         self.parts.disseminator.broadcasts.restore(now, saved, wants_history);
     }
@@ -345,8 +346,8 @@ impl<'a> Session<'a> {
         self.parts.messages.resume_deferred(self.io.events);
     }
 
-    /// Writes pending relay data, so that it shares a packet with the ping that is about to be
-    /// sent.
+    /// Writes pending broadcast frames, so that they share a packet with the ping that is about to
+    /// be sent.
     pub(crate) fn on_ping(&mut self, to: MemberId) {
         self.parts.disseminator.on_ping(to, &mut self.io);
     }
@@ -363,7 +364,7 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         match result {
             Ok(()) if io.transport.is_up(&member) => io.dials.set_ready(member),
-            // The link has been lost since. Its `Down` event asks for another.
+            // The link has been lost in the meantime. Its `Down` event requests another link.
             Ok(()) => {}
             Err(error) => {
                 let waiters = io.dials.take_waiters(&member);
@@ -373,8 +374,8 @@ impl<'a> Session<'a> {
         self.open_ready();
     }
 
-    /// Asks for another link for the requests and streams that have not started, because the core has closed
-    /// theirs.
+    /// Asks for another link for the requests and streams that have not started, because the core
+    /// has closed their link.
     pub(crate) fn on_disconnected(&mut self, member: MemberId) {
         self.on_link_event(&LinkEvent::Down { member });
     }

@@ -13,7 +13,7 @@ pub enum Offence {
     Core(Misbehaviour),
     /// Invalid frames on a link.
     Framing,
-    /// A relayed broadcast that is invalid or lacks a valid signature.
+    /// A forwarded broadcast that is invalid or lacks a valid signature.
     Broadcast,
 }
 
@@ -33,9 +33,9 @@ impl Offence {
     }
 }
 
-/// Violation counts for up to 32 peers. When the table is full, the peer with the
-/// fewest violations is evicted and its count is added to [`others`](Self::others). A persistent
-/// offender therefore stays listed, however many new offenders appear.
+/// Violation counts for up to 32 peers. When the table is full, the peer with the fewest violations
+/// is evicted and its count is added to [`others`](Self::others). A persistent offender therefore
+/// stays in the table, however many new offenders appear.
 #[derive(Clone, Debug, Default)]
 pub struct Offenders {
     peers: BTreeMap<MemberId, BTreeMap<Offence, u64>>,
@@ -50,7 +50,7 @@ impl Offenders {
         })
     }
 
-    /// Returns the number of violations by peers that are no longer listed individually.
+    /// Returns the number of violations by peers that are no longer counted individually.
     pub fn others(&self) -> u64 {
         self.others
     }

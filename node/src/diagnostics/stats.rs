@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeCounters {
-    /// PacketBatch, links, frames and pings.
+    /// Packets, links, frames and pings.
     #[serde(flatten)]
     pub transport: TransportCounters,
     /// Requests, streams and broadcasts.

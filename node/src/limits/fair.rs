@@ -1,4 +1,4 @@
-//! Fair sharing: of a budget, and of the turns at a resource.
+//! Fair sharing of a budget, and round-robin scheduling of access to a resource.
 //!
 //! A party may take more of a budget only while it holds less than remains free. This is the dynamic threshold
 //! of Choudhury and Hahne (1998). It needs no knowledge of how many parties there are, and a party that never
@@ -210,8 +210,9 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
         self.turns.insert(queue.turn, flow);
     }
 
-    /// Removes and returns the first item of the next flow that `admits` accepts, and ends that flow's turn. The
-    /// others keep theirs. The search is bounded, but successive ones cover all flows.
+    /// Removes and returns the first item of the next flow that `admits` accepts, and ends that
+    /// flow's turn. The other flows keep their turns. Each search is bounded, but successive
+    /// searches cover all flows.
     pub fn next_admitted(&mut self, mut admits: impl FnMut(&F) -> bool) -> Option<(F, T)> {
         let flow = self.find(&mut admits)?;
         let item = self.first_of(&flow)?;
@@ -308,8 +309,8 @@ impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
         }
     }
 
-    /// Removes and returns the next item whose peer and flow are both admitted. The search is bounded, but always
-    /// includes the peer that has `released` something.
+    /// Removes and returns the next item whose peer and flow are both admitted. The search is
+    /// bounded, but always includes the peer that has `released` capacity.
     pub(crate) fn next_admitted(
         &mut self,
         released: MemberId,

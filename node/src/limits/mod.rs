@@ -10,7 +10,9 @@ use std::time::Duration;
 
 /// Maximum size of a request or response body. Use a stream for larger payloads.
 pub const REQUEST_MAX: usize = 1024 * 1024;
-/// Size up to which a body is small: seven packets, which a new link sends in its first round trip.
+/// Size up to which a body counts as small. Small bodies have their own queues and budgets, so they
+/// never wait behind large bodies. This size fills seven packets, which a new link can send in its
+/// first round trip.
 pub const SMALL_MAX: usize = 8 * 1024;
 /// Bytes added to the size of each request, and charged for each stream, in budgets of bytes. They stand for the
 /// state at both ends and for a handler's task.
@@ -22,8 +24,8 @@ pub const REQUESTS_PER_PEER: usize = 2048;
 /// Maximum number of open incoming requests per peer. This is 25 % above the sender's limit,
 /// because cancellations may arrive late.
 pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
-/// Number of times that a request is sent to a peer that has no capacity for it. A correct peer needs two,
-/// and more only if it evicts the request.
+/// Number of times that a request is sent to a peer that has no capacity for it. A correct peer
+/// needs two attempts, and more only if it evicts the request.
 pub(crate) const REQUEST_ATTEMPTS_MAX: u8 = 8;
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
 /// queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
@@ -37,7 +39,8 @@ pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
 /// Maximum bytes of incomplete messages per peer: 16 messages of the maximum size. At the limit,
-/// the peer's other large messages wait until one is complete. Small ones never wait; a stream has only one.
+/// the peer's other large messages wait until one is complete. Small messages never wait, since
+/// each stream has at most one incomplete message.
 pub(crate) const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the
 /// peer with the most buffered data is dropped.
@@ -72,7 +75,7 @@ pub(crate) const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 pub(crate) const HISTORY_MAX: usize = 4096;
 
 /// Maximum size of an application gossip message or its response. By default, gossip is sent twice
-/// per Δ.
+/// per gossip time.
 pub const GOSSIP_MAX: usize = 64 * 1024;
 /// Minimum gossip interval. Each round costs two requests, so a shorter one would be a busy loop.
 pub(crate) const GOSSIP_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -85,7 +88,7 @@ pub(crate) const BROADCAST_RATE: u64 = 1024 * 1024;
 /// Burst size, in bytes, that a member accepts from one author. It is half of the per-author
 /// storage limit, so that broadcasts within the quota are always fetched before they are evicted.
 pub const BROADCAST_BURST: u64 = BROADCAST_STORED_PER_AUTHOR as u64 / 2;
-/// Maximum bytes of broadcasts stored per author for relaying. The oldest are evicted first.
+/// Maximum bytes of broadcasts stored per author for forwarding. The oldest are evicted first.
 pub(crate) const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
 /// Maximum total bytes of stored broadcasts. Beyond this, the oldest broadcast of the author with
 /// the most stored data is evicted.
@@ -94,19 +97,19 @@ pub(crate) const BROADCAST_STORED_BYTES: usize = 64 * 1024 * 1024;
 pub(crate) const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
 /// Interval at which a draining node asks its neighbours to confirm its broadcasts and values.
 pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of runs tracked per author, in case an author restarts before all members have
-/// caught up.
-pub(crate) const BROADCAST_SERIES_MAX: usize = 4;
-/// Maximum number of topics to which a member broadcasts in one run. Every receiver keeps a position
-/// for each.
+/// Maximum number of generations tracked per author, in case an author restarts before all members
+/// have caught up.
+pub(crate) const BROADCAST_GENERATIONS_MAX: usize = 4;
+/// Maximum number of topics to which a member broadcasts in one generation. Every receiver keeps a
+/// position for each topic.
 pub(crate) const BROADCAST_TOPICS_MAX: usize = 64;
 /// Bytes of broadcasts after which the response to one request ends: a second at the maximum rate.
 pub(crate) const BROADCAST_PULL_BYTES: usize = BROADCAST_RATE as usize;
-/// Maximum bytes of broadcasts buffered out of order. Beyond this, each run buffers only its
+/// Maximum bytes of broadcasts buffered out of order. Beyond this, each series buffers only its
 /// lowest broadcast.
 pub(crate) const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of broadcast offers tracked per neighbour (one per run and topic). Excess offers
-/// are dropped and requested again later.
+/// Maximum number of broadcast offers tracked per neighbour (one per series). Excess offers are
+/// dropped and requested again later.
 pub(crate) const BROADCAST_OFFERS_PER_PEER: usize = 512;
 /// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as
 /// reading this many bytes.
@@ -210,12 +213,13 @@ pub(crate) const DIALS_WAITING_MAX: usize = 1024;
 
 /// Time that a second link to a member waits for activity on the first link before replacing it.
 pub(crate) const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum time for which a retired link stays open, in multiples of Δ, so that streams that the
-/// peer opened before it retired the link can arrive.
+/// Minimum time for which a retired link stays open, in gossip times, so that streams that the peer
+/// opened before it retired the link can arrive.
 pub(crate) const RETIRED_LINK_GOSSIP_TIMES: u32 = 4;
 /// Time after which an idle link is closed. It spans at least three ping intervals.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Keep-alive interval of retired links, which the core no longer checks: a third of [`IDLE_TIMEOUT`].
+/// Interval between QUIC pings on retired links, to which the core sends no keep-alives. It is a
+/// third of [`IDLE_TIMEOUT`].
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Minimum interval between stateless resets, to prevent loops.
 pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);
@@ -294,12 +298,12 @@ pub(crate) const MIGRATIONS_BURST: u64 = 4;
 pub(crate) const MIGRATION_REFILL: Duration = Duration::from_secs(10);
 /// Time by which quinn delays an acknowledgement: the default from RFC 9000, section 18.2.
 pub(crate) const ACK_DELAY: Duration = Duration::from_millis(25);
-/// Maximum number of UDP datagrams queued for sending. Beyond this, unknown peers get no response.
+/// Maximum number of UDP packets queued for sending. Beyond this, unknown peers get no response.
 pub(crate) const PACKETS_WAITING_MAX: usize = 1024;
-/// Maximum number of UDP datagram batches sent on one link before the next link is serviced.
+/// Maximum number of UDP packet batches sent on one link before the next link is serviced.
 pub(crate) const BATCHES_PER_SERVICE: usize = 16;
-/// Maximum number of UDP datagrams per batch. Every system that supports segmentation offload
-/// accepts this many.
+/// Maximum number of UDP packets per batch. Every system that supports segmentation offload accepts
+/// this many.
 pub(crate) const BATCH_SEGMENTS: usize = 10;
 
 /// Budget for processing received stream data in one turn (about 5 ms), in the core's [work
@@ -308,8 +312,10 @@ pub(crate) const BATCH_SEGMENTS: usize = 10;
 pub(crate) const TURN_WORK: usize = 256 * 1024;
 /// Delay before retrying frames that the core has refused.
 pub(crate) const REFUSED_RETRY: Duration = Duration::from_millis(5);
-/// Maximum number of member addresses that the CA gives to a new member. If a fraction p of members
-/// is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
+/// Maximum number of member addresses that the CA gives to a new member.
+///
+/// The probability that all addresses belong to Byzantine members is the share of Byzantine
+/// members, raised to the power of the number of addresses. Some of the members may also have left.
 pub const CONTACTS_MAX: usize = 16;
 
 /// Maximum delay before a new member's first check-in with the CA.
@@ -341,20 +347,24 @@ pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeLimits {
-    /// Maximum bytes of outgoing calls that the node holds. Defaults to 64 MiB.
+    /// Maximum bytes of outgoing calls (requests and streams) that the node holds. Defaults to
+    /// 64 MiB.
     ///
-    /// Small requests, large requests and streams each have a budget of this size, and each call counts 1 KiB
-    /// beyond its body. One peer gets at most half of a budget, and one of its topics a third. Further calls fail
-    /// with [`RequestError::Busy`](crate::RequestError::Busy) or [`StreamError::Busy`](crate::StreamError::Busy).
+    /// Small requests, large requests and streams each have a budget of this size, and each call
+    /// counts 1 KiB beyond its body. One peer gets at most half of a budget, and a single topic of
+    /// that peer at most a third. Further calls fail with
+    /// [`RequestError::Busy`](crate::RequestError::Busy) or
+    /// [`StreamError::Busy`](crate::StreamError::Busy).
     pub outgoing_bytes: usize,
     /// Maximum bytes of responses that wait to be sent (at least 2 MiB). Defaults to 320 MiB.
     ///
-    /// Each running request reserves the size of its topic's recent responses, and further requests wait. If hundreds of
-    /// running handlers return larger responses than that, the peer with the most unsent data loses the excess.
+    /// Each running request reserves the size of its topic's recent responses, and further requests
+    /// wait. If hundreds of running handlers return larger responses than they have reserved, the
+    /// excess responses are dropped, starting with the peer that has the most unsent data.
     pub response_bytes: usize,
     /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
-    /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
+    /// Maximum bytes of broadcasts stored for forwarding to other members. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
 }
 

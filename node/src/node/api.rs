@@ -15,31 +15,33 @@ pub enum NodeInput<'a> {
     Packet {
         /// Source address.
         from: SocketAddr,
-        /// Local address on which the packet was received, if known. A socket that is bound to all interfaces
-        /// should report it: replies must leave from that address, and broadcasts must not be relayed.
+        /// Local address on which the packet was received, if known. A socket that is bound to all
+        /// interfaces should report this address, for two reasons. Replies must leave from the same
+        /// address, and the node must not relay a probe that was sent to an IP broadcast address.
         local: Option<IpAddr>,
         /// The two ECN bits of the IP header, if known.
         ecn: Option<u8>,
         /// The payload.
         bytes: &'a [u8],
     },
-    /// The result of an [`NodeOutput::Resolve`].
+    /// The result of a [`NodeOutput::Resolve`].
     Resolved {
         /// Index of the seed.
         seed: u16,
         /// Resolved addresses, in the order in which to try them. Empty if the lookup failed.
         addrs: Vec<SocketAddr>,
     },
-    /// Confirms that the write requested by an [`NodeOutput::Persist`] is durable.
+    /// Confirms that the write requested by a [`NodeOutput::Persist`] is durable.
     Persisted {
-        /// Sequence number of that output.
+        /// The `seq` of the [`NodeOutput::Persist`].
         seq: u64,
     },
-    /// The result of an [`NodeOutput::Ca`].
+    /// The result of a [`NodeOutput::Ca`].
     Ca(CaResponse),
     /// The deadline from [`NodeOutput::Wait`] has been reached. Waking a node early has no effect.
     Wake,
-    /// Optional: see [`ifrit_core::Input::RunQueueDelay`].
+    /// Reports how long the event loop has waited for a CPU. This input is optional: see
+    /// [`ifrit_core::Input::RunQueueDelay`].
     RunQueueDelay(std::time::Duration),
     /// A command from the application or the operator.
     Command(Command),
@@ -48,16 +50,18 @@ pub enum NodeInput<'a> {
 /// State to write to disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Save {
-    /// Exclusive upper bound on the epochs that the member may use from now on (R19).
+    /// Exclusive upper bound on the epochs that the member may use from now on. It ensures that no
+    /// epoch is reused after a restart (R19).
     EpochCeiling(u64),
     /// The view, for [`PersistedState::records`](ifrit_core::PersistedState::records).
     Records(Vec<u8>),
     /// The member's renewed certificate, DER-encoded.
     Certificate(Vec<u8>),
-    /// Wills to send to other members if this process exits without leaving gracefully (R21).
+    /// The wills, which are final notes that are signed in advance. One will is sent to other
+    /// members if this process exits without leaving gracefully (R21).
     Wills(Wills),
-    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must
-    /// be saved before any certificate issued by that root.
+    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. The
+    /// bundle must be saved before any certificate issued by that root.
     Root(Vec<u8>),
     /// The position up to which broadcasts have been delivered, for
     /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved at the first start, and when the
@@ -93,9 +97,9 @@ pub enum NodeOutput<'a> {
         /// Name to resolve, as `host:port`.
         name: &'a str,
     },
-    /// Contact the CA with `ifrit_driver::enrol::perform`, on another thread, and report the result with
-    /// [`NodeInput::Ca`]. This renews the certificate, fetches revocations, and keeps the member listed
-    /// as a contact for newcomers.
+    /// Contact the CA with `ifrit_driver::enrol::perform`, on another thread, and report the result
+    /// with [`NodeInput::Ca`]. This renews the certificate, fetches revocations, and keeps the
+    /// member among the contacts that the CA gives to newcomers.
     Ca(CaRequest),
     /// Write state to disk.
     Persist {
@@ -121,7 +125,7 @@ pub enum NodeOutput<'a> {
 #[non_exhaustive]
 pub enum WaitFor {
     /// No timer is pending, so only an input can create more work.
-    NodeInput,
+    Input,
     /// Work is left for the next turn, because this turn's budget is exhausted or the core refused
     /// an input.
     Backlog,
@@ -137,12 +141,13 @@ pub enum WaitFor {
 
 /// The destination of a reply to an unauthenticated packet.
 ///
-/// Linux holds a packet to an absent host on the local subnet for three seconds. Once half of the socket's
-/// send buffer is in use, give each kind of reply only a small budget, as the drivers do.
+/// Linux holds a packet to an absent host on the local subnet for three seconds, so replies to
+/// spoofed addresses can fill the socket's send buffer. Once half of that buffer is in use, give
+/// each kind of reply only a small budget, as the drivers do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// An address that a live member advertises. That does not prove that it is reachable.
+    /// An address that a live member advertises. The address may still be unreachable.
     ToMember,
     /// Any other address.
-    ToStranger,
+    ToUnknownPeer,
 }

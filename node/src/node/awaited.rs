@@ -43,13 +43,13 @@ impl Awaited {
     pub(super) fn warning(&mut self, output: Awaitable) -> Option<&'static str> {
         let text = match output {
             Awaitable::Resolve(_) => {
-                "Output::Resolve has no Input::Resolved yet, so that seed is not dialled"
+                "NodeOutput::Resolve has no NodeInput::Resolved yet, so that seed is not dialled"
             }
             Awaitable::Persist => {
-                "Output::Persist has no Input::Persisted yet, so the view is not saved again"
+                "NodeOutput::Persist has no NodeInput::Persisted yet, so the view is not saved again"
             }
             Awaitable::Ca => {
-                "Output::Ca has no Input::Ca yet, so the certificate is not renewed and revocations are not fetched"
+                "NodeOutput::Ca has no NodeInput::Ca yet, so the certificate is not renewed and revocations are not fetched"
             }
         };
 

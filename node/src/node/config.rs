@@ -34,17 +34,18 @@ pub struct NodeConfig {
     pub ca: Option<String>,
     /// The invite or token with which the member enrolled.
     pub admission: Option<Admission>,
-    /// State persisted by a previous run.
+    /// State persisted by the member's previous generation.
     pub stored: PersistedState,
     /// The last [`Save::Delivered`](crate::Save::Delivered); empty if there is none.
     pub delivered: Vec<u8>,
-    /// Whether to also receive the retained broadcasts from before the member's first start.
+    /// Whether to also receive history: the broadcasts from before the member's first start that
+    /// other members still store.
     pub broadcast_history: bool,
-    /// Interval between rounds of application gossip. Defaults to the network's Δ, and is at least
-    /// 10 ms.
+    /// Interval between rounds of application gossip. Defaults to the network's gossip time, and is
+    /// at least 10 ms.
     pub gossip_interval: Option<Duration>,
-    /// Fresh, secret random seed for this run. Whoever knows it can predict this member's probes, and
-    /// so hide a crash from it.
+    /// Secret random seed, which must be fresh at each start. Whoever knows the seed can predict
+    /// this member's probes, and can thus hide a crash from this member.
     pub seed: RngSeed,
     /// Resource limits, which each member chooses independently.
     pub limits: NodeLimits,

@@ -10,7 +10,8 @@ impl Node {
         &self.problems
     }
 
-    /// Returns how often each [kind](Event::kind) of event that does not come from the core has occurred, if at all.
+    /// Returns the number of events of each [kind](Event::kind) that did not come from the core.
+    /// Kinds that have not occurred are omitted.
     pub fn diagnosis_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.diagnoses.iter().map(|(kind, count)| (*kind, *count))
     }
@@ -23,13 +24,14 @@ impl Node {
         Summary::new(&view, id, history, self.now.mono, &name)
     }
 
-    /// Returns the time at which the CA last responded to this run of the member, if it has.
+    /// Returns the time at which the CA last responded, or `None` if it has not responded since
+    /// this member started.
     pub fn ca_heard(&self) -> Option<Wall> {
         self.ca_heard
     }
 
-    /// Reports a problem that only the event loop can see, such as [`Problem::SaveFailed`]. Unless it
-    /// is open already, it is emitted as [`Event::Problem`].
+    /// Reports a problem that only the event loop can see, such as [`Problem::SaveFailed`]. Unless
+    /// the problem is already open, it is emitted as [`Event::Problem`].
     pub fn report(&mut self, problem: Problem) {
         let is_new = self.problems.record(&problem, self.now.mono);
         if is_new {

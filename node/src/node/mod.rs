@@ -74,7 +74,7 @@ type CoreParts = (Protocol, Option<Box<Recorder>>);
 #[derive(Debug)]
 pub struct Node {
     protocol: Protocol,
-    /// Recorder through which every call to the core passes, if this run is being recorded.
+    /// Recorder through which every call to the core passes, if the node is being recorded.
     recorder: Option<Box<Recorder>>,
     tap: Option<Box<dyn tap::Tap>>,
     transport: transport::Transport,
@@ -95,7 +95,7 @@ pub struct Node {
     /// Time of the last response from the CA.
     ca_heard: Option<Wall>,
     pending: VecDeque<PendingOutput>,
-    /// The most recently returned datagram, which the output borrows.
+    /// The most recently returned packet, which the output borrows.
     packet: Option<Packet>,
     now: Now,
     /// Time at which the core must next be woken, for the reason in `core_reason`.
@@ -155,12 +155,14 @@ impl Node {
         })
     }
 
-    /// Like [`Node::new`], but records the core's run for [`replay`](ifrit_core::recorder::replay).
-    /// The caller must drain the bytes from [`Node::recorder`] and store them. If more than
-    /// 4 MiB accumulate, the recording ends with a gap.
+    /// Like [`Node::new`], but records every call to the core for
+    /// [`replay`](ifrit_core::recorder::replay). The caller must drain the bytes from
+    /// [`Node::recorder`] and store them. If more than 4 MiB accumulate, the recording ends with a
+    /// gap.
     ///
-    /// **Keep the recording secret.** It contains the application's messages, and whoever reads it as it
-    /// grows can hide a crash from this member. In an open network, its holder can join.
+    /// **Keep the recording secret.** It contains the application's messages. Whoever reads the
+    /// recording while it is being written can hide a crash from this member. In an open network,
+    /// whoever has the recording can join.
     ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.
@@ -194,7 +196,7 @@ impl Node {
         self.tap = Some(tap);
     }
 
-    /// Returns the recorder, if the run is being recorded.
+    /// Returns the recorder, if the node is being recorded.
     pub fn recorder(&mut self) -> Option<&mut Recorder> {
         self.recorder.as_deref_mut()
     }
@@ -320,7 +322,7 @@ impl Node {
                 self.transport.counters_mut().packets_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 if !self.is_misdirected(local, bytes) {
-                    // Datagrams are unreliable anyway, so a rejected one can be dropped.
+                    // Packets are unreliable anyway, so a rejected packet can be dropped.
                     _ = self.core(now, CoreInput::Packet { from, local, bytes });
                 }
             }
@@ -338,8 +340,8 @@ impl Node {
         Ok(())
     }
 
-    /// Returns `true` for a relay request that was not addressed to this host (R17). Behind a NAT, its address
-    /// is not the advertised one, but the one at which it accepts links.
+    /// Returns `true` for a relay request that was not addressed to this host (R17). Behind a NAT,
+    /// the host's address is not the advertised address, but the address at which it accepts links.
     fn is_misdirected(&self, local: Option<IpAddr>, packet: &[u8]) -> bool {
         let is_own = |ip| {
             own_addrs(&self.view()).iter().any(|addr| addr.ip() == ip)
@@ -363,8 +365,10 @@ impl Node {
     /// Returns the next output. Call this until it returns [`NodeOutput::Wait`], which carries the next
     /// deadline.
     ///
-    /// Several inputs may precede that, but do not read more before it. Timers fire only after the
-    /// other outputs, so a flood could otherwise keep the member from detecting crashes.
+    /// You may pass several inputs to [`Node::handle`] before you start polling. Once you have
+    /// started, do not read more input until this method returns [`NodeOutput::Wait`]. Timers fire
+    /// only after all other outputs, so a flood of input could otherwise keep the member from
+    /// detecting crashes.
     pub fn poll(&mut self, now: Now) -> NodeOutput<'_> {
         let now = self.advance(now);
         loop {
@@ -407,7 +411,7 @@ impl Node {
             self.reached = packet.local.map(|ip| (ip.to_canonical(), now.mono));
             Some(Reply::ToMember)
         } else {
-            Some(Reply::ToStranger)
+            Some(Reply::ToUnknownPeer)
         };
 
         let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
@@ -503,8 +507,9 @@ impl Node {
     }
 
     /// Opens a message stream, and dials the member if there is no link to it. Exactly one
-    /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. It reports success once the
-    /// member has accepted the stream, which takes a round trip if it has capacity.
+    /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. The
+    /// event reports success once the member has accepted the stream, which takes one round trip if
+    /// the member has capacity.
     pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
         self.open_stream_on_topic(now, to, Topic::default(), timeout)
     }
@@ -546,13 +551,16 @@ impl Node {
         self.app.signer().verify(id, self.view().key(id), bytes, signature)
     }
 
-    /// Broadcasts `body` to all members and returns its sequence number within this run and topic. Each
-    /// member receives this member's broadcasts once and in order for each topic, provided that a path of correct
-    /// members connects the two. Members that were partitioned or restarted receive the broadcasts
-    /// that are still retained. `body` is limited to
-    /// [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives no event for
-    /// its own broadcast. Before leaving or stopping, [drain](Node::drain) the node, or its last
-    /// broadcasts may be lost.
+    /// Broadcasts `body` to all members and returns its sequence number within its series. A
+    /// *series* consists of the broadcasts that this member has sent on one topic since it started.
+    ///
+    /// Each member receives the broadcasts of a series once and in order, provided that a path of
+    /// correct members connects it to this member. Members that were partitioned or restarted
+    /// receive the broadcasts that are still retained.
+    ///
+    /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives
+    /// no event for its own broadcast. Before leaving or stopping, [drain](Node::drain) the node,
+    /// or its last broadcasts may be lost.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
@@ -600,8 +608,8 @@ impl Node {
         self.on_seeds_changed(now);
     }
 
-    /// Replaces the contacts provided by the CA. Useful while this member has not joined, is
-    /// [unconfirmed](View::unconfirmed), or does not know one of the contacts.
+    /// Replaces the contacts provided by the CA. This is useful while this member has not joined,
+    /// is [unconfirmed](View::unconfirmed), or does not know one of the contacts.
     pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
         self.seeds.set_contacts(contacts, now.mono);
         self.on_seeds_changed(now);
@@ -632,7 +640,7 @@ impl Node {
         self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
     }
 
-    /// Like [`Node::send_raw`], for a datagram.
+    /// Like [`Node::send_raw`], but sends an unreliable datagram over the link.
     #[cfg(feature = "raw-frames")]
     #[doc(hidden)]
     pub fn send_raw_datagram(&mut self, now: Now, to: MemberId, datagram: &[u8]) -> bool {
@@ -693,8 +701,8 @@ impl Node {
         self.transport.counters().links == 0 && self.ca.has_left()
     }
 
-    /// Returns `true` if the member has left, and none of the members that it lists has acknowledged
-    /// that so far.
+    /// Returns `true` if the member has left, and none of the live members in its view has
+    /// acknowledged the departure so far.
     pub fn is_departure_unheard(&self) -> bool {
         let view = self.view();
         self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
@@ -706,9 +714,9 @@ impl Node {
         self.duplicate_claimant
     }
 
-    /// Closes all links and cancels all requests. The view is saved, so that the next run can find
-    /// other members without seeds. Call [`Node::poll`] until it returns [`NodeOutput::Wait`], then
-    /// drop the node.
+    /// Closes all links and cancels all requests. The view is saved, so that the member can find
+    /// other members without seeds after a restart. Call [`Node::poll`] until it returns
+    /// [`NodeOutput::Wait`], then drop the node.
     pub fn stop(&mut self, now: Now) {
         let now = self.advance(now);
         if !self.stopped {

@@ -1,9 +1,9 @@
-//! The simulator's window on the core inside a node.
+//! A hook through which the simulator observes the core inside a node.
 
 use ifrit_core::{Action, Input, view::View};
 use std::fmt;
 
-/// Is shown every input and action of a node's core.
+/// Observes every input and action of a node's core.
 pub trait Tap: fmt::Debug + Send + Sync {
     /// Called before the core handles `input`.
     fn on_input(&mut self, view: View<'_>, input: &Input<'_>);

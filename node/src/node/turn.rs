@@ -134,7 +134,8 @@ impl Node {
         }
     }
 
-    /// Asks the neighbours to confirm the values while draining. The relay's timer causes the turns.
+    /// Asks the neighbours to confirm the values while draining. This needs no timer of its own,
+    /// because the disseminator's timer causes turns at the same interval.
     fn confirm_values(&mut self, now: Now) {
         if self.confirm_at.is_some_and(|at| at <= now.mono) && self.unfinished().values {
             self.confirm_at = Some(now.mono + CONFIRM_INTERVAL);
@@ -191,7 +192,7 @@ impl Node {
     /// Returns the next wake-up time and the reason for it.
     pub(super) fn next_wakeup(&self, now: Now) -> (Option<Mono>, WaitFor) {
         if self.stopped {
-            return (None, WaitFor::NodeInput);
+            return (None, WaitFor::Input);
         }
 
         let has_backlog = self.transport.lanes().has_readable() || self.app.has_backlog();
@@ -215,7 +216,7 @@ impl Node {
 
         let earliest =
             deadlines.into_iter().filter(|(at, _)| at.is_some()).min_by_key(|(at, _)| *at);
-        earliest.unwrap_or((None, WaitFor::NodeInput))
+        earliest.unwrap_or((None, WaitFor::Input))
     }
 
     /// Dispatches one transport event. Returns `false` if there is none or dispatch is blocked.
@@ -573,7 +574,7 @@ impl Node {
         }
     }
 
-    /// Handles a root rotation: uses the new root for links and saves it for the next run.
+    /// Handles a root rotation: uses the new root for links and saves it for the next start.
     fn on_root_rotated(&mut self) {
         let view = self.protocol.view();
         let Some(certificate) = view.certificate(&view.me()) else { return };
@@ -673,8 +674,8 @@ impl Node {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    /// Once per Δ, reviews the problems, closes the retired links that the application no longer
-    /// uses, and tells the core which links it does use. Returns `false` if that is not due.
+    /// Once per gossip time, reviews the problems, closes the retired links that the application no
+    /// longer uses, and tells the core which links it does use. Returns `false` if that is not due.
     ///
     /// Needs no timer, because pings cause turns.
     fn review_links(&mut self, now: Now) -> bool {

@@ -7,8 +7,10 @@ use ifrit_core::{
 };
 use std::net::SocketAddr;
 
-/// The wills that supersede a member's current note. `Store::save`
-/// signs and saves them.
+/// The wills that supersede a member's current note.
+///
+/// A will is a final note, signed in advance, that reports that the member's process has exited,
+/// and why. `Store::save` in `ifrit-driver` signs and saves the wills.
 #[derive(Clone, Debug)]
 pub struct Wills {
     signer: AppSigner,

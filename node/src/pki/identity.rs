@@ -170,7 +170,7 @@ pub fn fill_random(bytes: &mut [u8]) {
     SystemRandom::new().fill(bytes).expect("system random number generator failed");
 }
 
-/// Encodes the root as PEM, in the format read by `load_root`.
+/// Encodes the root as PEM, in the format read by `load_root` in `ifrit-driver`.
 pub fn root_pem(root: &Root) -> String {
     root.parts().into_iter().map(|part| pem("CERTIFICATE", part)).collect()
 }

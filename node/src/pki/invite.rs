@@ -6,7 +6,7 @@ use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// Length of an invite's secret in bytes, enough to make it unguessable.
 pub const SECRET_LEN: usize = 16;
-/// Maximum number of member addresses in an invite. The network's contact count c (R9) may be
+/// Maximum number of member addresses in an invite. The network's number of contacts (R9) may be
 /// larger, but the invite must stay short enough to copy.
 pub const INVITE_MEMBERS_MAX: usize = 16;
 /// Maximum length of an invite. Longer input is rejected without being parsed.
@@ -36,7 +36,7 @@ pub struct Invite {
     pub fingerprint: Hash,
     /// The secret that authorises enrolment with the CA.
     pub secret: [u8; SECRET_LEN],
-    /// Addresses of up to [`INVITE_MEMBERS_MAX`] members to contact first.
+    /// Addresses of up to 16 members to contact first.
     pub members: Vec<SocketAddr>,
 }
 

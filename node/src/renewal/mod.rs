@@ -128,8 +128,8 @@ pub struct Contacts {
     #[serde(rename = "contacts")]
     pub addrs: Vec<Contact>,
     /// Number of other members that have recently checked in with the CA. Zero means that this
-    /// member is the first to join or the only one left. `None` if the CA has not been queried in
-    /// this run, or has just been restored.
+    /// member is the first to join or the only one left. `None` if the CA has not been queried
+    /// since this member started, or if the CA has just been restored.
     pub others: Option<u32>,
 }
 

@@ -3,9 +3,10 @@
 //! **Renewal.** A member renews its certificate at a random point between one half and two thirds
 //! of its lifetime. Members that enrolled together therefore do not renew together, and the CA may
 //! be down for a third of the lifetime. After a root rotation, a certificate from the old root is
-//! renewed at a random point in the first half of the transition period. It is renewed at once after
-//! a role change, if it is not valid yet, or if its issuer is no longer trusted. The time of the
-//! renewal follows from the certificate and the root alone, so no wrong clock leaves a plan behind.
+//! renewed at a random point in the first half of the transition period. It is renewed at once
+//! after a role change, if it is not valid yet, or if its issuer is no longer trusted. The time of
+//! the renewal follows from the certificate and the root alone, so a clock that was temporarily
+//! wrong has no lasting effect on it.
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
 //! response contains the revocation list and the addresses of other members. Each member announces

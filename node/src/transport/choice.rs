@@ -1,10 +1,13 @@
 //! Chooses one of several links to the same member.
 //!
-//! Of several dials to a member, the first to authenticate it wins. If both members have got that far,
-//! the dial of the lower id wins; the other member closes its own dial once it has accepted the winner. A link that arrives while another one is up
-//! does not replace it immediately. It becomes a *spare* while the old link is pinged. The spare
-//! takes over if the old link is lost (a restarted peer responds with a stateless reset within one
-//! round trip) or stays silent for [`SPARE_TIMEOUT`]. Otherwise the spare is closed.
+//! Of several dials to a member, the first to authenticate it wins. If both members dial each other
+//! and both dials authenticate, the dial of the member with the lower id wins. The other member
+//! closes its own dial once it has accepted the winner.
+//!
+//! A link that arrives while another one is up does not replace it immediately. It becomes a
+//! *spare* while the old link is pinged. The spare takes over if the old link is lost (a restarted
+//! peer responds with a stateless reset within one round trip) or stays silent for
+//! [`SPARE_TIMEOUT`]. Otherwise the spare is closed.
 
 use super::{
     Transport,
@@ -161,13 +164,13 @@ impl Transport {
         }
 
         if let Some(active) = self.peers.active(&member) {
-            self.connections.with(active, |link| link.check_liveness(at));
+            self.connections.with(active, |link| link.send_keep_alive(at));
             self.connections.mark_busy(active);
         }
     }
 
     /// Handles the expiry of a spare's standby period. The spare replaces the active link unless
-    /// the active link has passed its liveness check.
+    /// the active link has had its ping acknowledged.
     pub(super) fn on_spare_timeout(&mut self, slot: usize, at: Instant) {
         let Some(member) = self.connections.member(slot) else { return };
         match self.peers.active(&member) {

@@ -85,7 +85,7 @@ impl Endpoint {
         Mono(0) + at.saturating_duration_since(self.origin)
     }
 
-    /// Routes a datagram. Returns an error if quinn panics.
+    /// Routes a packet. Returns an error if quinn panics.
     pub(super) fn handle(
         &mut self,
         at: Instant,
@@ -96,7 +96,7 @@ impl Endpoint {
         response: &mut Vec<u8>,
     ) -> Result<Option<DatagramEvent>, Box<dyn Any + Send>> {
         let ecn = ecn.and_then(EcnCodepoint::from_bits);
-        // Copy the datagram, because a slice of a received batch would keep the whole batch alive.
+        // Copy the packet, because a slice of a received batch would keep the whole batch alive.
         let data = BytesMut::from(bytes);
         catch_unwind(AssertUnwindSafe(|| self.quic.handle(at, from, local, ecn, data, response)))
     }

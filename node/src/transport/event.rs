@@ -115,7 +115,7 @@ impl StreamKey {
     }
 }
 
-/// One UDP datagram to send, or several of `segment` bytes each.
+/// One UDP packet to send, or several of `segment` bytes each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Packet {
     pub(crate) to: SocketAddr,

@@ -86,14 +86,14 @@ impl Transport {
         packet: ProbePacket,
     ) {
         match packet {
-            ProbePacket::SeedProbe(response) if !self.packets.is_full() => {
+            ProbePacket::Probe(response) if !self.packets.is_full() => {
                 self.packets.push_answer(from, local, response)
             }
             ProbePacket::Response(token, addr) => {
                 self.dialer.push_probed(token, addr);
                 self.start_dials(at);
             }
-            ProbePacket::SeedProbe(_) | ProbePacket::Ignored => {}
+            ProbePacket::Probe(_) | ProbePacket::Ignored => {}
         }
     }
 

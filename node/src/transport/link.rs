@@ -74,7 +74,7 @@ pub(super) struct Link {
     dial_error: LinkError,
     /// Time until which the link counts towards the limit on concurrent dials.
     permit_ends: Option<Instant>,
-    /// Time of the last liveness check, which is triggered by the arrival of a spare link.
+    /// Time at which the link was last pinged because a spare link arrived.
     checked: Instant,
     /// Time at which the last ping was sent. Cleared once it is acknowledged.
     pinged: Option<Instant>,
@@ -278,7 +278,7 @@ impl Link {
     }
 
     /// Sends a QUIC ping. [`Link::is_alive`] returns `true` once the ping is acknowledged.
-    pub(super) fn check_liveness(&mut self, now: Instant) {
+    pub(super) fn send_keep_alive(&mut self, now: Instant) {
         self.checked = now;
         self.conn.ping();
     }
@@ -318,7 +318,7 @@ impl Link {
         }
     }
 
-    /// Returns the next batch of datagrams to send.
+    /// Returns the next batch of packets to send.
     pub(super) fn transmit(&mut self, now: Instant, buf: &mut Vec<u8>) -> Option<Transmit> {
         #[cfg(test)]
         assert!(!std::mem::take(&mut self.panic_next), "injected panic");

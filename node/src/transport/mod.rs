@@ -12,7 +12,7 @@
 //! | [`Lanes`] | fair scheduling of the core's frames |
 //! | `SendQueue` | fair scheduling of the writes to a link's streams |
 //! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
-//! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
+//! | [`Transport`] | routes packets, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
 //!
 //! **Link establishment.** The accepting side considers a link up once TLS has verified the
 //! dialer's certificate, and then opens its Urgent lane. The dialer waits for the first byte of a
@@ -172,7 +172,7 @@ impl Transport {
         Some(StreamKey::new(link, id))
     }
 
-    /// Handles a UDP datagram from an untrusted source.
+    /// Handles a UDP packet from an untrusted source.
     pub(crate) fn handle_packet(
         &mut self,
         now: Now,
@@ -182,7 +182,7 @@ impl Transport {
         bytes: &[u8],
     ) {
         let at = self.endpoint.tick(now);
-        tracing::trace!(%from, len = bytes.len(), "received datagram");
+        tracing::trace!(%from, len = bytes.len(), "received packet");
         self.counters.packets_in += 1;
         self.counters.bytes_in += bytes.len() as u64;
 
@@ -246,8 +246,8 @@ impl Transport {
         true
     }
 
-    /// Returns the next UDP datagram to send. [`Transport::work`] and [`Transport::transmit`]
-    /// produce more.
+    /// Returns the next UDP packet to send. [`Transport::work`] and [`Transport::transmit`] produce
+    /// more.
     pub(crate) fn next_packet(&mut self) -> Option<Packet> {
         self.packets.pop()
     }
@@ -453,7 +453,7 @@ impl Transport {
         }
     }
 
-    /// Returns the counters, so that the node can account for datagrams that it handles or drops
+    /// Returns the counters, so that the node can account for packets that it handles or drops
     /// itself.
     pub(crate) fn counters_mut(&mut self) -> &mut TransportCounters {
         &mut self.counters

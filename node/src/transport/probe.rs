@@ -1,9 +1,9 @@
 //! Seed probes: small packets that check whether any member is at an address whose last dial failed.
 //!
-//! An unanswered dial costs six padded packets (7.4 kB), and a seed that is down is dialled for good. R10's
-//! probe cannot take their place, because it must name the member. Responses are not authenticated;
-//! that is left to the handshake. They are stateless and no larger than the probe, so probes cannot
-//! be used for amplification or memory exhaustion.
+//! An unanswered dial costs six padded packets (7.4 kB), and a seed that is down is dialled
+//! indefinitely. The core's probes (R10) cannot replace seed probes, because they must name the
+//! member. Responses are not authenticated; that is left to the handshake. They are stateless and
+//! no larger than the probe, so probes cannot be used for amplification or memory exhaustion.
 //!
 //! | packet | content |
 //! |---|---|
@@ -42,7 +42,7 @@ struct SeedProbe {
 /// A received probe or response.
 pub(super) enum ProbePacket {
     /// A probe, with the response to send.
-    SeedProbe(Vec<u8>),
+    Probe(Vec<u8>),
     /// A response to the probe of a pending dial.
     Response(DialToken, SocketAddr),
     /// An unsolicited response.
@@ -117,12 +117,12 @@ impl Probes {
         timed_out
     }
 
-    /// Parses a datagram. Returns `None` unless it is a probe or a response to one. A response ends
+    /// Parses a packet. Returns `None` unless it is a probe or a response to one. A response ends
     /// the probing for its dial.
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Option<ProbePacket> {
         match bytes.as_chunks::<8>() {
             ([word, cookie], []) if *word == self.probe_word => {
-                Some(ProbePacket::SeedProbe([self.response_word, *cookie].concat()))
+                Some(ProbePacket::Probe([self.response_word, *cookie].concat()))
             }
             ([word, cookie], []) if *word == self.response_word => {
                 let index = self.pending.iter().position(|probe| probe.cookie == *cookie);

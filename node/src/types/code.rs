@@ -5,8 +5,8 @@ use std::fmt;
 /// The first of the numbers that stand for the library's codes.
 const RESERVED: u32 = 0xffff_ff00;
 
-/// Why a handler [failed](crate::Failure), or a stream was [reset](crate::StreamError::Reset). It converts to and
-/// from the `u32` that is sent, and can be compared with one.
+/// Why a handler [failed](crate::Failure), or a stream was [reset](crate::StreamError::Reset). A
+/// code converts to and from the `u32` that is sent on the wire, and can be compared with a `u32`.
 ///
 /// ```
 /// use ifrit_node::Code;

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use strum::{IntoStaticStr, VariantNames};
 
-/// A change of membership, a [`Problem`] or a [`Notice`], as observed by the local member. Serialises as a JSON object tagged with the key `event`,
-/// and displays as a sentence.
+/// A change of membership, a [`Problem`] or a [`Notice`], as observed by the local member.
+/// Serialises as a JSON object tagged with the key `event`, and displays as a sentence.
 ///
 /// Events carry a full snapshot of the member, taken when the event is published, so no further
 /// lookup is needed. The snapshot's [`state`](Member::state) may be newer than the event: a member
@@ -50,14 +50,15 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A live member has been accused of being down. It stays live if it answers a probe or rebuts.
+    /// A live member has been accused: one of its monitors has signed a statement that the member
+    /// does not respond. The member stays live if it answers a probe or rebuts the accusation.
     Accused {
         /// The member.
         member: Member,
         /// The signed accusation.
         evidence: Evidence,
     },
-    /// An accused member has rebutted the accusation and is live.
+    /// An accused member has rebutted the accusation by signing a new note, and is live.
     Rebutted {
         /// The member.
         member: Member,
@@ -82,8 +83,9 @@ pub enum Event {
         member: Member,
     },
     /// A member was removed because it has been down for a long time or its certificate has
-    /// expired. If it is the local member, it is not [ready](ifrit_core::view::Readiness) until
-    /// its certificate has been renewed and [`Event::Joined`] follows.
+    /// expired. If this concerns the local member, that member is not
+    /// [ready](ifrit_core::view::Readiness) until its certificate has been renewed and
+    /// [`Event::Joined`] follows.
     Expired {
         /// The member.
         member: Member,
@@ -116,7 +118,7 @@ pub enum Event {
     Resolved {
         /// The problem.
         problem: ProblemKind,
-        /// The member that it concerned, if any.
+        /// The member that the problem concerned, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         member: Option<Member>,
     },
@@ -140,14 +142,16 @@ pub enum Event {
 pub enum DownReason {
     /// The member did not answer the probes that followed this signed accusation.
     Evidence(Evidence),
-    /// The member did not answer the probes of an audit or an alarm, directly or through any relay. No
-    /// accusation was involved, so there is no evidence that others could verify.
+    /// The member failed an audit: it answered no probes, either directly or through any relay. An
+    /// audit is a check that the local member makes itself, for example periodically or after
+    /// another member's alarm. No accusation was involved, so there is no evidence that others
+    /// could verify.
     Unanswered {
         /// The epoch of the member's note.
         epoch: u64,
     },
-    /// The member's host reported that its process exited (see
-    /// `publish_will`).
+    /// The member's host reported that its process exited, by sending the member's will (see
+    /// `publish_will` in `ifrit-driver`).
     Cause(Cause),
 }
 

@@ -24,8 +24,8 @@ pub struct Member {
     pub id: MemberId,
     /// The member's liveness state.
     pub state: State,
-    /// Whether the member has announced that it is about to leave. It is still live, but owns no keys and should
-    /// be given no new work.
+    /// Whether the member has announced that it is about to leave. The member is still live, but
+    /// owns no keys, and should be given no new work.
     #[serde(default, rename = "draining", skip_serializing_if = "std::ops::Not::not")]
     pub is_draining: bool,
     /// The name in the member's certificate.
@@ -42,11 +42,11 @@ pub struct Member {
     /// The member's tags, by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// Epoch of the member's latest note. Increases when the member updates its note, rebuts an
-    /// accusation or restarts.
+    /// Version number of the member's latest note, which is its signed description of itself.
+    /// Increases when the member updates its note, rebuts an accusation or restarts.
     pub epoch: u64,
-    /// Identifies the run of the member's process, and increases when the member restarts. Equal to
-    /// the epoch of that run's first note.
+    /// The member's generation, which identifies one life of its process and increases when the
+    /// member restarts. Equal to the epoch of the first note that the process signed.
     pub generation: u64,
 }
 
@@ -55,7 +55,7 @@ impl Member {
     ///
     /// ```
     /// # let member: ifrit_node::Member = serde_json::from_str(&format!(
-    /// #     r#"{{"id":"m-{}","state":"live","addrs":["10.0.0.7:8301"],"tags":{{"zone":"eu"}},"epoch":1,"run":1}}"#, "a".repeat(52))).unwrap();
+    /// #     r#"{{"id":"m-{}","state":"live","addrs":["10.0.0.7:8301"],"tags":{{"zone":"eu"}},"epoch":1,"generation":1}}"#, "a".repeat(52))).unwrap();
     /// assert!(member.tag("zone") == Some("eu") && member.tag("rack").is_none());
     /// assert_eq!(member.to_string(), "m-aaaaaaaa is live at 10.0.0.7:8301 zone=eu");
     /// ```
@@ -104,7 +104,7 @@ impl Member {
         }
     }
 
-    /// Returns a name to display: the attested one, or else the declared one in quotes.
+    /// Returns a name to display: the name in the certificate, or else the declared name in quotes.
     pub fn label(&self) -> Option<String> {
         let declared = || self.declared_name.as_ref().map(|name| format!("{name:?}"));
         self.name.clone().or_else(declared)

@@ -6,15 +6,16 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 use strum::{IntoStaticStr, VariantNames};
 
-/// Something that has happened and that an operator may want to know. Unlike a [`Problem`](crate::Problem), it has
-/// no end. Displays as a sentence.
+/// Something that has happened and that an operator may want to know. Unlike a
+/// [`Problem`](crate::Problem), a notice is a single occurrence, and is never resolved. Displays as
+/// a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Notice {
     /// The member that was just reported down had returned less than ten minutes earlier, without a
-    /// restart. It is listed again as soon as it answers.
+    /// restart. The member becomes live again as soon as it answers a probe.
     Flapping {
         /// The member.
         member: Member,
@@ -25,7 +26,8 @@ pub enum Notice {
         /// epoch.
         until_ms: u64,
     },
-    /// The CA has changed the network's patience or preset.
+    /// The CA has changed the network's timing preset or its patience, which is the longest pause
+    /// that a healthy member can take without being reported down.
     TimingChanged {
         /// The new patience in milliseconds.
         patience_ms: u32,
@@ -56,10 +58,11 @@ pub enum Notice {
         /// The epoch of that process's note.
         epoch: u64,
     },
-    /// The local member's certificate has expired, and the CA has issued one with another id instead of renewing
-    /// it. The member cannot return: stop it, and start a new one. The drivers stop by themselves.
+    /// The local member's certificate has expired, and the CA has issued a certificate with another
+    /// id instead of renewing it. The member cannot return: stop it, and start a new one. The
+    /// drivers stop by themselves.
     IdentityReplaced {
-        /// The id that the next start gets.
+        /// The id that the member gets at its next start.
         new_id: MemberId,
     },
     /// A member violated the protocol.
@@ -92,7 +95,8 @@ pub enum Notice {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accuser_names: Vec<String>,
     },
-    /// The disk is too slow or full to reserve epochs.
+    /// The member has failed to reserve epochs on disk in time, because the disk is too slow or
+    /// full.
     EpochOverrun {
         /// The first epoch that was not reserved.
         epoch: u64,

@@ -61,7 +61,8 @@ pub enum Problem {
     ///
     /// Ends when the member's timers run at full speed.
     Overloaded {
-        /// The member waits up to this many times longer for its peers, and so detects crashes later.
+        /// The factor by which the member stretches its timers. It waits up to this many times
+        /// longer for its peers, and so detects crashes later.
         slowdown: u32,
     },
     /// The member's state cannot be saved. It keeps running and retrying.
@@ -71,10 +72,12 @@ pub enum Problem {
         /// The error.
         reason: String,
     },
-    /// A live member misses many of this member's pings. If it is the local member, most peers do.
+    /// A live member misses many of the local member's pings. If most peers miss pings, the problem
+    /// names the local member instead.
     ///
-    /// Ends when the latest pings show no more loss, or when there will be no more pings: other members have taken
-    /// over the monitoring, or no peer is left. With the default parameters, the former takes about 30 s at most.
+    /// Ends when the latest pings show no more loss, which takes about 30 s at most with the
+    /// default parameters. Also ends when there will be no more pings, because other members have
+    /// taken over the monitoring or no peer is left.
     Lossy {
         /// The member.
         member: Member,
@@ -93,16 +96,16 @@ pub enum Problem {
         /// The reason that the last dial failed. A timeout suggests an MTU that is too small for QUIC.
         reason: LinkError,
     },
-    /// A live member does not answer this member's probes directly, but through a relay. Requests
-    /// to it may fail.
+    /// A live member does not answer this member's probes directly, but only through a relay, which
+    /// is a third member that forwards the probes. Requests to the member may fail.
     ///
     /// Ends when the member answers directly.
     Unreachable {
         /// The member.
         member: Member,
     },
-    /// A live member's latest values have not arrived within the detection bound. Its instances count as
-    /// `unknown` until they do.
+    /// A live member's latest values have not arrived within the detection bound (22.9 s by
+    /// default). Its service instances count as `unknown` until the values arrive.
     ///
     /// Ends when the values arrive.
     ValuesMissing {
@@ -128,8 +131,8 @@ pub enum Problem {
         /// The CA's reason.
         reason: String,
     },
-    /// The CA's clock differs from the local one by more than the network's max clock skew, and the peers have not
-    /// found the local one wrong.
+    /// The CA's clock differs from the local one by more than the network's max clock skew, and the
+    /// peers have not found the local clock wrong.
     ///
     /// Ends with the first check-in at which the clocks agree, or when [`Problem::ClockWrong`] begins.
     CaClockWrong {
@@ -159,7 +162,8 @@ pub enum Problem {
         /// Whether the CA has reached these addresses before, so that they are probably right.
         was_reachable: bool,
     },
-    /// The CA knows of other members, but has returned no contact with another address than this member's.
+    /// The CA knows of other members, but has returned no contact whose address differs from this
+    /// member's.
     ///
     /// Ends when another member is live, or the CA returns contacts.
     NoContacts {
@@ -203,7 +207,7 @@ impl fmt::Display for Problem {
         match self {
             Self::Unreachable { member } => write!(
                 f,
-                "{} does not answer this member's probes, and is listed only because other members \
+                "{} does not answer this member's probes, and is live only because other members \
                  reach it: check that its addresses are reachable from here",
                 name(member)
             ),

@@ -42,7 +42,8 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Returns the open problems. Those of the local machine come first, since they may cause the others.
+    /// Returns the open problems. Problems of the local machine come first, since they may cause
+    /// the other problems.
     pub fn iter(&self) -> impl Iterator<Item = &OpenProblem> {
         self.open.values()
     }

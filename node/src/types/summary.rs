@@ -18,7 +18,7 @@ use std::{
 
 /// Maximum number of accusers that get a line of their own.
 const ACCUSERS_MAX: usize = 8;
-/// Number of refuted accusations from a single member that no longer looks like bad luck.
+/// Number of rebutted accusations from a single member that no longer looks like bad luck.
 const REPEATED_ACCUSATIONS: usize = 3;
 
 /// Why a member is in its state, according to one observer. Displays as the conclusion, followed by one
@@ -38,10 +38,11 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Explains the state of `id` in `view` at the time `now`. O(N) if the member is down.
+    /// Explains the state of `id` in `view` at the time `now`. If the member is down, this takes
+    /// time linear in the number of members.
     ///
-    /// `history` holds the observer's notifications with their times, oldest first. Those about other
-    /// members are ignored. `name` returns what to call a member.
+    /// `history` holds the observer's notifications with their times, oldest first. Notifications
+    /// about other members are ignored. `name` returns what to call a member.
     pub fn new<'a>(
         view: &View<'_>,
         id: MemberId,
@@ -68,7 +69,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// What has happened to the member in its current run, as far as the observer remembers.
+/// What has happened to the member in its current generation, as far as the observer remembers.
 #[derive(Default)]
 struct Past {
     accusers: BTreeMap<MemberId, Accuser>,
@@ -82,8 +83,8 @@ struct Past {
 enum Trigger {
     /// An accusation by this member.
     Accusation(MemberId),
-    /// An audit or an alarm.
-    Check,
+    /// An audit, which an alarm may have caused.
+    Audit,
 }
 
 /// One member's accusations.
@@ -112,7 +113,7 @@ impl Past {
                 Notification::Down { member, accusation, .. } if *member == id => {
                     let accuser = accusation.as_ref().map(|accusation| accusation.accuser);
                     past.downs += 1;
-                    past.last_down = Some(accuser.map_or(Trigger::Check, Trigger::Accusation));
+                    past.last_down = Some(accuser.map_or(Trigger::Audit, Trigger::Accusation));
                 }
                 Notification::Restarted { member } if *member == id => past = Self::default(),
                 Notification::Expired { member } if *member == id => past.expired_at = Some(at),
@@ -179,10 +180,10 @@ impl Writer<'_> {
             State::Expired => format!("{name} is not ready: its certificate has expired"),
             State::Revoked => format!("{name} was revoked by the CA {age} ago"),
             State::Remembered if !self.view.joined() => {
-                format!("{name} is not listed, because {observer} has not joined")
+                format!("{name} is not live, because {observer} has not joined")
             }
             State::Remembered => {
-                format!("{name} is not listed, because it has not answered {observer} yet")
+                format!("{name} is not live, because it has not answered {observer} yet")
             }
         }
     }
@@ -240,7 +241,7 @@ impl Writer<'_> {
                 "it answered none of the probes from {observer} after an accusation by {}",
                 (self.name)(&accuser)
             ),
-            Some(Trigger::Check) => format!(
+            Some(Trigger::Audit) => format!(
                 "it answered none of the probes from {observer}, directly or through any relay, after an \
                  audit or an alarm"
             ),

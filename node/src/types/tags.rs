@@ -8,15 +8,14 @@ use std::{collections::BTreeMap, fmt::Write};
 /// Reserved key under which the name is stored.
 const NAME: &str = "name";
 
-/// The name and tags that a member declares, visible to all members. They prove nothing: use a
-/// [`Grant`](ifrit_core::certificate::Grant) for names and roles that others rely on.
+/// The name and tags that a member declares, visible to all members. The CA does not attest them,
+/// so use a [`Grant`](ifrit_core::certificate::Grant) for names and roles that others rely on.
 ///
 /// A name consists of ASCII letters, digits, `-`, `_` and `.`, and must not start with the id
 /// prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use
-/// the same characters and `/`, like Kubernetes' labels. Each value is a single word, or empty. The total
-/// size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are returned
-/// by `Builder::start` and
-/// `Client::set_tags`.
+/// the same characters and `/`, like Kubernetes' labels. Each value is a single word, or empty. The
+/// total size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are
+/// returned by `Builder::start` and `Client::set_tags` in `ifrit-driver`.
 ///
 /// ```
 /// use ifrit_node::Tags;

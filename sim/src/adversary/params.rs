@@ -29,7 +29,7 @@ impl StrategyInput<'_> {
         let span = text.and_then(crate::duration::parse_duration);
 
         match span {
-            // Virtual time would never advance.
+            // With an interval of zero, virtual time would never advance.
             Some(span) if key == "every" && span < INTERVAL_MIN => {
                 Err(format!("`{key}` must be at least {INTERVAL_MIN:?}"))
             }

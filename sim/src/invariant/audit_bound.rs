@@ -1,8 +1,8 @@
-//! Completeness (R36, R15): a crashed member is down in every correct view within the audit bound, and
-//! only a young run lists it again.
+//! Completeness (R36, R15): a crashed member is down in every correct view within the audit bound, and is reported
+//! up again only if it appears to have just started (R13).
 //!
-//! This assumes a secret key and a running observer. Rings, masks, leases, gossip, other members' clocks
-//! and the number of attackers are no excuse.
+//! This assumes that the member's key is secret and that the observer is running. It must hold regardless of rings,
+//! masks, leases, gossip, other members' clocks and the number of attackers.
 
 use super::{Findings, Invariant, overdue::Overdue};
 use crate::world::{Observation, snapshot::WorldSnapshot};
@@ -27,13 +27,15 @@ impl Invariant for AuditBound {
 
         let bound = bound(snapshot);
         let crashed = snapshot.bits(|fact| fact.crashed.is_some());
-        let listed = |word: usize, row: u64| crashed[word] & row;
-        let is_overdue = |observer: usize, _, listed_for| {
-            listed_for > bound
+        let still_live = |word: usize, row: u64| crashed[word] & row;
+        let is_overdue = |observer: usize, _, live_for| {
+            live_for > bound
                 && snapshot.truth.facts[observer].paused_until + bound <= snapshot.now()
         };
 
-        for (observer, subject) in self.overdue.update(snapshot, listed, |_, _| true, is_overdue) {
+        for (observer, subject) in
+            self.overdue.update(snapshot, still_live, |_, _| true, is_overdue)
+        {
             let detail = format!(
                 "member {observer} still lists member {subject} more than {bound:?} after it crashed"
             );

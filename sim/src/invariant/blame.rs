@@ -1,8 +1,8 @@
 //! A correct member never reports another correct member for misbehaviour (R22) or for a
 //! self-inflicted note flood (R24).
 //!
-//! A revoked member's reports do not count. Nobody tells it about a later root, so to it, the
-//! certificates under that root are foreign.
+//! A revoked member's reports do not count. Nobody tells it about a later root, so it takes the
+//! certificates under that root for those of another network.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};

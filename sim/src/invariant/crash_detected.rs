@@ -1,7 +1,7 @@
-//! The speed of the rings (R36): a crashed member is down in every correct view within the detection bound,
-//! and does not reappear (R1, R6). This assumes that on some enabled ring, its closest predecessor
-//! that cannot be skipped is correct, and that throughout the bound this monitor and the observer
-//! were running and could [talk](crate::world::History::could_talk).
+//! The speed of the rings (R36): a crashed member is down in every correct view within the detection bound, and
+//! does not reappear (R1, R6). This assumes that on some enabled ring, its closest predecessor that cannot be
+//! skipped is correct, and that throughout the bound this monitor and the observer were running and could
+//! [talk](crate::world::ConditionHistory::could_talk).
 //!
 //! Without such a monitor, only the [audit bound](super::audit_bound) applies.
 //!
@@ -22,7 +22,8 @@ impl Invariant for CrashDetected {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let truth = snapshot.truth;
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();
-        // A member that leaves unheard is detected like a crash, once its process has exited.
+        // A member whose departure nobody hears of is detected like a crash, once its process has
+        // exited.
         let bound = |subject| {
             if has_crashed(subject) {
                 snapshot.params.detection * truth.slowdown
@@ -30,10 +31,11 @@ impl Invariant for CrashDetected {
                 snapshot.bound()
             }
         };
-        let is_overdue = |observer, subject: usize, listed_for| {
+        let is_overdue = |observer, subject: usize, live_for| {
             let since = snapshot.now() - bound(subject);
-            // A run that falls between two checks is not seen, but its crash starts the bound again.
-            listed_for > bound(subject)
+            // A generation that begins and ends between two checks is not seen, but its crash starts the bound
+            // again.
+            live_for > bound(subject)
                 && truth.facts[subject].crashed.is_none_or(|crashed| crashed < since)
                 && truth.is_awake(observer, since)
                 && (!has_crashed(subject)
@@ -47,10 +49,11 @@ impl Invariant for CrashDetected {
         };
 
         let gone = snapshot.bits(|fact| fact.started.is_some() && !is_member(fact));
-        let listed = |word: usize, row: u64| gone[word] & row;
+        let still_live = |word: usize, row: u64| gone[word] & row;
         let can_learn = |observer, subject| truth.can_detect_departure(observer, subject);
 
-        for (observer, subject) in self.overdue.update(snapshot, listed, can_learn, is_overdue) {
+        for (observer, subject) in self.overdue.update(snapshot, still_live, can_learn, is_overdue)
+        {
             let detail = format!(
                 "member {observer} still lists member {subject} more than {:?} after it departed",
                 bound(subject)

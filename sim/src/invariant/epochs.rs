@@ -20,14 +20,14 @@ pub(super) struct Epochs {
 
 #[derive(Debug, Default)]
 struct StoredEpochs {
-    /// Start time of the observer's run.
+    /// Start time of the observer's generation.
     started: Option<Mono>,
     by_subject: BTreeMap<usize, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct OwnEpoch {
-    /// Start time of the member's run.
+    /// Start time of the member's generation.
     started: Option<Mono>,
     epoch: u64,
 }

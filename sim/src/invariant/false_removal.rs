@@ -1,6 +1,7 @@
 //! Accuracy (R36): no correct member reports a correct, running member as down, unless an
-//! assumption failed between the two while the observer was testing it. [`Excuse`] lists the
-//! assumptions. Attackers, clocks, rings, gossip and the observer's own pauses are not among them.
+//! assumption failed between the two while the observer was checking the member's liveness.
+//! [`Excuse`] lists the assumptions. Attackers, clocks, rings, gossip and the observer's own pauses
+//! are not among them.
 //!
 //! Each falsely removed member is reported once. So is each removal on a network that is too slow,
 //! as an excused violation, because the operator can correct it.

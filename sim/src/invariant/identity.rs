@@ -1,5 +1,5 @@
 //! The invariants of runs with the real CA. Their model is the [ledger](crate::world::snapshot::ledger): a command
-//! that has succeeded is owed, unless the operator's guide says that a restore may lose it.
+//! that has succeeded must take effect, unless the operator's guide says that a restore may lose it.
 //!
 //! They check all pairs every second, because such runs have few members.
 
@@ -15,7 +15,8 @@ use ifrit_core::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time after the last fault or command within which everything is as the operator was told.
+/// Time after the last fault or command within which every acknowledged command must have taken
+/// effect.
 pub(crate) const BOUND: Duration = Duration::from_secs(60);
 /// Time after its cause within which a problem ends.
 const PROBLEM_BOUND: Duration = Duration::from_secs(30);
@@ -32,7 +33,7 @@ pub(super) fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
 }
 
 impl WorldSnapshot<'_> {
-    /// Returns the members that are owed their place in every view.
+    /// Returns the members that must be live in every view.
     fn owed(&self) -> impl Iterator<Item = (usize, &Entry)> {
         self.truth.ledger.members.iter().enumerate().filter(|(_, entry)| entry.is_owed())
     }
@@ -103,10 +104,11 @@ impl Invariant for NoLockout {
     }
 }
 
-/// A revocation reaches everybody, and nobody who knows of it lists that member again.
+/// A revocation reaches everybody, and no member that knows of it reports the revoked member up
+/// again.
 #[derive(Debug, Default)]
 struct StaysRevoked {
-    /// The start of the run in which each observer has learned of each revocation.
+    /// The start of the generation in which each observer has learned of each revocation.
     known: BTreeMap<(usize, MemberId), Option<Mono>>,
 }
 

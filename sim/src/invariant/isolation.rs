@@ -1,10 +1,10 @@
 //! Isolation: what the library promises to applications under [load](Workload).
 //!
-//! - A call to a healthy, listed member does not fail, except by its timeout. Neither does a call to the
-//!   owner of a key, while members leave and restart.
+//! - A call to a healthy, live member does not fail, except by its timeout. Neither does a call to the owner of a
+//!   key, while members leave and restart.
 //! - A small request takes at most [`ROUND_TRIPS`] round trips, if its handler is free.
 //! - No call starves: it gets a fair share of its link.
-//! - With cooperating handlers, `leave` succeeds in about Δ.
+//! - With cooperating handlers, `leave` succeeds in about one gossip time.
 //!
 //! Hosts and network must be healthy, but members may start and stop. The bounds on time also need a constant
 //! latency and no loss, because congestion control otherwise limits the rate.
@@ -26,15 +26,16 @@ use std::collections::{BTreeMap, BTreeSet};
 const SMALL: usize = 8 * 1024;
 /// A small request may wait a round trip for stream credit, and two in each direction for the send window.
 const ROUND_TRIPS: u32 = 6;
-/// Time to open a link past a silent address, or to check a link that has been idle (R24, R35).
+/// Time to open a link past a silent address, or for a keep-alive on a link that has been idle
+/// (R24, R35).
 const DIAL: Duration = Duration::from_secs(1);
 /// Bytes that a link carries per round trip: a quarter of its send window, which allows for slow start.
 const BYTES_PER_ROUND_TRIP: usize = 64 * 1024;
-/// What each call counts beyond its bodies.
+/// Bytes that each call counts in addition to its bodies.
 const CALL_OVERHEAD: usize = 256;
 /// Bytes, and number, of one sender's calls that a recipient handles at once, at least.
 const HANDLED_AT_ONCE: (usize, usize) = (4 * 1024 * 1024, 512);
-/// Time beyond Δ in which an idle member leaves.
+/// Time beyond the gossip time in which an idle member leaves.
 const LEAVE_MARGIN: Duration = Duration::from_millis(100);
 /// The default time for which `leave` waits for unfinished work.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +45,8 @@ pub(super) struct Isolation {
     /// Numbers of the calls and departures that have been judged or skipped.
     calls: usize,
     departures: usize,
-    /// For each sender and recipient, the beginning and end of the latest run of successful calls.
+    /// For each sender and recipient, the beginning and end of the latest streak of successful
+    /// calls.
     in_use: BTreeMap<(usize, usize), (Mono, Mono)>,
     /// Flows already reported, so that each is reported only once.
     reported: BTreeSet<usize>,
@@ -127,7 +129,7 @@ impl Isolation {
     }
 }
 
-/// Returns `true` if the sender was running, and the recipient was listed and did not crash.
+/// Returns `true` if the sender was running, and the recipient was live and did not crash.
 fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
     let facts = &snapshot.truth.facts;
     let is_present = |member: usize| {
@@ -147,7 +149,7 @@ fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
     }
 }
 
-/// Returns `true` if `member` has crashed since `at`, or so shortly before that it may still be listed.
+/// Returns `true` if `member` has crashed since `at`, or so shortly before that it may still be seen as live.
 fn has_crashed(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
     snapshot.truth.facts[member].last_crash.is_some_and(|crash| at <= crash + snapshot.bound())
 }

@@ -1,16 +1,15 @@
-//! A member that starts obtains a correct view in bounded time, whatever attackers do (R9, R13).
-//! Given one correct contact that has joined and that it can [talk](crate::world::History::could_talk)
-//! to:
+//! A member that starts obtains a correct view in bounded time, whatever attackers do (R9, R13). Given one correct
+//! contact that has joined and that it can [talk](crate::world::ConditionHistory::could_talk) to:
 //!
 //! - it syncs within the detection bound;
-//! - 5 s later, it lists every correct member that the contact listed and that it can talk to, and
-//!   no crashed member that was down for the contact.
+//! - 5 s later, it sees every correct member as live that was live for the contact and that it can
+//!   talk to. It sees no crashed member as live that was down for the contact.
 //!
-//! If CPU time is limited, both bounds grow with the slowdown (R25). Without packets, a test needs a
-//! dial, which may have to wait a second after one to an old address (R24).
+//! If CPU time is limited, both bounds grow with the slowdown (R25). Without packets, a liveness check needs a
+//! dial, which may have to wait a second after a dial to an old address (R24).
 //!
-//! A member has synced once it has a note for the current run of every correct member that the
-//! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
+//! A member has synced once it has a note for the current generation of every correct member that
+//! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
 
 use super::{Findings, Invariant, lost::findable_contacts};
 use crate::{numbers, world::snapshot::WorldSnapshot};
@@ -21,7 +20,8 @@ use std::collections::BTreeMap;
 const NEWCOMERS_MAX: usize = 32;
 /// Number of contacts compared per newcomer. A restarted member has everyone on its disk.
 const CONTACTS_MAX: usize = 8;
-/// Time from the sync to a correct view. With a longer patience, tests take longer in proportion.
+/// Time from the sync to a correct view. With a longer patience, liveness checks take longer in
+/// proportion.
 const BOUND: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -162,16 +162,17 @@ impl Synced {
         let Self { at, contact, .. } = self;
         let truth = snapshot.truth;
 
-        let is_same_run =
+        let is_same_generation =
             |member: usize| truth.facts[member].started.is_some_and(|started| started <= *at);
         let is_missing = |member: &&usize| {
             !snapshot.views.live(newcomer, **member)
                 && truth.facts[**member].is_present()
-                && is_same_run(**member)
+                && is_same_generation(**member)
                 && truth.history.could_talk(newcomer, **member, *at)
         };
-        let is_revived =
-            |member: &&usize| snapshot.views.live(newcomer, **member) && is_same_run(**member);
+        let is_revived = |member: &&usize| {
+            snapshot.views.live(newcomer, **member) && is_same_generation(**member)
+        };
 
         let missing: Vec<_> = self.live.iter().filter(is_missing).copied().collect();
         let revived: Vec<_> = self.down.iter().filter(is_revived).copied().collect();

@@ -105,9 +105,8 @@ impl LeastFixpoint {
             .then(|| format!("timer expires at {:?}, expected {timer:?}", suspicion.deadline))
     }
 
-    /// Computes the least set S of down members in which each has a valid
-    /// accusation that skips only members that are in S, unknown, or not live for another reason
-    /// (R3).
+    /// Computes the least set of down members in which each has a valid accusation that skips only
+    /// members that are in the set, unknown, or not live for another reason (R3).
     fn least_fixpoint(
         &self,
         snapshot: &WorldSnapshot<'_>,

@@ -1,4 +1,5 @@
-//! Every note in a view enables at least k−t rings, and none with an index of k or higher.
+//! Every note in a view disables at most as many rings as the tolerance allows, and enables no ring
+//! that does not exist.
 
 use super::{
     Finding,

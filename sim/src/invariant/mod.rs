@@ -81,8 +81,8 @@ pub trait Invariant: std::fmt::Debug {
     }
 }
 
-/// Returns the invariants of a run: those of identity if it has the real CA, and otherwise [`all`] of the protocol,
-/// whose conditions assume a fixed root and fixed ids.
+/// Returns the invariants of a run. A run with the real CA gets the invariants about certificates, revocations and
+/// roles. Any other run gets [`all`] invariants of the protocol, which assume a fixed root and fixed ids.
 pub fn of(has_ca: bool) -> Vec<(&'static str, Box<dyn Invariant>)> {
     if has_ca { identity::all() } else { all() }
 }
@@ -156,9 +156,9 @@ impl Findings {
 pub struct Finding {
     /// The affected member, if any.
     pub member: Option<usize>,
-    /// The member whose view of it is at fault, if any.
+    /// The member that has a wrong view of the affected member, if any.
     pub observer: Option<usize>,
-    /// Description of the violation, which names both.
+    /// Description of the violation, which names both members.
     pub detail: String,
 }
 

@@ -1,7 +1,7 @@
 //! Byzantine members cannot force correct members to issue an unbounded number of notes (R4, R24):
-//! a correct member issues at most one note every Δ/2, with a burst of four. In an undisturbed run,
-//! at most 2·k·N accusations are rebutted in ten minutes: two per ring and correct member, the
-//! second of which disables the ring.
+//! a correct member issues at most two notes per gossip time, with a burst of four. In an
+//! undisturbed run, at most two accusations per ring and correct member are rebutted in ten
+//! minutes. The second of these disables the ring.
 //!
 //! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are
 //! skipped, because such a member may have to rebut indefinitely (R36).
@@ -15,13 +15,13 @@ use ifrit_core::{
 
 #[derive(Debug, Default)]
 pub(super) struct NoteRate {
-    /// Each member's latest run.
+    /// Each member's latest generation.
     current: Vec<Generation>,
     /// Total number of rebuttals issued before the members' latest restarts.
     past: u64,
 }
 
-/// The start time of a member's run, and the number of rebuttals since then.
+/// The start time of a member's generation, and the number of rebuttals since then.
 #[derive(Clone, Copy, Debug, Default)]
 struct Generation {
     started: Option<Mono>,
@@ -42,11 +42,11 @@ impl Invariant for NoteRate {
 
             let counters = snapshot.world.member(member).counters();
             let started = snapshot.truth.facts[member].started;
-            let run = &mut self.current[member];
-            if run.started != started {
-                self.past += run.rebuttals;
+            let current = &mut self.current[member];
+            if current.started != started {
+                self.past += current.rebuttals;
             }
-            *run = Generation { started, rebuttals: counters.rebuttals };
+            *current = Generation { started, rebuttals: counters.rebuttals };
 
             let uptime = snapshot.now().since(started.unwrap_or(Mono(0)));
             let allowed = uptime.as_nanos() / (snapshot.params.gossip_time / 2).as_nanos()

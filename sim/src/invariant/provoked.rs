@@ -2,8 +2,8 @@
 //! "Traffic that attackers can provoke" in PROTOCOL.md for a breakdown of the bound.
 //!
 //! Only the bytes that members choose to send are counted, excluding transport headers and
-//! acknowledgements. The check applies to undisturbed runs in which no correct member has more than
-//! t Byzantine direct predecessors.
+//! acknowledgements. The check applies to undisturbed runs in which no correct member has more
+//! Byzantine direct predecessors than the tolerance.
 
 use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
 use crate::{
@@ -92,10 +92,11 @@ impl Invariant for Provoked {
         let records = per_member(after.records_accepted.saturating_sub(before.records_accepted))
             .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
-        // Each member named in an alarm costs a probe and an answer, at most once per rest (R16).
-        let rests = 1.0 + span / params.alarm_cooldown(members as usize, true).as_secs_f64();
-        let checks = per_member(named_in_alarms(snapshot)).min(members * rests);
-        let alarms = checks * 2.0 * PROBE_LEN as f64;
+        // Each member named in an alarm costs a probe and an answer, at most once per cooldown
+        // (R16).
+        let cooldowns = 1.0 + span / params.alarm_cooldown(members as usize, true).as_secs_f64();
+        let audits = per_member(named_in_alarms(snapshot)).min(members * cooldowns);
+        let alarms = audits * 2.0 * PROBE_LEN as f64;
 
         let shared = alarms + span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
         let allowed = shared + attackers as f64 * served + records * RECORD_BYTES;

@@ -1,8 +1,8 @@
 //! Recovery (R36): once faults have stopped, the cluster works as if they had never happened.
 //!
 //! - From then on, a greeting to a member that has just been reported up succeeds.
-//! - [`BOUND`] later, all running members are ready, list each other, and have each other's values.
-//!   Every other greeting succeeds too.
+//! - [`BOUND`] later, all running members are ready, see each other as live, and have each other's
+//!   values. Every other greeting succeeds too.
 //!
 //! The bound is that of the preset `lan` with up to 100 members, valid certificates and no attacker.
 //! Each member must have a way to the others. Members that stay away are left to
@@ -21,7 +21,7 @@ pub(crate) const BOUND: Duration = Duration::from_secs(10);
 /// Time within which every greeting has an outcome.
 pub(crate) const OUTCOME_TIMEOUT: Duration = Duration::from_secs(30);
 const MEMBERS_MAX: usize = 100;
-/// The default patience of `lan`. A longer one makes every test take longer.
+/// The default patience of `lan`. A longer patience makes every liveness check take longer.
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// Number of members whose values are compared per second, after all have been compared once.
 const READERS_PER_SECOND: usize = 4;

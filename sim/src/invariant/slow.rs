@@ -1,5 +1,5 @@
-//! A member reports when all of its pings take longer than Δ/2 (R5). Without this report, there
-//! would be no indication of why members go down.
+//! A member reports when all of its pings take longer than half the gossip time (R5). Without this
+//! report, there would be no indication of why members go down.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};

@@ -1,9 +1,9 @@
 //! Checks the premise of completeness (R36): records spread between correct members that can
-//! [talk](crate::world::History::could_talk). Accuracy does not depend on it.
+//! [talk](crate::world::ConditionHistory::could_talk). Accuracy does not depend on it.
 //!
 //! - A note, or one that supersedes it, reaches every member within `Params::note_spread`.
 //!   Otherwise a monitor could stop on an accusation that is not valid elsewhere (R5).
-//! - A valid accusation against a crashed member takes at most Δ longer.
+//! - A valid accusation against a crashed member takes at most one gossip time longer.
 //!
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]

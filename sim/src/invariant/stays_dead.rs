@@ -49,7 +49,7 @@ impl Invariant for StaysDead {
             };
 
             // Require the member's last note, because an older note may belong to an earlier
-            // incarnation.
+            // generation.
             let is_down = |observer: usize| {
                 let entry = snapshot.world.sees(observer, subject);
                 entry.is_some_and(|entry| {

@@ -1,8 +1,8 @@
 //! A correct member is not missing from the view of a correct observer for longer than the bound
 //! (R36, R13), provided that:
 //!
-//! - the two could [talk](crate::world::History::could_talk) throughout, and for one detection
-//!   bound before, in which a healed network reconnects;
+//! - the two could [talk](crate::world::ConditionHistory::could_talk) throughout, and for one
+//!   detection bound before, in which a healed network reconnects;
 //! - the member's certificate is valid on the observer's clock (R18);
 //! - a chain of correct contacts connects them (R9).
 

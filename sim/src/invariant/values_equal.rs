@@ -1,10 +1,10 @@
-//! Members agree on values (R26 to R32, R31), also while Byzantine members attack:
+//! Members agree on values (R26 to R32), also while Byzantine members attack:
 //!
 //! - Two members that store the same version of a correct owner's set have the same values. Each
 //!   second, 4 pairs of members with consecutive indices are compared for 32 owners.
-//! - A set that a correct owner has signed reaches a reader within h(I + 4Δ), where I is the ping
-//!   interval and h the length of the shortest path of correct monitors from the reader to the
-//!   owner. Each second, all readers are checked for 32 owners.
+//! - A set that a correct owner has signed reaches a reader within one ping interval plus four
+//!   gossip times per hop. Hops are counted along the shortest path of correct monitors from the
+//!   reader to the owner. Each second, all readers are checked for 32 owners.
 //! - A member has all values, and knows it, one detection bound after it has joined.
 //! - In a run that ends calmly and without attackers, every correct member has the latest values of
 //!   every other.

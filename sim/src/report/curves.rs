@@ -41,7 +41,7 @@ pub(super) fn charts(trace: &Trace) -> Markup {
             @if samples.iter().any(|sample| sample.excused > 0) { (key("excused", "excused by a fault")) }
             (key("most", "highest traffic of a member"))
         }
-        p.soft { "A pair is wrong if one member lists another that has stopped, or does not list one that is running." }
+        p.soft { "A pair of members is wrong if the first sees the second as live although it has stopped, or as not live although it is running." }
     }
 }
 

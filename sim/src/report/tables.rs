@@ -195,7 +195,10 @@ fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
         ("sent per member per second: max", numbers::bytes(bytes.max)),
         ("largest kinds of traffic", outcome.traffic.shares()),
         ("accusations by correct members", numbers::count(outcome.records.accusations)),
-        ("accusations that reached a correct accused", numbers::count(outcome.records.accused)),
+        (
+            "accusations received by a correct accused member",
+            numbers::count(outcome.records.accused),
+        ),
         ("rebuttals", numbers::count(outcome.records.rebuttals)),
         ("notes", numbers::count(outcome.records.notes)),
         (

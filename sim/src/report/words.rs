@@ -184,7 +184,7 @@ fn setting(trace: &Trace) -> String {
     };
 
     format!(
-        "{} on {} rings, tolerating {} among a member's {} predecessors. Δ is {}, and all members should detect a crash within {}, given a correct monitor. {byzantine}",
+        "{} on {} rings, tolerating {} among a member's {} predecessors. The gossip time is {}, and all members should detect a crash within {}, given a correct monitor. {byzantine}",
         numbers::members(header.members),
         header.rings,
         numbers::plural(header.tolerance.into(), "Byzantine member"),

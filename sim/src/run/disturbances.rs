@@ -80,7 +80,7 @@ impl Disturbances {
             loss,
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
             gossip_time: params.gossip_time,
-            round_trip_max: params.ping_timeout,
+            round_trip_max: params.max_round_trip,
             active: BTreeMap::new(),
             begun: 0,
             ended: vec![Ended { disturbance: Mono(0), partition: Mono(0) }; members],
@@ -149,7 +149,7 @@ impl Disturbances {
         let now = world.now();
         world.net.conditions.set_path_faults(self.path_faults().collect(), now);
 
-        // With longer round trips, Δ may be too short for a probe and its response.
+        // With longer round trips, the gossip time may be too short for a probe and its response.
         let latency = world.net.conditions.latency;
         let is_long = latency.mean() * 2 > self.gossip_time / 2;
         if is_long || !latency.delivers_within(self.gossip_time, network.loss) {
@@ -165,7 +165,7 @@ impl Disturbances {
         truth.history.record(now, period);
     }
 
-    /// Returns `true` unless all that is active is latency, within the longest round trip.
+    /// Returns `true` unless the only active disturbance is latency within the max round-trip time.
     fn has_fault(&self) -> bool {
         let mut one_way = self.latency.maximum();
         for Disturbance { members, kind, .. } in self.active.values() {

@@ -11,8 +11,8 @@ use ifrit_core::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The start of the [detail](super::Violation::detail) of an expectation that the run could neither
-/// confirm nor refute. The run fails nevertheless.
+/// The prefix of the [detail](super::Violation::detail) of an expectation that the run could
+/// neither confirm nor refute. Such an expectation still fails the run.
 pub const NOT_EXERCISED: &str = "not exercised";
 
 /// Statistics that are only needed to check expectations.
@@ -291,11 +291,11 @@ fn ignorance(
     }
 
     let id = snapshot.world.id(member);
-    let is_listed = view.state_of(&id).is_some_and(State::is_live);
+    let is_live = view.state_of(&id).is_some_and(State::is_live);
     let fault = match its_own {
         _ if id == view.me() && !(view.joined() && view.has_all_values()) => "is not ready",
-        None if is_listed => "still lists it",
-        Some(_) if !is_listed => "does not list it",
+        None if is_live => "still lists it",
+        Some(_) if !is_live => "does not list it",
         Some(own) if !view.values(&id).eq(own.values(&id)) => "lacks its values",
         _ => return None,
     };

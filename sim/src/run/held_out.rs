@@ -37,8 +37,8 @@ impl HeldOutCounter {
         epoch: u64,
     ) {
         let is_wrong = is_present(snapshot, observer) && is_present(snapshot, subject);
-        let is_current_incarnation = epoch >= snapshot.truth.facts[subject].first_epoch;
-        if is_wrong && is_current_incarnation && snapshot.truth.connected(observer, subject) {
+        let is_current_generation = epoch >= snapshot.truth.facts[subject].first_epoch;
+        if is_wrong && is_current_generation && snapshot.truth.connected(observer, subject) {
             self.reports += 1;
             self.members.insert(subject);
         }

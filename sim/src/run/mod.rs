@@ -64,8 +64,8 @@ pub trait Listener {
     /// Called every virtual second and at the end of the run, with the expected views.
     fn on_second(&mut self, _snapshot: &WorldSnapshot<'_>, _expected: &Expected) {}
 
-    /// Called with an event that shows why a check may fail. It replaces any earlier witness of that
-    /// check. An expectation may still be met in the end.
+    /// Called with a *witness*: an event that shows why an invariant or expectation may fail. It replaces any
+    /// earlier witness for the same invariant or expectation. An expectation may still be met in the end.
     fn on_witness(&mut self, _snapshot: &WorldSnapshot<'_>, _witness: &Violation) {}
 
     /// Returns the part of the run in which [`on_step`](Self::on_step) should be called, if any.

@@ -39,10 +39,11 @@ pub struct Outcome {
     /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view
     /// is still wrong.
     pub converged_at_s: Option<f64>,
-    /// The same time, relative to the end of the last disturbance, or 0 if it was earlier.
+    /// [`converged_at_s`](Self::converged_at_s), relative to the end of the last disturbance, or 0
+    /// if it was earlier.
     pub converged_after_s: Option<f64>,
     /// Correct, healthy members that a correct member declared down based on a note from their
-    /// current incarnation.
+    /// current generation.
     pub false_removals: FalseRemovals,
     /// Number of times a correct, running member declared another down while no guarantee applied,
     /// by reason.
@@ -59,7 +60,7 @@ pub struct Outcome {
     pub overflowed: Vec<usize>,
     /// The members whose uplinks were saturated.
     pub saturated: Vec<usize>,
-    /// The records that correct members signed or had to answer.
+    /// The records that correct members signed or had to rebut.
     pub records: RecordCounts,
     /// Traffic sent by correct members.
     pub traffic: TrafficStats,
@@ -112,12 +113,12 @@ pub enum Verdict {
 pub struct Violation {
     /// Name of the invariant or expectation.
     pub invariant: String,
-    /// Time at which the violation was observed. For an expectation, that of its witness, or else the
-    /// end of the run.
+    /// Time at which the violation was observed. For an expectation, this is the time of the event that shows the
+    /// failure, or the end of the run if there is no such event.
     pub at_s: f64,
     /// The affected member, if any.
     pub member: Option<usize>,
-    /// The member whose view of it is at fault, if any.
+    /// The member that has a wrong view of the affected member, if any.
     pub observer: Option<usize>,
     /// Description of the violation.
     pub detail: String,
@@ -190,7 +191,7 @@ pub struct Detection {
     pub all_s: Option<f64>,
 }
 
-/// The detection of one crash by the healthy members that listed the member.
+/// The detection of one crash by the healthy members that saw the crashed member as live.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CrashDetection {
     /// The member that crashed.
@@ -199,7 +200,7 @@ pub struct CrashDetection {
     pub at_s: f64,
     /// Number of members that reported it down.
     pub detected_by: u64,
-    /// Number of members that still listed it when it restarted, or when the run ended.
+    /// Number of members that still saw it as live when it restarted, or when the run ended.
     pub missed_by: u64,
     /// Seconds until the first report, if there was one.
     pub first_s: Option<f64>,
@@ -225,10 +226,11 @@ pub struct RecordCounts {
 pub struct TrafficStats {
     /// Send rates, each averaged over the member's uptime.
     pub bytes_per_member_per_s: Rates,
-    /// The mean rate, split into the kinds of [`ifrit_core::view::TrafficStats`] and `transport`, which is
-    /// the rest: headers, handshakes, acknowledgements and retransmissions. Kinds without traffic are
-    /// omitted. They include what a closed link or a saturated uplink has discarded, so their sum may be
-    /// higher than the rate.
+    /// The mean send rate, by kind of traffic. Kinds without traffic are omitted.
+    ///
+    /// The kinds are those of [`ifrit_core::view::TrafficStats`], plus `transport` for headers, handshakes,
+    /// acknowledgements and retransmissions. They include bytes that a closed link or a saturated uplink has
+    /// discarded, so their sum may exceed the mean rate.
     pub by_kind: BTreeMap<String, f64>,
 }
 

@@ -52,7 +52,7 @@ struct Crash {
     waiting: Vec<bool>,
 }
 
-/// The time for which a healthy observer has listed a crashed member.
+/// The time for which a healthy observer has seen a crashed member as live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Delay {
     /// Time since the crash or since the observer joined, whichever is later.
@@ -101,7 +101,7 @@ impl Stats {
     }
 
     /// Records a process start. The restart is not a first sighting for observers that still see
-    /// the previous incarnation as live.
+    /// the previous generation as live.
     pub(super) fn on_start(&mut self, member: usize, views: &Views, now: Mono) {
         self.joined[member] = None;
         self.crashes.remove(&member);
@@ -165,8 +165,8 @@ impl Stats {
     }
 
     /// Records that `observer` declared `subject` down based on a note with the given epoch. If the
-    /// note is from an earlier incarnation, the removal is legitimate and `observer` has yet to see
-    /// the current incarnation.
+    /// note is from an earlier generation, the removal is legitimate and `observer` has yet to see
+    /// the current generation.
     pub(super) fn down(
         &mut self,
         observer: usize,
@@ -198,7 +198,7 @@ impl Stats {
         truth: &GroundTruth,
         now: Mono,
     ) {
-        // Records from an earlier incarnation are irrelevant to the current incarnation.
+        // Records from an earlier generation are irrelevant to the current generation.
         let first_sight = if live {
             self.met.set(observer, subject, true, now)
         } else {
@@ -224,8 +224,8 @@ impl Stats {
         }
     }
 
-    /// Records that `observer` no longer lists `member`. Returns the delay if it has thereby detected
-    /// a crash.
+    /// Records that `observer` no longer sees `member` as live. Returns the delay if it has thereby detected a
+    /// crash.
     pub(super) fn record_detection(
         &mut self,
         observer: usize,

@@ -43,7 +43,7 @@ impl At {
         self.every.or(self.period)
     }
 
-    /// Returns `true` if the entry makes do with the members that it finds, even if there are none.
+    /// Returns `true` if it is not an error for the entry to find too few members, or none.
     pub(crate) fn is_lenient(&self) -> bool {
         self.optional || self.interval().is_some()
     }
@@ -55,7 +55,8 @@ impl At {
 pub enum ScenarioAction {
     /// Crashes processes.
     Crash(Selector),
-    /// Crashes processes, after which their hosts send their wills (R21).
+    /// Crashes processes, after which their hosts send their wills: notes, signed in advance, that
+    /// report the termination (R21).
     Kill(Selector),
     /// Stops processes without leaving. Full nodes close their links first.
     Stop(Selector),
@@ -74,7 +75,7 @@ pub enum ScenarioAction {
         /// The pool from which their contacts are chosen.
         #[serde(default, skip_serializing_if = "is_default")]
         contacts: ContactPool,
-        /// Their contacts, instead of a choice from a pool.
+        /// The contacts to use, instead of a random choice from the pool.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         through: Vec<usize>,
     },
@@ -102,7 +103,7 @@ pub enum ScenarioAction {
         #[serde(rename = "for", with = "value::duration")]
         span: Duration,
     },
-    /// Adds latency to the selected packets, or to all.
+    /// Adds latency to the selected packets, or to all packets if none are selected.
     Latency {
         /// The members whose packets are affected, in both directions.
         members: Option<Selector>,
@@ -127,7 +128,7 @@ pub enum ScenarioAction {
         #[serde(rename = "by", with = "value::signed_ms")]
         by_ms: i64,
     },
-    /// Loses some of the selected packets, or of all.
+    /// Drops a fraction of the selected packets, or of all packets if none are selected.
     Loss {
         /// The members whose packets are affected, in both directions.
         members: Option<Selector>,
@@ -150,7 +151,7 @@ pub enum ScenarioAction {
         #[serde(rename = "for", default, with = "value::duration")]
         span: Option<Duration>,
     },
-    /// Drops the selected packets, or all.
+    /// Drops the selected packets, or all packets if none are selected.
     Cut {
         /// The members whose packets are affected, in both directions.
         members: Option<Selector>,
@@ -184,7 +185,7 @@ pub enum ScenarioAction {
         /// Time until the certificates expire.
         #[serde(with = "value::duration")]
         valid: Duration,
-        /// Time for which they have already been valid by then.
+        /// Age of the certificates when the members receive them.
         #[serde(default, with = "value::duration", skip_serializing_if = "is_default")]
         age: Duration,
     },
@@ -200,8 +201,9 @@ pub enum ScenarioAction {
     /// Makes an on-path attacker without a key delay, replay and forge the packets of the selected
     /// members.
     Tamper(Selector),
-    /// Starts a second, unmodified copy of members, which makes them Byzantine. Later
-    /// partitions separate the two.
+    /// Starts a *twin* of each selected member: a second, unmodified process with the same
+    /// identity. This makes the member Byzantine. Later partitions separate the member from its
+    /// twin.
     Twin(Selector),
     /// Makes a [scripted](super::attack::SCRIPTED) attacker take a step.
     Attack {
@@ -212,7 +214,7 @@ pub enum ScenarioAction {
         /// What the attacker does.
         act: Act,
     },
-    /// Makes members use every way of reaching each other, once and without retrying.
+    /// Makes members *greet* each other: they try each way of communicating once, without retrying.
     Greet(Selector),
     /// Makes members publish a new value that replaces their previous value.
     Publish {
@@ -236,12 +238,12 @@ pub enum ScenarioAction {
     },
     /// Makes clients send requests, streams or broadcasts for some time.
     Load(Load),
-    /// Acts on the real CA.
+    /// Injects a fault into the real CA, or runs an operator's command on it.
     Ca(CaAction),
-    /// Acts on the disks of members that have the real CA.
+    /// Acts on the disks of members. Requires the real CA.
     Disk(DiskAction),
-    /// Cuts the power of all members and the real CA for this long, which takes no simulated time. Only the CA
-    /// starts again by itself.
+    /// Cuts the power of all members and the real CA for this long. Only the wall clocks advance, so the outage
+    /// takes no virtual time. Afterwards, only the CA starts again by itself.
     Sleep(#[serde(with = "value::duration")] Duration),
 }
 

@@ -1,13 +1,16 @@
-//! The steps of scripted attackers, in which the search writes down what it has found.
+//! The steps of scripted attackers. The [search](crate::search) writes the attacks that it finds as
+//! such steps.
 
 use super::{is_default, value};
 use serde::{Deserialize, Serialize};
 
 /// The strategy of Byzantine members that follow the `attack` entries of the timeline.
 ///
-/// Their cores ping and gossip, but send no records about them, forward no accusations, and receive no
-/// records about themselves. They start with a link to every correct member, and the correct members
-/// with links to only their ring neighbours.
+/// The core of such an attacker pings and gossips as usual. However, it sends no records about Byzantine members,
+/// forwards no accusations, and receives no records about itself.
+///
+/// Each attacker starts with a link to every correct member. Among themselves, correct members start with links
+/// only to their ring neighbours.
 pub const SCRIPTED: &str = "scripted";
 
 /// What a scripted attacker does to the recipients of a step.
@@ -22,7 +25,7 @@ pub enum Act {
         /// The epoch, relative to that of the attacker's last note.
         #[serde(default, skip_serializing_if = "is_default")]
         epoch: Epoch,
-        /// The least date of a new epoch, in milliseconds from now.
+        /// The earliest date of a new epoch, in milliseconds from now.
         #[serde(rename = "date", default, with = "value::signed_ms")]
         date_ms: Option<i64>,
         /// The rings that the note disables.
@@ -31,16 +34,17 @@ pub enum Act {
     },
     /// Signs and sends accusations.
     Accuse(Vec<Accused>),
-    /// Sends an earlier note again: 0 is the latest of the attackers', and the oldest are those with
-    /// which all members started.
+    /// Replays the note with this index. Index 0 is the latest note that an attacker has signed. The highest
+    /// indices are the notes with which all members started.
     Replay(usize),
-    /// Withholds traffic from the recipients, and no longer from anybody else.
+    /// Withholds this kind of traffic from the recipients, and resumes sending it to all other
+    /// members.
     Withhold(TrafficKind),
     /// Sends a forged frame.
     Frame {
         /// The type of the frame.
         kind: FrameKind,
-        /// The member that the frame is about, or `None` for an unknown one.
+        /// The member that the frame is about, or `None` for an unknown member.
         about: Option<usize>,
     },
     /// Sends a copy of the last frame of the n-th type that the attacker's core has sent or received.
@@ -74,16 +78,16 @@ impl Act {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Epoch {
-    /// The one after the last.
+    /// The last epoch plus 1, or the note's date if that is higher.
     #[default]
     Next,
-    /// A thousand after the last.
+    /// The last epoch plus 1,000, or the note's date if that is higher.
     Far,
-    /// The last.
+    /// The last epoch.
     Same,
-    /// The last, with a lower hash, which makes the note the newest (R24).
+    /// The last epoch. The note gets a lower hash, so that it supersedes the last note (R24).
     SameAndNewest,
-    /// The one before the last.
+    /// The last epoch minus 1.
     Older,
 }
 
@@ -105,13 +109,14 @@ pub enum TrafficKind {
     Messages,
     /// Frames.
     Frames,
-    /// The frames that compare views and values.
+    /// The frames that sync views and values.
     Sync,
     /// Pings and pongs.
     Pings,
     /// Answers and relayed probes.
     Answers,
-    /// All packets, including acknowledgements. Any recipient stands for all members.
+    /// All packets, including acknowledgements. They are withheld from all members, whichever
+    /// recipients the step names.
     Packets,
 }
 
@@ -129,11 +134,11 @@ pub enum FrameKind {
     UpToDate,
     /// A request for the whole view.
     WantView,
-    /// A refusal to compare views.
+    /// A refusal to sync views.
     NotNow,
-    /// A hello that calls its recipient down.
+    /// A hello that tells its recipient that it is down.
     Hello,
-    /// A wrong time.
+    /// A false report of the sender's wall clock.
     Clock,
     /// The hash of an unknown revocation list.
     UnknownList,

@@ -14,7 +14,7 @@ pub struct CaTable {
     /// The lifetime of certificates, or `None` for the CA's default.
     #[serde(with = "value::duration")]
     pub lifetime: Option<Duration>,
-    /// The time after its expiry in which a certificate can be renewed, or `None` for the CA's default.
+    /// The grace period, in which an expired certificate can still be renewed, or `None` for the CA's default.
     #[serde(with = "value::duration")]
     pub grace: Option<Duration>,
     /// The roles that members get when they enrol.
@@ -45,7 +45,7 @@ pub enum CaAction {
     Restore,
     /// Fills the disk, after a few more writes.
     FillDisk,
-    /// Gives the disk room again.
+    /// Frees space on the disk, so that writes succeed again.
     FreeDisk,
     /// Lets requests take effect, but loses their responses, until `heal`.
     LoseResponses,
@@ -53,7 +53,7 @@ pub enum CaAction {
     Cut(Selector),
     /// Sets the offset of the wall clock in milliseconds, positive if it is ahead.
     Skew(#[serde(with = "value::signed_ms")] i64),
-    /// Replaces the key.
+    /// Replaces the CA's key.
     Rotate {
         /// The time for which certificates of both keys are accepted.
         #[serde(with = "value::duration")]
@@ -97,11 +97,11 @@ impl CaAction {
 pub enum DiskAction {
     /// Fills the disks, after a few more writes.
     Fill(Selector),
-    /// Gives them room again.
+    /// Frees space on the disks, so that writes succeed again.
     Free(Selector),
-    /// Crashes the members, and loses some of what they have not synced.
+    /// Crashes the members, and loses some of the writes that they have not synced to disk.
     PowerLoss(Selector),
-    /// Copies their data directories.
+    /// Backs up the members' data directories.
     Backup(Selector),
     /// Crashes the members, and replaces their data directories with the last backup.
     Restore(Selector),

@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 pub struct Load {
     /// The senders.
     pub members: Selector,
-    /// The recipients. Without them, each call goes to the owner of a key, as `route` finds it.
+    /// The recipients. If `None`, each call goes to the owner of a key, which is looked up as
+    /// `route` specifies.
     pub to: Option<Selector>,
     /// How the owner of a key is found.
     #[serde(default, skip_serializing_if = "is_default")]
     pub route: Route,
-    /// What a call is.
+    /// The kind of call: a request, a stream or a broadcast.
     #[serde(default, skip_serializing_if = "is_default")]
     pub call: CallKind,
     /// The topic of the calls, from 0 to 7.

@@ -48,7 +48,7 @@ pub struct Scenario {
     /// Path of the scenario file, as given by the user.
     #[serde(skip)]
     pub file: String,
-    /// What the scenario was parsed from.
+    /// The text and the settings from which the scenario was parsed.
     #[serde(skip)]
     source: Source,
     /// Format version. Always 1.
@@ -85,7 +85,8 @@ pub struct Scenario {
     pub stack: Stack,
     /// CPU time available to members, or `None` for unlimited.
     pub cpu: Option<Cpu>,
-    /// The members that all initial members have as seeds, instead of one other member each.
+    /// The members that every initial member has as seeds. By default, each has a single other
+    /// member as its seed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub contacts: Vec<usize>,
     /// Whether applications greet each member as soon as it is reported up.
@@ -156,12 +157,13 @@ pub struct ParamsTable {
     #[serde(deserialize_with = "value::fraction")]
     pub p_byz: Option<f64>,
     /// The accepted probability that a member has too many Byzantine predecessors. Defaults to the
-    /// CA's.
+    /// CA's default.
     #[serde(deserialize_with = "value::fraction")]
     pub epsilon: Option<f64>,
     /// The number of rings, as an alternative to `p_byz` and `epsilon`.
     pub rings: Option<u8>,
-    /// The expected number of members. Defaults to the CA's, whatever the scenario's own size.
+    /// The expected number of members. Defaults to the CA's default, regardless of the scenario's
+    /// own size.
     pub members: Option<u32>,
     /// Longest time for which a healthy member may pause without being reported down.
     #[serde(with = "value::duration")]
@@ -194,13 +196,15 @@ pub struct LinkConditions {
     pub bandwidth: Option<u64>,
     /// Number of packets that a member's socket holds while the member is paused or busy.
     pub receive_buffer: Option<usize>,
-    /// Whether bare cores can send packets without a link (R10). Over TCP, they cannot.
+    /// Whether bare cores (`stack = "core"`) can send UDP packets, such as probes, without a link
+    /// (R10). `false` models a transport such as TCP.
     #[serde(skip_serializing_if = "bool::clone")]
     pub packets: bool,
     /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
     #[serde(skip_serializing_if = "bool::clone")]
     pub idle_timeout: bool,
-    /// Whether each member advertises a silent address first, like a host whose IPv6 is filtered.
+    /// Whether each member first advertises an address at which nothing responds, like a host whose
+    /// IPv6 is filtered.
     #[serde(skip_serializing_if = "is_default")]
     pub silent_address: bool,
 }
@@ -221,7 +225,8 @@ impl Default for LinkConditions {
     }
 }
 
-/// The strategy of an adversary that leaves its members correct, as the control of a study.
+/// The name of the strategy that leaves its members correct. Use it for the control runs of a
+/// study.
 pub const NO_STRATEGY: &str = "none";
 
 /// A group of colluding Byzantine members.
@@ -307,7 +312,7 @@ impl Scenario {
         Self::parse(&path.display().to_string(), &Self::text(path)?, members)
     }
 
-    /// Like [`Scenario::read`], but replaces any values.
+    /// Like [`Scenario::read`], but first replaces the values that `settings` name.
     ///
     /// # Errors
     /// Fails if the file cannot be read, or if it is invalid with these settings.

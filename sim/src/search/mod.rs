@@ -12,8 +12,9 @@
 //!   accuses a member, replays an old record, sends any other frame, or withholds traffic. It can
 //!   send one message to the victim's side and a different message to all other members, once or
 //!   repeatedly. Other steps crash, pause, isolate, copy or add members, or let certificates expire.
-//! * `roles` determines which members are Byzantine and which are *covered* by the guarantees: the
-//!   correct members that keep running and stay connected, however many attackers precede them.
+//! * `roles` determines which members are Byzantine, and which are *covered* by the guarantees.
+//!   Covered members are the correct members that keep running and stay connected, however many
+//!   attackers precede them.
 //! * `stage` translates a plan into a scenario with [scripted](crate::scenario::attack) attackers.
 //! * `play` runs that scenario and assigns it a *score*, based on the age of accusations that the victim
 //!   has no reason to rebut, and on how close a view came to missing a deadline. [`Search`] mutates
@@ -41,7 +42,7 @@ use stage::Networks;
 const POPULATION_MAX: usize = 64;
 /// Number of runs without a counterexample after which the population is discarded, to escape local
 /// optima.
-const GENERATION: u64 = 6_000;
+const RUNS_PER_POPULATION: u64 = 6_000;
 
 /// A counterexample to a guarantee.
 #[derive(Clone, Debug)]
@@ -99,7 +100,7 @@ impl Search {
             return Some(plan);
         }
 
-        if self.runs.is_multiple_of(GENERATION) {
+        if self.runs.is_multiple_of(RUNS_PER_POPULATION) {
             self.population.clear();
         }
         if self.population.len() < POPULATION_MAX {

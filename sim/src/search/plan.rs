@@ -17,7 +17,7 @@ pub(super) const WORLD: [u8; 9] = [
     SPREADS.len() as u8, // SPREAD of the clocks
     5,                   // WHOSE clock is skewed
     LOSSES.len() as u8,  // LOSS of packets
-    2,                   // VALUES: whether all members publish a value after Δ
+    2,                   // VALUES: whether all members publish a value after one time unit
 ];
 pub(super) const SIZE: usize = 0;
 pub(super) const SEED: usize = 1;
@@ -35,7 +35,7 @@ pub(super) const SIZES: [(usize, u8); 10] =
     [(6, 7), (6, 9), (7, 7), (8, 9), (10, 9), (6, 1), (12, 1), (12, 3), (3, 35), (6, 35)];
 /// Skew between correct clocks, in milliseconds. The network allows 600 s.
 pub(super) const SPREADS: [i64; 5] = [0, 3_000, 30_000, 250_000, 560_000];
-/// Packet loss rates in ppm. Messages arrive within Δ at all of these rates.
+/// Packet loss rates in ppm. Messages arrive within the gossip time at all of these rates.
 pub(super) const LOSSES: [u32; 4] = [0, 0, 10_000, 50_000];
 
 /// Number of possible values for each step gene.
@@ -62,10 +62,12 @@ pub(super) const MORE: usize = 7;
 pub(super) const FIRST: usize = 8;
 pub(super) const EVERY: usize = 9;
 
-/// Time of a step's first occurrence, in eighths of Δ. Most values are small, because long runs are
-/// slow. The last exceeds the 4Δ for which members keep track of a peer's state change.
+/// Time of a step's first occurrence, in eighths of the stage's time unit. Most values are small,
+/// because long runs are slow. The last exceeds the four gossip times for which members keep track
+/// of a peer's state change.
 pub(super) const FIRSTS: [u32; 11] = [0, 0, 0, 0, 1, 2, 4, 8, 12, 16, 40];
-/// Repetition period of a step, in eighths of Δ. 0 means that the step does not repeat.
+/// Repetition period of a step, in eighths of the stage's time unit. 0 means that the step does not
+/// repeat.
 pub(super) const PERIODS: [u32; 6] = [0, 8, 4, 2, 1, SLOW];
 /// A period that leaves time to detect a crash, and to recover from it.
 pub(super) const SLOW: u32 = 64;

@@ -16,13 +16,15 @@ use core::{cell::RefCell, fmt, time::Duration};
 use ifrit_core::{MemberId, Mono, Notification, records::Accusation, view::State};
 use std::collections::BTreeMap;
 
-/// Maximum length of an attack on accuracy, in multiples of Δ. The last step starts after 5Δ, and a
-/// rebuttal may take 2Δ.
+/// Maximum length of an attack on accuracy, in the stage's time units. The last step starts after
+/// five units, and a rebuttal may take two.
 const END: u32 = 12;
-/// Time without a score improvement after which such an attack ends early, in multiples of Δ.
+/// Time without a score improvement after which such an attack ends early, in the stage's time
+/// units.
 const STALL_LIMIT: u32 = 2;
 
-/// Time by which a check precedes the steps of its eighth of Δ, so that no step falls on an end.
+/// Time by which a check precedes the steps of its eighth of a time unit, so that no step falls on
+/// the instant at which a check ends an entry or the run.
 const CHECK_LEAD: Duration = Duration::from_micros(500);
 
 /// A violation of a guarantee.
@@ -43,7 +45,7 @@ pub enum HarmKind {
     Removal,
     /// A crashed member is still live after the detection bound.
     HiddenCrash,
-    /// A correct member is not listed as live, although it was not reported down.
+    /// A correct member is not live, although it was not reported down.
     HiddenMember,
     /// A correct member's values have not arrived within their bound.
     HiddenValues,
@@ -58,8 +60,8 @@ impl fmt::Display for Harm {
         let Self { observer, subject, kind } = self;
         let problem = match kind {
             HarmKind::Removal => format!("reports the correct member {subject} down"),
-            HarmKind::HiddenCrash => format!("still lists member {subject}, which has crashed"),
-            HarmKind::HiddenMember => format!("does not list the correct member {subject}"),
+            HarmKind::HiddenCrash => format!("still sees the crashed member {subject} as live"),
+            HarmKind::HiddenMember => format!("does not see the correct member {subject} as live"),
             HarmKind::HiddenValues => format!("still lacks the values of member {subject}"),
             HarmKind::NotReady => "has not joined, or still waits for values".into(),
             HarmKind::Divergence => format!("and member {subject} still have different digests"),
@@ -161,7 +163,7 @@ struct Playout<'a> {
     ids: Vec<MemberId>,
     /// Time of the first steps.
     start: Mono,
-    /// Number of checks so far. There is one every Δ/8.
+    /// Number of checks so far. There are eight per time unit.
     checks: u32,
     /// Time at which the score last increased.
     last_improved: Mono,
@@ -210,7 +212,7 @@ impl<'a> Playout<'a> {
     /// Runs until the next check. Returns `true` if the run should continue.
     fn advance(&mut self) -> bool {
         self.checks += 1;
-        let now = self.start + self.stage.gossip_time / 8 * self.checks - CHECK_LEAD;
+        let now = self.start + self.stage.time_unit / 8 * self.checks - CHECK_LEAD;
         self.runner.run_until(now).expect("all entries are optional");
         self.check(now)
     }
@@ -230,9 +232,8 @@ impl<'a> Playout<'a> {
             self.checks <= FIRSTS[usize::from(step[plan::FIRST])] + repetitions * SLOW
         };
 
-        let gossip_time = self.stage.gossip_time;
-        let end =
-            (self.start + gossip_time * END).min(self.last_improved + gossip_time * STALL_LIMIT);
+        let time_unit = self.stage.time_unit;
+        let end = (self.start + time_unit * END).min(self.last_improved + time_unit * STALL_LIMIT);
         self.plan.steps.iter().any(waits) || self.world().now() < end
     }
 

@@ -34,8 +34,9 @@ pub(super) struct Stage {
     pub(super) roles: Roles,
     /// Time of the first steps.
     pub(super) start: Duration,
-    /// Half the rebuttal timeout. All steps are scheduled in eighths of it.
-    pub(super) gossip_time: Duration,
+    /// The *time unit* of the search: half the rebuttal timeout. All steps are scheduled in eighths
+    /// of it.
+    pub(super) time_unit: Duration,
 }
 
 /// Returns the stage of a plan, and the world in which its scenario starts.
@@ -58,9 +59,9 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
     // Certificates end on whole seconds, so start just before one.
     let to_second = Duration::from_millis((1900 - (world.wall() + LEAD).0 % 1000) % 1000);
     let start = if plan.has(Kind::Expire) { LEAD + to_second } else { LEAD };
-    let gossip_time = world.params().rebuttal_timeout / 2;
+    let time_unit = world.params().rebuttal_timeout / 2;
 
-    let writer = Writer { plan, world: &world, roles: &roles, start, gossip_time };
+    let writer = Writer { plan, world: &world, roles: &roles, start, time_unit };
     scenario.at = writer.timeline(&steps);
     scenario.adversary.push(Adversary {
         strategy: SCRIPTED.into(),
@@ -70,7 +71,7 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
         params: toml::Table::new(),
         line: Line(0),
     });
-    (Stage { scenario, roles, start, gossip_time }, world)
+    (Stage { scenario, roles, start, time_unit }, world)
 }
 
 /// Returns a scenario with the plan's members and network parameters.
@@ -101,7 +102,7 @@ struct Writer<'a> {
     world: &'a World,
     roles: &'a Roles,
     start: Duration,
-    gossip_time: Duration,
+    time_unit: Duration,
 }
 
 impl Writer<'_> {
@@ -112,8 +113,8 @@ impl Writer<'_> {
         let mut has_twin = false;
 
         for step in steps.iter().copied() {
-            let t = self.start + self.gossip_time / 8 * FIRSTS[usize::from(step[plan::FIRST])];
-            let period = self.gossip_time / 8 * PERIODS[usize::from(step[plan::EVERY])];
+            let t = self.start + self.time_unit / 8 * FIRSTS[usize::from(step[plan::FIRST])];
+            let period = self.time_unit / 8 * PERIODS[usize::from(step[plan::EVERY])];
             let period = Some(period).filter(|period| !period.is_zero());
             let entry = |t, period, action| At { period, optional: true, ..At::once(t, action) };
 
@@ -144,7 +145,7 @@ impl Writer<'_> {
         if self.plan.world[plan::VALUES] > 0 {
             let publish =
                 ScenarioAction::Publish { members: ids(0..self.roles.members()), bytes: 5 };
-            entries.push(At { optional: true, ..At::once(self.start + self.gossip_time, publish) });
+            entries.push(At { optional: true, ..At::once(self.start + self.time_unit, publish) });
         }
         entries
     }

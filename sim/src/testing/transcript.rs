@@ -104,7 +104,7 @@ impl Transcript {
             params.rings, params.tolerance
         )
         .expect("writing to a String cannot fail");
-        writeln!(text, "; Δ = {:.2} s", params.gossip_time.as_secs_f64())
+        writeln!(text, "; gossip time {:.2} s", params.gossip_time.as_secs_f64())
             .expect("writing to a String cannot fail");
         for ring in 0..params.rings {
             writeln!(text, "ring {ring}: {}", letters(world.ring(ring)))
@@ -293,7 +293,7 @@ impl Transcript {
                 format!("{} rebuts ({})", name(member), self.note(member, *epoch))
             }
             Notification::Down { member, accusation: None, .. } => {
-                format!("{} is down because it has failed a check", name(member))
+                format!("{} is down because it has failed an audit", name(member))
             }
             Notification::Down { accusation: Some(accusation), .. } => {
                 format!(

@@ -34,7 +34,7 @@ struct Pair {
     epoch: u64,
     /// The rings of the accusations at that epoch.
     open: Rings,
-    /// Whether the run of the accused at that epoch has ended.
+    /// Whether the generation of the accused at that epoch has ended.
     is_moot: bool,
     count: u32,
     rebutted: u32,

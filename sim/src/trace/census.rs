@@ -6,8 +6,8 @@ use crate::{
 };
 use core::time::Duration;
 
-/// Time for which a member that has started is not counted, unless it has joined. Any longer, and
-/// an application would notice.
+/// Time for which a member that has started is not counted, unless it has joined. An application
+/// would notice a longer wait.
 const JOIN_GRACE: Duration = Duration::from_secs(1);
 
 /// The state of all views in one second.
@@ -19,7 +19,7 @@ pub(super) struct Census {
     pub(super) expected: Vec<u32>,
     /// Number of wrong pairs without an excuse.
     pub(super) wrong: u64,
-    /// Number of wrong pairs with one.
+    /// Number of wrong pairs with an excuse.
     pub(super) excused: u64,
     /// Per member, the number of wrong pairs of either kind in which it is the observer.
     pub(super) by_observer: Vec<u32>,
@@ -51,19 +51,19 @@ impl Census {
             let mut size = 0;
             let mut wanted = 0;
             for (word, running) in running.iter().enumerate() {
-                let listed =
+                let seen_live =
                     views.row(observer)[word] & !removed.row(observer)[word] & !starting[word];
                 let running = running & !starting[word];
                 let (live, matters) = checked.map_or((running, 0), |(live, matters)| {
                     (live[word] & !starting[word], matters[word])
                 });
-                size += listed.count_ones();
+                size += seen_live.count_ones();
                 wanted += live.count_ones();
 
-                let unexpected = (listed ^ live) & matters;
-                for bit in ones(unexpected | (listed ^ running)) {
+                let unexpected = (seen_live ^ live) & matters;
+                for bit in ones(unexpected | (seen_live ^ running)) {
                     let member = word * 64 + bit;
-                    let is_missing = (listed >> bit) & 1 == 0;
+                    let is_missing = (seen_live >> bit) & 1 == 0;
                     let is_excused = (unexpected >> bit) & 1 == 0
                         || (is_missing && truth.excuse(observer, member, now).is_some());
                     census.count(observer, member, is_excused);

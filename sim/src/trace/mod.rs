@@ -97,7 +97,7 @@ pub struct Header {
     pub rings: u8,
     /// Number of Byzantine predecessors that a member tolerates.
     pub tolerance: u8,
-    /// The message delay bound Δ.
+    /// The gossip time: the time allowed for gossip to reach all members, including retries.
     pub gossip_time_s: f64,
     /// Time within which all members detect a crash.
     pub detection_s: f64,
@@ -127,13 +127,14 @@ impl Band {
     }
 }
 
-/// The witness of a failed check, with what was known at its time.
+/// The event that shows why an invariant or expectation has failed (its *witness*), with what was
+/// known at that time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExplainedFailure {
     /// The event that shows the failure.
     pub witness: Violation,
-    /// What `ifrit explain` would have printed on the observer, if the witness has one that was running.
+    /// What `ifrit explain` would have printed on the observer, if the witness has an observer that was running.
     pub knowledge: Option<Summary>,
     /// The assumptions of the guarantees that did not hold between the observer and the member.
     pub excuses: Vec<String>,
@@ -149,10 +150,10 @@ pub struct ExplainedFailure {
 pub struct Sample {
     /// End time of the interval.
     pub at_s: f64,
-    /// Number of members that each correct, running member has listed without interruption. A member
-    /// that is still joining is omitted in its first second.
+    /// Number of members that each correct, running member has seen as live without interruption. A member that is
+    /// still joining is omitted in its first second.
     pub view: Spread,
-    /// Number of members that they should list: those that are running, on their side of a partition.
+    /// Number of members that they should see as live: those that are running, on their side of a partition.
     pub expected: Spread,
     /// Peak number of (observer, subject) pairs for which the observer's view was wrong without an excuse.
     pub wrong: u64,
@@ -239,7 +240,7 @@ pub struct Removal {
     pub last_s: Seconds,
     /// The first observer.
     pub observer: usize,
-    /// The accuser in the first observer's evidence, or `None` if the member failed a check.
+    /// The accuser in the first observer's evidence, or `None` if the member failed an audit.
     pub accuser: Option<usize>,
     /// The ring of the accusation in the first observer's evidence.
     pub ring: Option<u8>,
@@ -252,7 +253,7 @@ impl Removal {
     pub fn cause(&self) -> String {
         match self.accuser.zip(self.ring) {
             Some((accuser, ring)) => format!("accused by {accuser} on ring {ring}"),
-            None => "checked after an audit or an alarm".to_owned(),
+            None => "failed an audit".to_owned(),
         }
     }
 }
@@ -297,7 +298,7 @@ pub struct Ring {
     pub order: Vec<usize>,
 }
 
-/// Summary of one member's run.
+/// Summary of what happened to one member during the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberSummary {

@@ -22,7 +22,7 @@ struct RemovalEntry {
 pub(super) struct Report {
     pub(super) subject: usize,
     pub(super) epoch: u64,
-    /// `None` if the member failed a check.
+    /// `None` if the member failed an audit.
     pub(super) accusation: Option<AccusationKey>,
 }
 

@@ -1,4 +1,4 @@
-//! What a member has done, summed over its runs.
+//! What a member has done, summed over its generations.
 
 use ifrit_core::view::Counters;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    /// Adds the counters of one run.
+    /// Adds the counters of one generation.
     pub(super) fn add(&mut self, counters: &Counters) {
         self.accusations += counters.accusations;
         self.accused += counters.accusations_received.of_self;

@@ -33,16 +33,19 @@ const SHARED_INVITE: (Duration, u32) = (Duration::from_secs(20 * 365 * 86_400), 
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum AdmissionMethod {
-    /// Each member has an invite of its own, with a name. It stays in the member's configuration.
+    /// Each member has an invite of its own, with a name. The invite stays in the member's
+    /// configuration.
     #[default]
     Invite,
-    /// The same, but the member is given its invite only until it has enrolled.
+    /// Like [`Invite`](Self::Invite), but the invite is removed from the configuration once the
+    /// member has enrolled.
     InviteOnce,
     /// All members share a reusable invite for short-lived certificates.
     Ephemeral,
-    /// Each member has a platform's token, and gets a name and long-lived certificates.
+    /// Each member has a token from a platform such as Kubernetes, and gets a name and long-lived
+    /// certificates.
     Token,
-    /// The same with short-lived certificates.
+    /// Like [`Token`](Self::Token), but with short-lived certificates.
     EphemeralToken,
 }
 
@@ -64,14 +67,16 @@ pub struct CaSetup {
     pub admission: AdmissionMethod,
     /// The lifetime of certificates, or `None` for the CA's default.
     pub lifetime: Option<Duration>,
-    /// The time after its expiry in which a certificate can be renewed, or `None` for the CA's default.
+    /// The grace period, in which an expired certificate can still be renewed, or `None` for the CA's default.
     pub grace: Option<Duration>,
     /// The roles that members get when they enrol.
     pub roles: Vec<String>,
 }
 
-/// The real CA on a simulated machine. Members reach it unless they are [cut off](Self::cut) or in a partition's
-/// group. Its requests take no virtual time, and never overlap.
+/// The real CA on a simulated machine.
+///
+/// Members can reach the CA unless they are [cut off](Self::cut) from it, or in one of the groups that a partition
+/// names. Requests to the CA take no virtual time, and never overlap.
 #[derive(Debug)]
 pub struct SimulatedCa {
     setup: CaSetup,
@@ -178,8 +183,8 @@ impl SimulatedCa {
         self.service.is_some()
     }
 
-    /// Runs a command of the operator, given the time on the CA's clock. Like `ifrit ca`, it opens the database
-    /// itself if the service is stopped.
+    /// Runs an operator's command, which receives the time on the CA's clock. Like `ifrit ca`, this method opens
+    /// the database itself if the service is stopped.
     ///
     /// # Errors
     /// Returns the command's error, or the reason why the database cannot be opened.
@@ -215,7 +220,8 @@ impl SimulatedCa {
         Ok(backup)
     }
 
-    /// Stops the service, and replaces its files. It stays stopped, so that commands can precede the first request.
+    /// Stops the service, and replaces its files. The service stays stopped, so that you can run commands before it
+    /// serves its first request.
     pub fn restore(&mut self, backup: &Backup) {
         self.stop();
         self.disk.free();
@@ -227,7 +233,7 @@ impl SimulatedCa {
         &self.disk
     }
 
-    /// Sets the CA's wall clock ahead by `millis`, or behind if that is negative.
+    /// Sets the CA's wall clock ahead by `millis`, or behind if `millis` is negative.
     pub fn skew(&mut self, millis: i64) {
         self.tick();
         lock(&self.shared.ca).ahead_ms = millis;

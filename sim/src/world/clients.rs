@@ -73,7 +73,7 @@ impl World {
         let process = &self.processes[node];
         let ip = process.addr.ip();
         let id = self.ca.is_none().then_some(process.id);
-        let life = u64::from(self.schedule.incarnation(node)) + 1;
+        let life = u64::from(self.schedule.generation(node)) + 1;
         let order = Rng(self.rng.bits(Decision::Run, node, 0, life));
         let state = MachineState::new(ip, id, process.clock.ahead_ms, order, self.now());
         let machine = Arc::new(Machine {
@@ -227,7 +227,7 @@ impl World {
 
     /// Crashes a client, and loses some of what it has not synced to its disk.
     pub(crate) fn lose_power(&mut self, node: usize) {
-        let life = u64::from(self.schedule.incarnation(node));
+        let life = u64::from(self.schedule.generation(node));
         let mut rng = Rng(self.rng.bits(Decision::Run, node, 1, life));
         self.crash(node);
         self.clients.disk(node).lose_power(&mut rng);

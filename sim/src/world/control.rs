@@ -94,7 +94,7 @@ impl World {
         view: SharedView,
     ) -> ProcessInit {
         let Process { credentials, seeds, clock, .. } = &self.processes[node];
-        let life = u64::from(self.schedule.incarnation(node));
+        let life = u64::from(self.schedule.generation(node));
         ProcessInit {
             index: node,
             config: Config {
@@ -136,7 +136,7 @@ impl World {
 
     fn spawn_quic(&self, node: usize, stored: PersistedState) -> Option<QuicNode> {
         let Process { seeds, clock, .. } = &self.processes[node];
-        let life = u64::from(self.schedule.incarnation(node)) + 1;
+        let life = u64::from(self.schedule.generation(node)) + 1;
         let mut config = NodeConfig::new(self.node_identity(node));
         config.addrs = self.advertised_addrs(node);
         config.seeds = seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect();
@@ -277,7 +277,7 @@ impl World {
         is_running
     }
 
-    /// Pauses a member that has started until `at`, even if it is already paused.
+    /// Pauses a started member until `at`, even if it is already paused.
     pub(crate) fn pause_until(&mut self, node: usize, at: Mono) {
         if self.schedule.is_running(node) {
             self.schedule.pause(node);
@@ -312,7 +312,7 @@ impl World {
 
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
-        self.schedule.limit_cpu(cpu, self.params().ping_timeout);
+        self.schedule.limit_cpu(cpu, self.params().max_round_trip);
 
         // No event is being handled, so this only records the work done so far as a baseline.
         for (node, process) in self.processes.iter().enumerate() {
@@ -387,8 +387,8 @@ impl World {
 
     /// Limits the bytes per second that each member can send from now on.
     pub fn limit_bandwidth(&mut self, bytes_per_second: u64) {
-        // Each direction may take half of the longest round trip that the guarantees allow.
-        self.net.limit_bandwidth(bytes_per_second, self.params().ping_timeout / 2);
+        // Each direction may take half of the max round-trip time.
+        self.net.limit_bandwidth(bytes_per_second, self.params().max_round_trip / 2);
     }
 
     /// Ends all partitions.
@@ -450,7 +450,7 @@ impl World {
         let signer = self.pki.signer(&self.scalar(node));
         let stats = AdversaryStats::default();
         self.processes[node].adversary = Some(Adversary { interceptor, signer, stats });
-        self.schedule.enqueue_for_any_incarnation(node, self.now(), EventKind::AdversaryWake);
+        self.schedule.enqueue_for_any_generation(node, self.now(), EventKind::AdversaryWake);
     }
 
     /// Takes a member away from its adversary.

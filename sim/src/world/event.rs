@@ -11,7 +11,7 @@ use std::rc::Rc;
 pub(super) struct SimEvent {
     /// Index of the member.
     pub(super) node: usize,
-    /// The process incarnation that the event targets, or `None` for any incarnation.
+    /// The generation of the process that the event targets, or `None` for any generation.
     pub(super) life: Option<u32>,
     pub(super) kind: EventKind,
 }

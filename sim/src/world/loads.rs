@@ -77,7 +77,7 @@ pub(crate) struct Flow {
 pub(crate) struct Call {
     /// Index into [`Loads::flows`].
     pub(crate) flow: usize,
-    /// The recipient and its run, if the sender listed it when the call began.
+    /// The recipient and its generation, if the sender saw it as live when the call began.
     pub(crate) to: Option<(MemberId, u64)>,
     pub(crate) began: Mono,
     pub(crate) ended: Mono,

@@ -13,7 +13,7 @@
 //! | file | content |
 //! |---|---|
 //! | `run` | event delivery to processes, and execution of their actions |
-//! | `schedule`, `cpu` | event ordering, process incarnations and CPU time |
+//! | `schedule`, `cpu` | event ordering, process generations and CPU time |
 //! | `process`, `state_machine`, `quic`, `client`, `clients` | a member's machine and the program that runs on it |
 //! | `pki`, `ca` | a stand-in that only signs certificates, or the real CA |
 //! | `net` | links, handshakes, latency, loss, partitions |
@@ -97,8 +97,8 @@ use std::{
     time::Instant,
 };
 
-/// Returns the parameters of a world that is set up in code. Its ε is 10⁻³, because fewer rings favour
-/// attackers and are faster to simulate. Scenarios use the CA's default of 10⁻⁶.
+/// Returns the parameters of a world that is set up in code. Its accepted risk is 10⁻³, which gives fewer rings,
+/// because fewer rings favour attackers and are faster to simulate. Scenarios use the CA's default of 10⁻⁶.
 pub fn default_spec() -> NetworkSpec {
     NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
 }
@@ -511,7 +511,7 @@ impl World {
         self.setup.has_packets
     }
 
-    /// Returns what the members run.
+    /// Returns the protocol stack that the members run.
     pub fn stack(&self) -> Stack {
         self.setup.stack
     }
@@ -536,7 +536,7 @@ impl World {
         self.ca.as_ref()
     }
 
-    /// Like [`World::ca`], for its commands and faults.
+    /// Like [`World::ca`], but mutable, so that you can run commands and inject faults.
     pub fn ca_mut(&mut self) -> Option<&mut SimulatedCa> {
         self.ca.as_mut()
     }
@@ -655,7 +655,7 @@ impl World {
         self.net.sent(index)
     }
 
-    /// Returns what a member has done in all its runs.
+    /// Returns what a member has done in all its generations.
     pub(crate) fn activity(&self, index: usize) -> Activity {
         self.processes[index].activity()
     }
@@ -671,7 +671,7 @@ impl World {
     }
 
     /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
-    /// CPU for longer than the longest round trip.
+    /// CPU for longer than the max round-trip time.
     pub fn overloaded_at(&self, index: usize) -> Option<Mono> {
         self.schedule.overloaded_at(index)
     }

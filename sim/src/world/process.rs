@@ -28,9 +28,9 @@ pub(super) struct Process {
     /// Whether the member follows the protocol.
     pub(super) is_correct: bool,
     pub(super) disk: Disk,
-    /// Whether this incarnation started with a view persisted by an earlier one.
+    /// Whether this generation started with a view persisted by an earlier one.
     pub(super) had_records: bool,
-    /// Members stored on disk when this incarnation started.
+    /// Members stored on disk when this generation started.
     pub(super) remembered: Vec<usize>,
     /// The configured seeds, indexed by seed number.
     pub(super) seeds: Vec<usize>,
@@ -38,11 +38,11 @@ pub(super) struct Process {
     pub(super) timer: WakeTimer,
     pub(super) idle_wakeups: IdleWakeups,
     pub(super) uptime: Uptime,
-    /// What earlier incarnations have done.
+    /// What earlier generations have done.
     pub(super) past: Activity,
     /// End time of the latest pause.
     pub(super) paused_until: Mono,
-    /// Number of packets that all incarnations have sent without a per-link counter.
+    /// Number of packets that all generations have sent without a per-link counter.
     pub(super) packets_sent: u64,
 }
 
@@ -66,7 +66,7 @@ impl Process {
         }
     }
 
-    /// Returns what all incarnations have done.
+    /// Returns what all generations have done.
     pub(super) fn activity(&self) -> Activity {
         let last_seen = || match self.program.as_ref()? {
             Program::Client(client) => Some(client.counters),

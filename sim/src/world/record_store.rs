@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-/// Records, keyed by hash. The tables are never iterated, so their order cannot affect a chunk.
+/// Records, keyed by hash. The tables are never iterated, so their order cannot affect a run.
 #[derive(Default)]
 pub(super) struct RecordStore {
     certificates: Table<Certificate>,

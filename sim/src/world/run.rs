@@ -467,7 +467,7 @@ impl World {
     ) {
         self.journal.on_action(&[self.now().0, 10, node as u64], bytes);
 
-        let count = (u64::from(self.schedule.incarnation(node)) << 40) | number;
+        let count = (u64::from(self.schedule.generation(node)) << 40) | number;
         let is_quic = !self.network.is_packet(bytes);
         let to = self.by_addr.get(&addr).copied().filter(|peer| {
             (!is_quic || self.net.flows.passes(node, *peer, bytes))
@@ -506,7 +506,7 @@ impl World {
                 ecn: None,
                 bytes: packet.bytes,
             };
-            self.schedule.enqueue_for_any_incarnation(packet.to, self.now() + packet.delay, udp);
+            self.schedule.enqueue_for_any_generation(packet.to, self.now() + packet.delay, udp);
         }
         passes
     }

@@ -1,4 +1,4 @@
-//! Virtual time: the event queue, process incarnations, and CPU scheduling.
+//! Virtual time: the event queue, the generations of each process, and CPU scheduling.
 
 use super::{
     cpu::{Cpu, Processors, SOCKET_CAPACITY},
@@ -13,17 +13,17 @@ use std::collections::VecDeque;
 pub(super) struct Schedule {
     now: Mono,
     queue: Queue<SimEvent>,
-    incarnations: Vec<Incarnation>,
+    generations: Vec<Generation>,
     /// `None` if processing takes no time.
     cpu: Option<Box<Processors>>,
     /// Number of packets that a socket holds, or `None` if that is not limited.
     receive_buffer: Option<usize>,
 }
 
-/// The current incarnation of a member's process.
+/// The current generation of a member's process.
 #[derive(Debug)]
-struct Incarnation {
-    /// Incremented on every start and stop. Events for an earlier incarnation are dropped.
+struct Generation {
+    /// Incremented on every start and stop. Events for an earlier generation are dropped.
     number: u32,
     state: ProcessState,
     /// Last time at which the socket dropped a packet.
@@ -58,29 +58,23 @@ pub(super) enum Admission {
 impl Schedule {
     pub(super) fn new(members: usize) -> Self {
         let stopped =
-            |_| Incarnation { number: 0, state: ProcessState::Stopped, overflowed_at: None };
-        let incarnations = (0..members).map(stopped).collect();
-        Self {
-            now: Mono(0),
-            queue: Queue::default(),
-            incarnations,
-            cpu: None,
-            receive_buffer: None,
-        }
+            |_| Generation { number: 0, state: ProcessState::Stopped, overflowed_at: None };
+        let generations = (0..members).map(stopped).collect();
+        Self { now: Mono(0), queue: Queue::default(), generations, cpu: None, receive_buffer: None }
     }
 
     pub(super) fn now(&self) -> Mono {
         self.now
     }
 
-    /// Schedules an event for the current incarnation of a process.
+    /// Schedules an event for the current generation of a process.
     pub(super) fn enqueue(&mut self, node: usize, at: Mono, kind: EventKind) {
-        let life = Some(self.incarnations[node].number);
+        let life = Some(self.generations[node].number);
         self.queue.push(at, SimEvent { node, life, kind });
     }
 
-    /// Schedules an event for whichever incarnation of the process is current at that time.
-    pub(super) fn enqueue_for_any_incarnation(&mut self, node: usize, at: Mono, kind: EventKind) {
+    /// Schedules an event for whichever generation of the process is current at that time.
+    pub(super) fn enqueue_for_any_generation(&mut self, node: usize, at: Mono, kind: EventKind) {
         self.queue.push(at, SimEvent { node, life: None, kind });
     }
 
@@ -100,52 +94,52 @@ impl Schedule {
     }
 
     pub(super) fn start(&mut self, node: usize) {
-        let incarnation = &mut self.incarnations[node];
-        incarnation.number += 1;
-        incarnation.state = ProcessState::Running;
+        let generation = &mut self.generations[node];
+        generation.number += 1;
+        generation.state = ProcessState::Running;
     }
 
     pub(super) fn stop(&mut self, node: usize) {
-        let incarnation = &mut self.incarnations[node];
-        incarnation.number += 1;
-        incarnation.state = ProcessState::Stopped;
+        let generation = &mut self.generations[node];
+        generation.number += 1;
+        generation.state = ProcessState::Stopped;
     }
 
     pub(super) fn pause(&mut self, node: usize) {
-        self.incarnations[node].state = ProcessState::Paused(Backlog::default());
+        self.generations[node].state = ProcessState::Paused(Backlog::default());
     }
 
     /// Resumes a paused process and returns the events that arrived during the pause.
     pub(super) fn resume(&mut self, node: usize) -> VecDeque<SimEvent> {
-        match core::mem::replace(&mut self.incarnations[node].state, ProcessState::Running) {
+        match core::mem::replace(&mut self.generations[node].state, ProcessState::Running) {
             ProcessState::Paused(backlog) => backlog.events,
             ProcessState::Stopped | ProcessState::Running => VecDeque::new(),
         }
     }
 
-    pub(super) fn incarnation(&self, node: usize) -> u32 {
-        self.incarnations[node].number
+    pub(super) fn generation(&self, node: usize) -> u32 {
+        self.generations[node].number
     }
 
     /// Returns `true` if the process is running and not paused.
     pub(super) fn is_running(&self, node: usize) -> bool {
-        matches!(self.incarnations[node].state, ProcessState::Running)
+        matches!(self.generations[node].state, ProcessState::Running)
     }
 
     pub(super) fn is_stopped(&self, node: usize) -> bool {
-        matches!(self.incarnations[node].state, ProcessState::Stopped)
+        matches!(self.generations[node].state, ProcessState::Stopped)
     }
 
     /// Returns the event if the process must handle it now. Returns `None` if it belongs to an
-    /// earlier incarnation, is deferred by a pause, or does not apply in the process's current
+    /// earlier generation, is deferred by a pause, or does not apply in the process's current
     /// state.
     pub(super) fn deliver(&mut self, event: SimEvent) -> Option<EventKind> {
-        let incarnation = &mut self.incarnations[event.node];
-        if event.life.is_some_and(|number| number != incarnation.number) {
+        let generation = &mut self.generations[event.node];
+        if event.life.is_some_and(|number| number != generation.number) {
             return None;
         }
 
-        match (&mut incarnation.state, &event.kind) {
+        match (&mut generation.state, &event.kind) {
             (ProcessState::Stopped, EventKind::Start)
             | (ProcessState::Paused(_), EventKind::Resume) => Some(event.kind),
             (ProcessState::Paused(backlog), _) => {
@@ -169,7 +163,7 @@ impl Schedule {
     /// Returns `true` if a packet that arrives now is dropped. Packets accumulate while their
     /// process is paused, or waits for a CPU.
     fn overflows(&mut self, node: usize) -> bool {
-        let (queued, capacity) = match (&self.incarnations[node].state, &self.cpu) {
+        let (queued, capacity) = match (&self.generations[node].state, &self.cpu) {
             (ProcessState::Paused(backlog), _) => (backlog.packets, self.receive_buffer),
             (ProcessState::Running, Some(cpu)) => {
                 (cpu.queued_packets(node), self.receive_buffer.or(Some(SOCKET_CAPACITY)))
@@ -179,20 +173,20 @@ impl Schedule {
 
         let is_full = capacity.is_some_and(|capacity| queued >= capacity);
         if is_full {
-            self.incarnations[node].overflowed_at = Some(self.now);
+            self.generations[node].overflowed_at = Some(self.now);
         }
         is_full
     }
 
     pub(super) fn overflowed_at(&self, node: usize) -> Option<Mono> {
-        self.incarnations[node].overflowed_at
+        self.generations[node].overflowed_at
     }
 }
 
 /// CPU accounting. These methods are no-ops unless CPU time is limited.
 impl Schedule {
     pub(super) fn limit_cpu(&mut self, cpu: Cpu, answer_time_max: Duration) {
-        self.cpu = Some(Box::new(Processors::new(cpu, self.incarnations.len(), answer_time_max)));
+        self.cpu = Some(Box::new(Processors::new(cpu, self.generations.len(), answer_time_max)));
     }
 
     pub(super) fn is_cpu_limited(&self) -> bool {
@@ -238,7 +232,7 @@ impl Schedule {
     /// Schedules a wake-up for the time at which the next queued event can be handled.
     pub(super) fn schedule_work(&mut self) {
         if let Some(at) = self.cpu.as_mut().and_then(|cpu| cpu.plan()) {
-            self.enqueue_for_any_incarnation(0, at, EventKind::CpuFree);
+            self.enqueue_for_any_generation(0, at, EventKind::CpuFree);
         }
     }
 

@@ -15,7 +15,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::NoAudits, "lone_observer", lone_observer),
     (Bug::NotesExcuse, "withheld_notes", withheld_notes),
     (Bug::NoAlarms, "one_correct_monitor", one_correct_monitor),
-    (Bug::AlarmsDropped, "alarm_during_rest", alarm_during_rest),
+    (Bug::AlarmsDropped, "alarm_during_cooldown", alarm_during_cooldown),
     (Bug::NoAlarmCooldown, "false_alarms", false_alarms),
     (Bug::NoIndirectProbes, "broken_pair", broken_pair),
     (Bug::NoRelaying, "broken_pair", broken_pair),
@@ -75,8 +75,8 @@ fn one_correct_monitor() -> Result<(), String> {
     check(world.all_see(VICTIM, State::Down), "the crash is not known to all")
 }
 
-/// R16: a false alarm does not use up the true one.
-fn alarm_during_rest() -> Result<(), String> {
+/// R16: a false alarm does not suppress a later true alarm.
+fn alarm_during_cooldown() -> Result<(), String> {
     let (mut world, observer) = without_gossip();
     raise_alarm(&mut world, observer);
     world.run_for(s(1));
@@ -87,7 +87,7 @@ fn alarm_during_rest() -> Result<(), String> {
     check(!world.sees_live(observer, VICTIM), "the second alarm was lost")
 }
 
-/// R16: repeating an alarm causes no more checks.
+/// R16: repeating an alarm causes no more audits.
 fn false_alarms() -> Result<(), String> {
     let (mut world, observer) = without_gossip();
     let answers = |world: &World| world.member(VICTIM).counters().answer_batches;
@@ -97,10 +97,10 @@ fn false_alarms() -> Result<(), String> {
         raise_alarm(&mut world, observer);
         world.run_for(s(1) / 10);
     }
-    check(answers(&world) - before < 10, "every alarm caused a check")
+    check(answers(&world) - before < 10, "every alarm caused an audit")
 }
 
-/// R17: two members that cannot reach each other stay listed.
+/// R17: two members that cannot reach each other stay live.
 fn broken_pair() -> Result<(), String> {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let observer = world.along(0, VICTIM, 6);

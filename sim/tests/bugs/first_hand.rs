@@ -1,4 +1,4 @@
-//! Scripts for probes, tests and their verdicts (R10 to R14).
+//! Scripts for probes, liveness checks and their verdicts (R10 to R14).
 
 use crate::names::Bug;
 use crate::{
@@ -14,11 +14,11 @@ use std::net::SocketAddr;
 
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::AnyNonce, "replayed_answer", replayed_answer),
-    (Bug::OneTrain, "pause_during_test", pause_during_test),
+    (Bug::OneTrain, "pause_during_check", pause_during_check),
     (Bug::UpUnchecked, "join_after_crash", join_after_crash),
     (Bug::OneAnswerReturns, "lossy_member", lossy_member),
     (Bug::DeadLinkKept, "forgotten_connection", forgotten_connection),
-    (Bug::OldGenerationLinkKept, "link_to_earlier_run", link_to_earlier_run),
+    (Bug::OldGenerationLinkKept, "link_to_earlier_generation", link_to_earlier_generation),
 ];
 
 /// Sends nothing over links, and replaces every packet with the first one.
@@ -36,7 +36,7 @@ impl Interceptor for Replayer {
     }
 }
 
-/// R10: an answer passes only the test for which it was signed.
+/// R10: an answer passes only the liveness check for which it was signed.
 fn replayed_answer() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.corrupt(3, Box::new(Replayer::default()));
@@ -45,8 +45,8 @@ fn replayed_answer() -> Result<(), String> {
     check(world.all_see(3, State::Down), "a replayed answer kept its signer up")
 }
 
-/// R11: a member that pauses for the patience passes a test that starts during the pause.
-fn pause_during_test() -> Result<(), String> {
+/// R11: a member that pauses for the patience passes a liveness check that starts during the pause.
+fn pause_during_check() -> Result<(), String> {
     let mut world = converged(12, 1);
     let since = world.now();
     world.pause(3, world.params().patience);
@@ -55,7 +55,7 @@ fn pause_during_test() -> Result<(), String> {
     check(world.removals(since).is_empty(), "a tolerated pause caused a removal")
 }
 
-/// R13: a newcomer never lists a member that crashed before it started.
+/// R13: a newcomer never reports a member up that crashed before it started.
 fn join_after_crash() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
     world.crash(3);
@@ -63,10 +63,10 @@ fn join_after_crash() -> Result<(), String> {
     let (since, crashed) = (world.now(), world.id(3));
     world.start(12);
     world.run_for(s(5));
-    check(world.sees_live(12, 2), "newcomer does not list a live member")?;
+    check(world.sees_live(12, 2), "newcomer does not see a running member as live")?;
     let is_up = |notice: &Notification| matches!(notice, Notification::Up { member, .. } if *member == crashed);
     let mut seen = world.observations_since(since).iter();
-    check(!seen.any(|seen| is_up(&seen.notice)), "newcomer listed the crashed member")
+    check(!seen.any(|seen| is_up(&seen.notice)), "newcomer reported the crashed member up")
 }
 
 /// R14: a member that loses most of its packets stays down, although some of its answers arrive.
@@ -74,11 +74,11 @@ fn lossy_member() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.net.conditions.member_loss_ppm[3] = 1_000_000;
     world.run_for(s(10));
-    check(!world.sees_live(0, 3), "silent member is still listed")?;
+    check(!world.sees_live(0, 3), "silent member is still live")?;
 
     world.net.conditions.member_loss_ppm[3] = 800_000;
-    let is_listed = |world: &World| (4..12).any(|observer| world.sees_live(observer, 3));
-    check(world.run_until_condition(s(60), is_listed).is_none(), "lossy member was listed again")
+    let is_live = |world: &World| (4..12).any(|observer| world.sees_live(observer, 3));
+    check(world.run_until_condition(s(60), is_live).is_none(), "lossy member was reported up again")
 }
 
 fn without_idle_timeout() -> World {
@@ -99,7 +99,7 @@ fn is_delivered(
     is_queued && world.observations_since(since).iter().any(|seen| is_accepted(&seen.notice))
 }
 
-/// R35: the core replaces a link that has died silently, although its peer stays up.
+/// R35: the core replaces a link that has died silently, although its peer stays live.
 fn forgotten_connection() -> Result<(), String> {
     let mut world = without_idle_timeout();
     world.net.sever(0, 1);
@@ -111,8 +111,8 @@ fn forgotten_connection() -> Result<(), String> {
     )
 }
 
-/// R35: a note from a new run ends the link to the earlier one at once.
-fn link_to_earlier_run() -> Result<(), String> {
+/// R35: a note from a new generation ends the link to the earlier generation at once.
+fn link_to_earlier_generation() -> Result<(), String> {
     let mut world = without_idle_timeout();
     world.run_for(s(6));
     let disk = world.disk(1);

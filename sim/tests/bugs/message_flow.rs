@@ -180,8 +180,8 @@ impl Interceptor for HelloOnly {
     }
 }
 
-/// R9: a newcomer gives up on a contact that sends no records after 2Δ, well before the 4Δ after
-/// which it would join anyway.
+/// R9: a newcomer gives up on a contact that sends no records after two gossip times, well before
+/// the four after which it would join anyway.
 fn stalling_contact() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
     let newcomer = world.id(20);

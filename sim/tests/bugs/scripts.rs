@@ -156,7 +156,7 @@ fn no_rebuttal_needed() -> Result<(), String> {
     check(world.member(3).counters().rebuttals == 0, "member rebutted unnecessarily")
 }
 
-/// R4: at most t rings are disabled, regardless of the number of accusers.
+/// R4: no more rings are disabled than the tolerance allows, regardless of the number of accusers.
 fn more_than_t_rings() -> Result<(), String> {
     let mut world = converged(20, 2);
     for _ in 0..10 {
@@ -170,7 +170,7 @@ fn more_than_t_rings() -> Result<(), String> {
     Ok(())
 }
 
-/// R4: a member that is accused every Δ rebuts each accusation within Δ.
+/// R4: a member that is accused once per gossip time rebuts each accusation within that time.
 fn repeated_accusations() -> Result<(), String> {
     let mut world = converged(20, 1);
     for round in 0..5 {
@@ -179,7 +179,7 @@ fn repeated_accusations() -> Result<(), String> {
         world.accuse_to_all(world.along(ring, 3, -1), 3, ring);
         world.run_for(world.params().gossip_time);
         let has_rebutted = world.sees(0, 3).is_some_and(|view| view.epoch > before.epoch);
-        check(has_rebutted, format!("accusation {round} was not rebutted within Δ"))?;
+        check(has_rebutted, format!("accusation {round} was not rebutted within the gossip time"))?;
     }
     Ok(())
 }

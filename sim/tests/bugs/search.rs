@@ -26,6 +26,6 @@ fn assert_finds(bug: Bug, seed: u64, without: Exclude) {
 }
 
 #[test]
-fn search_finds_removal_when_one_pause_covers_a_test() {
+fn search_finds_removal_when_one_pause_covers_a_liveness_check() {
     assert_finds(Bug::OneTrain, 1, Exclude { clocks: true, ..Exclude::default() });
 }

@@ -14,15 +14,15 @@ use ifrit_sim::{
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::PausedOmitted, "paused_owner", paused_owner),
     (Bug::UnsignedOmitted, "rejoining_owner", rejoining_owner),
-    (Bug::MixedValues, "tampering_relay", tampering_relay),
+    (Bug::MixedValues, "tampering_forwarder", tampering_forwarder),
     (Bug::OldGenerationKept, "restart_clears_values", restart_clears_values),
 ];
 
 /// Corrupts the last byte of every outgoing values frame.
 #[derive(Debug)]
-struct TamperingRelay;
+struct TamperingForwarder;
 
-impl Interceptor for TamperingRelay {
+impl Interceptor for TamperingForwarder {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(lane, [FRAME_VALUES, rest @ .., last]) = message else { return true };
         ctx.send_frame(to, lane, [&[FRAME_VALUES][..], rest, &[last ^ 1]].concat());
@@ -35,11 +35,11 @@ fn all_have(world: &World, owner: usize, value: Option<&[u8]>) -> bool {
     world.correct().into_iter().filter(|node| *node != owner).all(has_value)
 }
 
-/// R26: members reject values that a relay has modified.
-fn tampering_relay() -> Result<(), String> {
+/// R26: members reject values that a forwarding peer has modified.
+fn tampering_forwarder() -> Result<(), String> {
     let mut world = converged(16, 1);
     for attacker in [2, 5, 8, 11] {
-        world.corrupt(attacker, Box::new(TamperingRelay));
+        world.corrupt(attacker, Box::new(TamperingForwarder));
     }
     // An owner would push a small value to most members itself.
     let (owners, value) = (world.correct(), [1; 1024]);
@@ -51,7 +51,7 @@ fn tampering_relay() -> Result<(), String> {
     check(is_intact, "some members stored values that were never published")
 }
 
-/// R32: members discard the values of an earlier run.
+/// R32: members discard the values of an earlier generation.
 fn restart_clears_values() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.publish(3, "a", Some(b"1"));
@@ -61,9 +61,9 @@ fn restart_clears_values() -> Result<(), String> {
     let before = number(&world);
     world.restart(3);
     world.run_for(s(30));
-    check(all_have(&world, 3, None), "values from the previous run were not discarded")?;
-    // R33 hides the previous run's set even if it is never replaced.
-    check(number(&world) > before, "the set of the previous run was not replaced")
+    check(all_have(&world, 3, None), "values from the previous generation were not discarded")?;
+    // R33 hides the previous generation's set even if it is never replaced.
+    check(number(&world) > before, "the set of the previous generation was not replaced")
 }
 
 /// A newcomer must not call its values complete while their owner pauses for the patience.
@@ -84,7 +84,8 @@ fn complete_with_owner(world: &mut World) -> Result<(), String> {
     if has_owner { Ok(()) } else { Err("complete without the owner's values".into()) }
 }
 
-/// The same, while the owner has restarted and cannot sign its first set yet.
+/// A newcomer must not call its values complete while their owner has restarted and cannot sign its
+/// first set yet.
 fn rejoining_owner() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
     world.run_for(s(120));
@@ -93,7 +94,8 @@ fn rejoining_owner() -> Result<(), String> {
     world.restart(29);
     world.publish(29, "name", Some(b"web"));
     world.run_for(s(1) / 100);
-    // A run that is young by the newcomer's clock would be listed without an answer (R13).
+    // A member that has just started by the newcomer's clock would be reported up without an answer
+    // (R13).
     world.skew(30, 1000);
     complete_with_owner(&mut world)
 }

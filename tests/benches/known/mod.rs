@@ -1,4 +1,4 @@
-//! Builds a member that knows N other members, and measures its memory use.
+//! Builds a member that knows many other members, and measures its memory use.
 
 use super::counting;
 use ifrit_core::{

@@ -8,7 +8,7 @@
 //! ┌──────▼───────────────────────────────────────────────────────────────────────────┐
 //! │ member        one core, attackers that can forge signatures, events in any order │
 //! │ links         a full node over unencrypted QUIC, so that packets can be mutated  │
-//! │ records       notes, accusations, revocation lists, broadcasts, walks, traces    │
+//! │ records       notes, accusations, revocation lists, broadcasts, syncs, traces    │
 //! │ certificates  member certificates, roots, and root succession bundles            │
 //! │ requests      certificate requests (PKCS #10)                                    │
 //! │ service       CA responses to arbitrary JSON                                     │

@@ -1,4 +1,4 @@
-//! Feeds a full node UDP datagrams from a peer, some of which are dropped, duplicated, truncated,
+//! Feeds a full node UDP packets from a peer, some of which are dropped, duplicated, truncated,
 //! mutated or synthetic.
 
 use crate::{
@@ -18,7 +18,7 @@ use std::{
 
 /// Maximum number of outputs per input; more is treated as an infinite loop.
 const OUTPUTS_MAX: usize = 100_000;
-/// Maximum number of datagrams and wake-ups per run. Enough for a handshake, the first messages and
+/// Maximum number of packets and wake-ups per run. Enough for a handshake, the first messages and
 /// the effects of the mutations.
 const STEPS_MAX: usize = 300;
 
@@ -37,7 +37,7 @@ struct Endpoint {
 struct Net {
     endpoints: [Endpoint; 2],
     now: Mono,
-    /// In-flight datagrams as (receiver, source address, payload).
+    /// In-flight packets as (receiver, source address, payload).
     wire: VecDeque<(usize, SocketAddr, Vec<u8>)>,
 }
 
@@ -107,7 +107,7 @@ impl Net {
     }
 }
 
-/// Drops, delays, duplicates or mutates a datagram addressed to the victim.
+/// Drops, delays, duplicates or mutates a packet addressed to the victim.
 fn tamper(choices: &mut Choices<'_>, net: &mut Net, from: SocketAddr, mut bytes: Vec<u8>) {
     let (op, offset) = (choices.byte(), usize::from(choices.number()) % bytes.len().max(1));
     match op % 10 {
@@ -142,7 +142,7 @@ pub(crate) fn run(bytes: &[u8]) {
 fn run_session(choices: &mut Choices<'_>) {
     let mut net =
         Net { endpoints: [endpoint(VICTIM), endpoint(PEER)], now: Mono(0), wire: VecDeque::new() };
-    // Number of datagrams to deliver unchanged before the next mutation.
+    // Number of packets to deliver unchanged before the next mutation.
     let mut pass = choices.byte() % 64;
     for _ in 0..STEPS_MAX {
         match net.wire.pop_front() {

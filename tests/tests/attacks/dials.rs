@@ -1,4 +1,4 @@
-//! R1: dials are no evidence for a monitor.
+//! R1: the outcome of a dial does not affect whether a monitor accuses a member.
 
 use super::victim::{DialOutcome, Victim};
 use ifrit_core::{Notification, params::Params};

@@ -36,7 +36,7 @@ pub(crate) struct Kind {
 pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
     let count = members.min(60);
     let ids: Vec<_> = (1..=members.min(ANNOUNCE_MAX as u32)).map(id).collect();
-    let walk_request = |depth: u8| {
+    let sync_request = |depth: u8| {
         let nodes = ids.iter().take(SYNC_MAX).map(|id| (Prefix::of(id, depth), [7; 32].into()));
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_unstable_by_key(|(prefix, _)| *prefix);
@@ -89,9 +89,9 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         kind("request for 1", Lane::Records, vec![want(1..=1)]),
         kind("request for 256", Lane::Records, vec![want(1..=members.min(WANT_MAX as u32))]),
         kind("no updates", Lane::Records, vec![wire::up_to_date(&ids)]),
-        kind("walk request, root", Lane::Sync, vec![walk_request(0)]),
-        kind("walk request, 16 nodes", Lane::Sync, vec![walk_request(1)]),
-        kind("walk request, 32 nodes", Lane::Sync, vec![walk_request(2)]),
+        kind("sync request, root", Lane::Sync, vec![sync_request(0)]),
+        kind("sync request, 16 nodes", Lane::Sync, vec![sync_request(1)]),
+        kind("sync request, 32 nodes", Lane::Sync, vec![sync_request(2)]),
         kind("old notes", Lane::Urgent, vec![wire::records(&old.collect::<Vec<_>>())]),
         kind(
             "invalid accusations",

@@ -11,7 +11,7 @@ use self::{
 use ifrit_core::{
     FRAME_MAX, Input, Lane, Notification, Refused, RngSeed,
     internals::{
-        CHECK_WORK, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
+        INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN, VERIFY_WORK,
         WORK_BURST, WORK_PER_SECOND,
     },
 };
@@ -302,7 +302,10 @@ fn r23_work_is_bounded_for_all_frame_kinds() {
         victim.advance(Duration::from_millis(1));
     }
     let after = victim.member.counters();
-    assert!(victim.my_epoch() > epoch, "accusation should be rebutted Δ/2 after the previous note");
+    assert!(
+        victim.my_epoch() > epoch,
+        "accusation should be rebutted half the gossip time after the previous note"
+    );
     assert!(rejected > 0, "no frame was rejected");
     assert!(
         after.verified - before.verified < 100,
@@ -311,7 +314,7 @@ fn r23_work_is_bounded_for_all_frame_kinds() {
     );
     let max_work = WORK_PER_SECOND * span as u64 / 1000
         + 6 * (WORK_BURST + FRAME_MAX as u64)
-        + 100 * CHECK_WORK;
+        + 100 * VERIFY_WORK;
     assert!(after.work - before.work <= max_work, "{} units of work", after.work - before.work);
 }
 

@@ -18,8 +18,8 @@ use std::{
 
 /// 2026-01-01, in milliseconds since the Unix epoch.
 const START: Wall = Wall(1_767_225_600_000);
-/// Epoch of a member's first note. It is the victim's start time, so the member is listed without a
-/// test (R13).
+/// Epoch of a member's first note. It is the victim's start time, so the member becomes live
+/// without a liveness check (R13).
 pub(crate) const FIRST_EPOCH: u64 = START.0;
 const END: Wall = Wall(START.0 + 365 * 24 * 3600 * 1000);
 

@@ -8,7 +8,7 @@ use ifrit_node::{BroadcastError, internals::BROADCAST_BURST};
 
 const MEMBERS: usize = 5;
 
-/// Receives the next `count` broadcasts by author `of`, as (run, sequence number, body).
+/// Receives the next `count` broadcasts by author `of`, as (generation, sequence number, body).
 async fn receive<D: Driver>(
     from: &mut Broadcasts,
     of: MemberId,
@@ -82,7 +82,7 @@ pub(crate) async fn late_joiner_can_ask_for_history<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn restarted_author_broadcasts_in_new_run<D: Driver>() {
+pub(crate) async fn restarted_author_broadcasts_in_new_generation<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let author = cluster.members[0].clone();
     let mut listener = cluster.members[1].broadcasts();
@@ -98,7 +98,7 @@ pub(crate) async fn restarted_author_broadcasts_in_new_run<D: Driver>() {
     restarted.broadcast("after").await.expect("broadcast succeeds");
     let after = receive::<D>(&mut listener, author.id(), 1).await;
     assert_eq!(texts(&[&before[..], &after[..]].concat()), [b"before".as_slice(), b"after"]);
-    assert!(after[0].0 > before[0].0, "run must increase: {before:?} {after:?}");
+    assert!(after[0].0 > before[0].0, "generation must increase: {before:?} {after:?}");
     assert_eq!((before[0].1, after[0].1), (0, 0));
     assert_eq!(own.try_next(), None, "own broadcasts should not return after a clean restart");
     cluster.stop::<D>().await;

@@ -125,16 +125,16 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let id = load_identity(&dir).expect("identity was just saved").id();
     let (client, seed): (Client, SocketAddr) =
         (cluster.members[0].clone(), cluster.members[0].local_addr());
-    // The last run outlives the members, which would otherwise wait for it to acknowledge a response.
+    // The last process outlives the members, which would otherwise wait for it to acknowledge a response.
     let (mut epoch, mut running) = (0, None);
-    for run in ["the first run", "after a kill"] {
+    for phase in ["the first start", "after a kill"] {
         drop(running.take());
         let program = Program::start(
             "embed",
             &[dir.to_str().expect("valid UTF-8"), "127.0.0.1:0", &seed.to_string()],
         );
         cluster
-            .wait_for_all::<D>(run, move |view| {
+            .wait_for_all::<D>(phase, move |view| {
                 view.member(&id)
                     .is_some_and(|member| member.state.is_live() && member.epoch > epoch)
             })

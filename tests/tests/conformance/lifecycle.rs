@@ -203,14 +203,14 @@ pub(crate) async fn dropped_wait_is_cleaned_up<D: Driver>() {
     member.stop().await.expect("member was running");
 }
 
-pub(crate) async fn junk_datagrams_are_counted_and_do_not_block_calls<D: Driver>() {
+pub(crate) async fn junk_packets_are_counted_and_do_not_block_calls<D: Driver>() {
     const JUNK: usize = 20_000;
     let member = start_single::<D>(&Cluster::new()).await;
     let to = member.local_addr();
     let flood = std::thread::spawn(move || {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("socket binds");
         for n in 0..JUNK {
-            // Short, long and empty datagrams, some of which resemble QUIC. Sends may fail if the
+            // Short, long and empty packets, some of which resemble QUIC. Sends may fail if the
             // buffer is full.
             let _ = socket.send_to(&vec![n as u8; n % 3_000], to);
         }

@@ -55,7 +55,7 @@ macro_rules! on_both_drivers {
 on_both_drivers![
     broadcast::broadcast_is_delivered_once_in_author_order,
     broadcast::late_joiner_can_ask_for_history,
-    broadcast::restarted_author_broadcasts_in_new_run,
+    broadcast::restarted_author_broadcasts_in_new_generation,
     broadcast::broadcast_backpressure_loses_no_messages #[ignore = "slow; run by .ci/run"],
     broadcast::broadcast_handler_runs_sequentially_despite_panics,
     completion::broadcast_followed_by_leave_or_stop_is_delivered,
@@ -101,7 +101,7 @@ on_both_drivers![
     lifecycle::panic_in_query_does_not_hang,
     lifecycle::dropped_wait_is_cleaned_up,
     lifecycle::set_certificate_accepts_only_own_renewal,
-    lifecycle::junk_datagrams_are_counted_and_do_not_block_calls,
+    lifecycle::junk_packets_are_counted_and_do_not_block_calls,
     live::watch_reports_added_changed_and_removed_members,
     live::request_to_self_behaves_like_remote_request,
     live::members_agree_on_key_owners,

@@ -47,7 +47,7 @@ pub(crate) async fn recorded_run_replays_exactly<D: Driver>() {
         let replayed =
             replay(&trace, Arc::new(RingVerifier)).unwrap_or_else(|error| panic!("{n}: {error}"));
         assert_eq!(replayed.ended, Ended::Complete, "{n}");
-        assert!(replayed.events > 10 && replayed.actions > 10, "{n}: {replayed:?}");
+        assert!(replayed.inputs > 10 && replayed.actions > 10, "{n}: {replayed:?}");
         assert_eq!(
             replay(&trace, Arc::new(P256Verifier)),
             Ok(replayed),
@@ -71,9 +71,9 @@ fn check_truncation(trace: &[u8]) {
             Err(error) => panic!("truncated at {cut}: {error}"),
             Ok(replayed) => {
                 assert!(
-                    matches!(replayed.ended, Ended::Truncated { .. }) && replayed.events >= events
+                    matches!(replayed.ended, Ended::Truncated { .. }) && replayed.inputs >= events
                 );
-                events = replayed.events;
+                events = replayed.inputs;
             }
         }
     }

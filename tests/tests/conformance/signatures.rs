@@ -16,15 +16,15 @@ pub(crate) async fn signature_verifies_everywhere_for_signed_bytes_only<D: Drive
     let signer = &cluster.members[0];
     let signature = signer.sign(b"agreed");
     for member in &cluster.members {
-        let verdict = |bytes: &'static [u8], signature| async move {
+        let status = |bytes: &'static [u8], signature| async move {
             member.verify(signer.id(), bytes, &signature).await.expect("member is running")
         };
-        assert_eq!(verdict(b"agreed", signature).await, SignatureStatus::Valid);
-        assert_eq!(verdict(b"agree", signature).await, SignatureStatus::Invalid);
-        assert_eq!(verdict(b"agreed", Signature([7; 64])).await, SignatureStatus::Invalid);
+        assert_eq!(status(b"agreed", signature).await, SignatureStatus::Valid);
+        assert_eq!(status(b"agree", signature).await, SignatureStatus::Invalid);
+        assert_eq!(status(b"agreed", Signature([7; 64])).await, SignatureStatus::Invalid);
         let other = cluster.members[1].sign(b"agreed");
         assert_eq!(
-            verdict(b"agreed", other).await,
+            status(b"agreed", other).await,
             SignatureStatus::Invalid,
             "signed by another member"
         );
@@ -43,13 +43,13 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
     let (id, signature) = (alone.id(), alone.sign(b"early"));
     assert_eq!(member.verify(id, b"early", &signature).await, Ok(SignatureStatus::Unknown));
     let short = member.verify_within(id, b"early", &signature, Duration::from_millis(1));
-    assert_eq!(D::within("a verdict", short).await, Ok(SignatureStatus::Unknown));
+    assert_eq!(D::within("a status", short).await, Ok(SignatureStatus::Unknown));
     D::within("stop", alone.stop()).await.expect("member was running");
 
-    let (verdict, started) =
+    let (status, started) =
         join(member.verify_within(id, b"early", &signature, TIMEOUT), builder.start()).await;
     cluster.members.push(started.expect("member starts"));
-    assert_eq!(verdict, Ok(SignatureStatus::Valid), "should verify once the signer is known");
+    assert_eq!(status, Ok(SignatureStatus::Valid), "should verify once the signer is known");
     cluster.stop::<D>().await;
 }
 
@@ -74,9 +74,9 @@ pub(crate) async fn application_signature_cannot_forge_note<D: Driver>() {
     let genuine = Signed::from_bytes(&note).expect("note is signed").signature();
     assert!(verifies(genuine));
     assert!(!verifies(victim.sign(body)), "application signature must not verify as a note");
-    let verdict = member.verify(id, body, &genuine).await;
+    let status = member.verify(id, body, &genuine).await;
     assert_eq!(
-        verdict,
+        status,
         Ok(SignatureStatus::Invalid),
         "note signature must not verify as an application signature"
     );

@@ -4,4 +4,5 @@
 mod clippy;
 mod deploy;
 mod imports;
+mod names;
 mod supply;

@@ -83,7 +83,9 @@ fn await_recovery(net: &mut Network, running: &[(Client, usize)]) -> Result<(), 
         let peers = net.run(client.peers()).map_err(|error| error.to_string())?;
         let is_running = |id| running.iter().any(|(other, _)| other.id() == id);
         if peers.len() + 1 != running.len() || !peers.iter().all(|peer| is_running(peer.id)) {
-            return Err(format!("member {member} does not list exactly the running members"));
+            return Err(format!(
+                "member {member} does not see exactly the running members as live"
+            ));
         }
     }
     Ok(())

@@ -275,7 +275,8 @@ fn newcomers_get_no_broadcast_from_before_their_start() {
     for newcomer in newcomers {
         assert_eq!(bodies(&mut newcomer.broadcasts()), ["news"]);
     }
-    // A crash repeats what the member has missed or not saved, and a clean stop nothing.
+    // After a crash, the member receives the broadcasts that it has missed or not saved. After a
+    // clean stop, no broadcast is repeated.
     for expected in [&["news"][..], &[]] {
         let restarted = net.restart(5);
         net.run_for(Duration::from_secs(5));
@@ -453,7 +454,7 @@ fn revoking_the_members_that_expired_together_restores_lookups() {
         net.run(async { while !is_reached(watch.next().await.expect("it runs")) {} });
     };
 
-    // The notes of the others seem so old that they expire soon after they have been listed.
+    // The notes of the others seem so old that they expire soon after they have become live.
     net.skew(0, (lease - SETTLE_TIME).as_millis() as i64);
     net.start(3, |builder| builder.start());
     wait_for(&mut net, true);
@@ -582,7 +583,7 @@ fn leaving_member_owns_no_keys_before_it_refuses_requests() {
             assert_ne!(other.owner([key]).await.unwrap().unwrap().id, leaver.id());
         }
 
-        // It keeps its keys if nobody else can have them, and still serves.
+        // A leaving member keeps its keys if no other member can own them, and still serves requests.
         let id = leaver.id();
         assert_eq!(other.among(move |member| member.id == id).owner("").await, Ok(Some(member)));
         assert_eq!(other.request(id, "hello").await, Ok("hello".into()));

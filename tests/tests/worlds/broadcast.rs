@@ -52,7 +52,7 @@ impl Net {
         self.world.converge_within(SECOND * 20);
     }
 
-    /// Returns the bodies that `member` received from author `of`, keyed by the author's run.
+    /// Returns the bodies that `member` received from author `of`, keyed by the author's generation.
     /// Panics if a broadcast is out of order, duplicated, or missing without a notification.
     fn received(&self, member: usize, of: usize) -> BTreeMap<u64, Vec<Vec<u8>>> {
         let wanted = self.world.id(of);
@@ -87,7 +87,7 @@ impl Net {
         received
     }
 
-    /// Returns the bodies that `member` received from the author's latest run.
+    /// Returns the bodies that `member` received from the author's latest generation.
     fn last(&self, member: usize, of: usize) -> Vec<Vec<u8>> {
         self.received(member, of).pop_last().map(|(_, bodies)| bodies).unwrap_or_default()
     }
@@ -145,7 +145,8 @@ fn author_resumes_and_receiver_catches_up_after_restart() {
         net.broadcast(1, &n.to_be_bytes());
     }
     net.until("full delivery", SECOND * 10, |net| net.all_have(0, 20) && net.all_have(1, 20));
-    let first = net.received(2, 0).into_keys().next().expect("at least one run was received");
+    let first =
+        net.received(2, 0).into_keys().next().expect("at least one generation was received");
     net.restart(0);
     net.restart(3);
     // Peers must serve the broadcasts from before the author's restart, even to members that have
@@ -158,10 +159,13 @@ fn author_resumes_and_receiver_catches_up_after_restart() {
         assert_eq!(
             net.broadcast(0, &n.to_be_bytes()),
             n,
-            "a new run should start at sequence number 0"
+            "a new generation should start at sequence number 0"
         );
     }
-    net.until("delivery of the new run", SECOND * 20, |net| net.all_have(0, 5));
-    let runs: Vec<_> = net.received(2, 0).into_keys().collect();
-    assert!(runs.len() == 2 && runs[0] == first && runs[1] > first, "{runs:?}");
+    net.until("delivery of the new generation", SECOND * 20, |net| net.all_have(0, 5));
+    let generations: Vec<_> = net.received(2, 0).into_keys().collect();
+    assert!(
+        generations.len() == 2 && generations[0] == first && generations[1] > first,
+        "{generations:?}"
+    );
 }

@@ -240,27 +240,27 @@ fn joined(net: &mut Network, count: usize) -> Vec<Client> {
 }
 
 #[test]
-fn values_of_an_earlier_run_are_never_shown_again() {
+fn values_of_an_earlier_generation_are_never_shown_again() {
     for downtime in [Duration::ZERO, 10 * SECOND] {
         let mut net = Network::new(1);
         let members = joined(&mut net, 5);
         let id = members[4].id();
         net.run(members[4].values().set("ready", "yes")).expect("value fits");
         net.run_for(2 * SECOND);
-        let run =
+        let generation =
             |net: &mut Network| net.run(members[0].member(id)).ok().flatten().map(|m| m.generation);
-        let first_run = run(&mut net);
+        let first_generation = generation(&mut net);
         assert_eq!(net.run(members[0].values().find("")).map(|found| found.len()), Ok(1));
         net.crash(4);
         net.run_for(downtime);
         net.restart(4);
         for _ in 0..300 {
             net.run_for(Duration::from_millis(10));
-            if run(&mut net) != first_run {
+            if generation(&mut net) != first_generation {
                 assert_eq!(net.run(members[0].values().find("")), Ok(Vec::new()));
             }
         }
-        assert_ne!(run(&mut net), first_run, "the restart should be visible");
+        assert_ne!(generation(&mut net), first_generation, "the restart should be visible");
     }
 }
 

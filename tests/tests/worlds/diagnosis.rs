@@ -34,7 +34,8 @@ fn is_open(net: &mut Network, member: &Client, problem: ProblemKind) -> bool {
     open.iter().any(|open| open.problem.kind() == problem)
 }
 
-/// Strikes twice with `fault`, whose flag says whether it begins or ends. Returns the first member's reports.
+/// Applies `fault` twice, and returns the first member's reports. The flag passed to `fault` says
+/// whether the fault begins or ends.
 fn strike_twice(
     problem: ProblemKind,
     fault: impl Fn(&mut Network, bool),

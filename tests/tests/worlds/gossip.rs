@@ -31,7 +31,7 @@ impl Net {
         set.expect("member is running").expect("content is within the size limit");
     }
 
-    /// Runs for one Δ, which is long enough for one ring's turn, including the replies.
+    /// Runs for one gossip time, which is long enough for one ring's turn, including the replies.
     fn turn(&mut self) {
         let end = self.world.now() + self.world.params().gossip_time;
         while self.world.now() < end {
@@ -98,8 +98,8 @@ fn number(content: &[u8]) -> u32 {
     u32::from_be_bytes(content.try_into().expect("content is 4 bytes long"))
 }
 
-/// Each turn covers the two neighbours on one ring. After k turns, every ring neighbour has
-/// received the content once per ring.
+/// Each turn covers the two neighbours on one ring. After as many turns as there are rings, every
+/// ring neighbour has received the content once per ring.
 #[test]
 fn gossip_reaches_ring_neighbours_once_per_turn() {
     let rings = 5;
@@ -116,7 +116,7 @@ fn gossip_reaches_ring_neighbours_once_per_turn() {
     let neighbours = net.sides();
     let got: BTreeMap<usize, u32> =
         net.received.iter().map(|((member, _), times)| (*member, *times)).collect();
-    // The first turn started partway through a Δ, so one ring may be covered twice.
+    // The first turn started partway through a gossip time, so one ring may be covered twice.
     let sum = |counts: &BTreeMap<usize, u32>| counts.values().sum::<u32>();
     assert!(got.keys().eq(neighbours.keys()), "received by {got:?}, neighbours are {neighbours:?}");
     assert!(

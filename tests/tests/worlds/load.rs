@@ -170,7 +170,7 @@ fn finished_stream_can_be_read_after_a_stateless_reset() {
     let mut stream = net.run(me.open_stream(peer.id())).unwrap();
     net.run_for(Duration::from_secs(1));
 
-    // The new run answers this request's packet, which belongs to the old link, with a reset.
+    // The restarted peer answers this request's packet, which belongs to the old link, with a reset.
     net.crash(1);
     net.restart(1);
     assert!(net.run(me.request(peer.id(), vec![7; 1000])).is_err());

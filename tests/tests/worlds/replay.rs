@@ -91,7 +91,7 @@ fn every_trace_replays_to_completion() {
             assert_eq!(replayed.ended, Ended::Complete);
             assert_eq!(replayed.records, records(&trace).len() as u64);
             assert_eq!(
-                replayed.events,
+                replayed.inputs,
                 records(&trace).iter().filter(|(_, kind)| *kind == EVENT).count() as u64
             );
         }
@@ -103,7 +103,7 @@ fn truncated_trace_replays_up_to_truncation() {
     let (traces, verifier) = eventful::<{ usize::MAX }>(3, Crypto::Ideal);
     let trace = longest(&traces);
     let all = records(trace);
-    // Truncate around the boundaries of the first records, then at every k-th byte.
+    // Truncate around the boundaries of the first records, then at regular intervals.
     let near = all.iter().take(60).flat_map(|(at, _)| [at - 1, *at, at + 1, at + PREFIX]);
     let every = (0..trace.len()).step_by(1 + trace.len() / 100);
     let cuts: Vec<usize> = near.chain(every).filter(|cut| *cut < trace.len()).collect();
@@ -122,7 +122,7 @@ fn truncated_trace_replays_up_to_truncation() {
         assert_eq!(replayed.records, complete as u64, "cut at {cut}");
         let checks = all[..complete].iter().filter(|(_, kind)| *kind == CHECK).count() as u64;
         assert_eq!(
-            replayed.events,
+            replayed.inputs,
             checks.saturating_sub(1),
             "cut at {cut}: the first check belongs to startup"
         );
@@ -169,7 +169,7 @@ fn modified_event_produces_readable_diff() {
         let ReplayError::Differs(difference) = &error else { panic!("{error}") };
         assert_eq!((difference.record, difference.mismatch), (number as u64, Mismatch::Actions));
         let events = all[..number].iter().filter(|(_, kind)| *kind == EVENT).count();
-        assert_eq!(difference.events, events as u64, "all earlier events should match");
+        assert_eq!(difference.inputs, events as u64, "all earlier events should match");
         for expected in [
             format!("at record {number}"),
             "Datagram { from".to_owned(),
@@ -223,7 +223,7 @@ fn diverging_replay_fails_at_first_differing_record() {
         panic!("replay should diverge with a different verifier")
     };
     assert_eq!(difference.mismatch, Mismatch::Actions);
-    assert!(difference.event.starts_with("Frame { from"), "{difference}");
+    assert!(difference.input.starts_with("Frame { from"), "{difference}");
     assert!(difference.to_string().contains("BadSignature"), "{difference}");
     // If the verifier accepts only the CA's signatures, even the member's own recorded signature is
     // rejected.
@@ -242,7 +242,7 @@ fn queue_overflow_ends_trace_with_gap() {
         assert!(trace.len() < 9_000, "{} bytes were kept", trace.len());
         let replayed = replay(&trace, Arc::clone(&verifier)).unwrap();
         assert_eq!(replayed.ended, Ended::Gap);
-        assert!(replayed.events > 0 && replayed.records == records(&trace).len() as u64);
+        assert!(replayed.inputs > 0 && replayed.records == records(&trace).len() as u64);
     }
 }
 
@@ -273,14 +273,14 @@ fn rejected_event_has_no_effect_and_is_not_recorded() {
     }
     let replayed = replay(&trace, world.pki().verifier()).unwrap();
     assert_eq!(
-        (replayed.events, replayed.ended),
+        (replayed.inputs, replayed.ended),
         (1, Ended::Truncated { mid_record: false }),
         "the last event has no check record yet"
     );
     recorder.finish();
     trace.append(&mut recorder.take());
     let replayed = replay(&trace, world.pki().verifier()).unwrap();
-    assert_eq!((replayed.events, replayed.ended), (2, Ended::Complete));
+    assert_eq!((replayed.inputs, replayed.ended), (2, Ended::Complete));
 }
 
 #[test]

@@ -13,14 +13,14 @@ pub(crate) struct MonitoredRow {
     /// Rings on which the agent monitors the member.
     #[schema(value_type = Vec<u32>)]
     pub(crate) rings: Vec<u8>,
-    /// Number of pongs received.
+    /// Number of pings to which the member has responded.
     pub(crate) pongs: u64,
     pub(crate) last_ms: Option<f64>,
     /// Moving average, weighted towards the last eight samples.
     pub(crate) mean_ms: Option<f64>,
     pub(crate) min_ms: Option<f64>,
     pub(crate) max_ms: Option<f64>,
-    /// Number of pings missed since the last pong.
+    /// Number of pings that the member has missed since its last response.
     pub(crate) misses: u32,
     /// Percentage of recent pings that were lost.
     pub(crate) loss_percent: f64,
@@ -56,7 +56,7 @@ pub(crate) struct PongRow {
     pub(crate) from: String,
     /// Zero-based sequence number of the ping.
     pub(crate) sequence: u32,
-    /// Round-trip time, or `None` if there was no reply, in which case `error` holds the reason.
+    /// Round-trip time, or null if there was no reply, in which case `error` holds the reason.
     pub(crate) rtt_ms: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
@@ -76,7 +76,9 @@ pub(crate) struct AboutRow {
     pub(crate) joined: bool,
     /// Whether the network has no CA, so that any member can offer any service.
     pub(crate) open: bool,
+    /// Number of rings in the network. A member has one monitor per ring.
     pub(crate) rings: u8,
+    /// The longest pause that a healthy member can take without being reported down.
     pub(crate) patience_ms: u32,
     /// Problems found in the agent's directory at startup.
     pub(crate) warnings: Vec<String>,
@@ -105,7 +107,8 @@ pub(crate) struct RevocationsRow {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct RevokedRow {
     pub(crate) id: String,
-    /// Expiry time of the member's last certificate. Lists issued after this time omit the member.
+    /// Time until which the member's last certificate could be used or renewed, in milliseconds since the Unix
+    /// epoch. Lists issued after this time omit the member.
     pub(crate) until_ms: u64,
 }
 

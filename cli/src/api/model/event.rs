@@ -32,7 +32,7 @@ pub(crate) struct EvidenceSchema {
     /// The name that the accuser gives itself.
     accuser_declared_name: Option<String>,
     ring: u8,
-    /// The accused member's epoch.
+    /// The epoch (version number) of the accused member's note to which the accusation refers.
     epoch: u64,
     /// The signed record in hex.
     signed: String,
@@ -87,7 +87,7 @@ pub(crate) struct EventRow {
     /// For `service-changed`: the instance. It has its last health if `removed` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) instance: Option<InstanceRow>,
-    /// For `service-changed`: whether the instance is no longer listed.
+    /// For `service-changed`: whether the instance has been removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) removed: Option<bool>,
 }

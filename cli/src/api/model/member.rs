@@ -25,13 +25,15 @@ pub(crate) struct MemberRow {
     pub(crate) id: String,
     /// Whether this member is the agent itself.
     pub(crate) me: bool,
+    /// One of `live`, `accused`, `down`, `left`, `expired`, `revoked` and `remembered`. An explanation may also
+    /// have `forgotten`, for a member that has been removed from the view.
     pub(crate) state: String,
     /// Reason why the member's process exited, if reported by its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
     /// Time spent in the current state.
     pub(crate) state_age_ms: u64,
-    /// Epoch of the member's latest note.
+    /// Epoch (version number) of the member's latest note, its signed description of itself.
     pub(crate) epoch: u64,
     /// Rings on which the member does not accept accusations.
     #[schema(value_type = Vec<u32>)]
@@ -48,7 +50,7 @@ pub(crate) struct MemberRow {
     pub(crate) declared_name: Option<String>,
     /// The roles in the member's certificate.
     pub(crate) roles: BTreeSet<String>,
-    /// Whether the certificate is ephemeral.
+    /// Whether the certificate is ephemeral: short-lived, and forgotten by the CA once it has expired.
     pub(crate) ephemeral: bool,
     /// Decoded tags. Empty if the member does not use the agent's tag format.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -59,7 +61,8 @@ pub(crate) struct MemberRow {
     pub(crate) heard_ms: Option<u64>,
     /// Percentage of the latest 20 pings that the member missed, if the agent monitors it.
     pub(crate) loss_percent: Option<u32>,
-    /// The id of the member through which the agent reaches this one, if it does not answer directly.
+    /// The id of the relay, if the member does not answer directly. A relay is a third member that forwards the
+    /// agent's probes.
     pub(crate) relay: Option<String>,
 }
 
@@ -168,7 +171,7 @@ impl ExplainRow {
     }
 }
 
-/// A member's monitor on one ring.
+/// A member's monitor on one ring: its predecessor on that ring, which pings it and may accuse it.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MonitorRow {
     pub(crate) ring: u8,
@@ -184,8 +187,9 @@ pub(crate) struct AccusationRow {
     #[serde(flatten)]
     #[schema(value_type = EvidenceSchema)]
     pub(crate) evidence: Evidence,
-    /// Whether the accusation is valid in the agent's view (R2).
+    /// Whether the accusation is valid in the agent's view. Only the member's monitor on that ring may accuse it.
     pub(crate) valid: bool,
+    /// Time since the accusation became valid.
     pub(crate) valid_for_ms: Option<u64>,
 }
 

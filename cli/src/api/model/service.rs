@@ -19,12 +19,13 @@ pub(crate) struct InstanceRow {
     /// The address to connect to, as `IP:PORT`.
     #[schema(value_type = String)]
     pub(crate) addr: SocketAddr,
-    /// That address, and possibly a second one of the other family.
+    /// The address in `addr`, and possibly a second address of the other IP family.
     #[schema(value_type = Vec<String>)]
     pub(crate) addrs: Vec<SocketAddr>,
     pub(crate) tags: BTreeSet<String>,
-    /// `pending`, `passing`, `critical`, `maintenance`, `down` if the member is, `unknown` if its latest report is
-    /// missing, or `stale` if it was passing when this agent was cut off. Stale instances count as passing.
+    /// One of `pending`, `passing`, `critical`, `maintenance`, `down`, `unknown` and `stale`. `down` means that the
+    /// member is down, and `unknown` that its latest report has not arrived. `stale` means that the instance was
+    /// passing when this agent was cut off from the other members. Stale instances count as passing.
     #[schema(value_type = String)]
     pub(crate) health: Health,
 }

@@ -55,13 +55,14 @@ pub(super) async fn request(
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct Sent {
-    /// The broadcast's number within this run of the agent.
+    /// The broadcast's sequence number. The numbering starts again when the agent restarts.
     sequence: u64,
 }
 
 /// Broadcast the body, up to 64 KiB, to all other members.
 ///
-/// Each receives it once and in order. The call waits if it would exceed the rate that peers accept.
+/// Each member receives the broadcast once, and in order. The call waits if the broadcast would exceed the rate
+/// that peers accept.
 #[utoipa::path(post, path = "/v1/broadcast",
     request_body(content = inline(Binary), content_type = "application/octet-stream"),
     responses((status = 200, body = Sent)))]
@@ -234,7 +235,7 @@ pub(super) async fn sign(agent: Agent, _: NoParams, Payload(body): Payload) -> J
 #[derive(Serialize, ToSchema)]
 pub(super) struct Verified {
     /// `valid`, `invalid`, or `unknown` if the signer is not in this agent's view.
-    verdict: &'static str,
+    status: &'static str,
 }
 
 /// Verify that a member's application has signed the body.
@@ -255,10 +256,10 @@ pub(super) async fn verify(
     };
     let signature = Signature(bytes.ok_or_else(invalid)?);
 
-    let verdict = match agent.client.verify(signed.member, &body, &signature).await? {
+    let status = match agent.client.verify(signed.member, &body, &signature).await? {
         SignatureStatus::Valid => "valid",
         SignatureStatus::Invalid => "invalid",
         SignatureStatus::Unknown => "unknown",
     };
-    Ok(Json(Verified { verdict }))
+    Ok(Json(Verified { status }))
 }

@@ -53,7 +53,7 @@ pub(super) struct Filter {
     #[serde(default)]
     #[param(required = false)]
     partial: bool,
-    /// Include the members that have been gone for longer than the setting `hide_after`, as `state` does.
+    /// Include the members that have been gone for longer than the setting `hide_after`. `state` implies this.
     #[serde(default)]
     #[param(required = false)]
     all: bool,
@@ -72,9 +72,9 @@ fn states() -> ArrayBuilder {
     let state = ObjectBuilder::new()
         .schema_type(Type::String)
         .enum_values(Some(State::ALL.map(State::as_str)));
-    ArrayBuilder::new()
-        .items(state)
-        .description(Some("Any of these states. An accused member still counts as alive."))
+    ArrayBuilder::new().items(state).description(Some(
+        "Any of these states. A member in the state `accused` is still considered running.",
+    ))
 }
 
 /// List members, including this agent.
@@ -115,8 +115,8 @@ pub(super) struct Candidates {
 
 /// List the live members that own a key, starting with its first owner.
 ///
-/// Agents and libraries with equal views agree. Ownership is not a lock: each side of a partition has
-/// its own owner.
+/// All members with the same view compute the same owners, whether they are agents or use the library. Ownership is
+/// not a lock: each side of a partition has its own owner.
 #[utoipa::path(get, path = "/v1/owners/{key}",
     params(("key" = String, Path, description = "Any text; may contain slashes."), Candidates),
     responses((status = 200, body = Vec<MemberRow>)))]

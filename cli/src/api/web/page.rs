@@ -219,8 +219,8 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
         } }
         @if shows_declared_name {
             p.soft {
-                "A name in quotes is only declared by the member itself. "
-                "Other names are attested by the certificate authority."
+                "A name in quotes is only declared by the member itself, and any member can declare any name. "
+                "A name without quotes is in the member's certificate, so the certificate authority has attested it."
             }
         }
         @if snapshot.members.len() > MEMBERS_MAX {
@@ -293,7 +293,7 @@ fn ring_diagrams(snapshot: &Snapshot) -> Markup {
         @if snapshot.rings.is_empty() {
             p.calm { "There are too many members to draw." }
         } @else {
-            p.soft { "Each live member monitors the next live member, clockwise." }
+            p.soft { "Each ring orders the members differently. A live member pings the next live member, clockwise." }
             div.rings { @for ring in &snapshot.rings { figure { (ring.render(&me)) } } }
             p.legend {
                 @for state in ["live", "accused", "down", "left"] {

@@ -55,7 +55,7 @@ pub(super) fn transient_message(error: &StartError) -> String {
                  in case the clocks are wrong"
             );
         }
-        // After a minute, the clock has passed all epochs reserved by the previous run.
+        // After a minute, the clock has passed all epochs that the previous generation has reserved.
         StartError::Store(_) => {
             return format!(
                 "{error}. The agent will start once disk space is available, or in a minute regardless"

@@ -57,7 +57,7 @@ Examples:
 
 Ctrl-C and SIGTERM mean that the host is going away: the agent withdraws its instances, waits for \
 --drain-time if it has any, and leaves. SIGUSR2 stops it for a restart in place: if it is started again \
-within about two seconds, it and its instances stay listed.
+within about two seconds, it stays live, and its instances stay in lookups.
 
 Settings are also read from ifrit.toml in the agent's directory; --write-config prints a template. Flags \
 override environment variables, which override the file. SIGHUP reloads the file and logs which settings \
@@ -155,8 +155,8 @@ async fn run_agent(
     let mut saved = Saved::load(settings.dir());
     let starting = start(&settings, &saved);
     let interrupted = async {
-        // The previous run's instances are still listed, and only a running member can withdraw
-        // them, so give the member time to start before acting on a signal.
+        // Peers still serve the instances from before the restart, and only a running member can withdraw them. So
+        // give the member time to start before acting on a signal.
         if saved.offers().any(|(_, health)| health.is_passing()) {
             sleep(START_GRACE).await;
         }

@@ -11,8 +11,8 @@ pub(crate) struct GrantArgs {
     /// Name to attest in the certificate, such as `web-1`. No other member can have it.
     #[arg(long)]
     name: Option<String>,
-    /// Issue short-lived certificates, for members that never restart. They are forgotten
-    /// within an hour of stopping.
+    /// Issue short-lived certificates, for members that never restart. Such a member is forgotten within an hour
+    /// after it stops.
     #[arg(long)]
     ephemeral: bool,
 }

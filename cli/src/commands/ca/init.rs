@@ -31,14 +31,16 @@ Examples:
   ifrit ca init --dir ca --members 100 --byzantine 0.2 --preset wan
   ifrit ca init --dir net --open           without a CA: see `ifrit agent --open`
 
-These parameters apply to all members. Later, `ifrit ca serve` can change --cert-lifetime and --grace, \
-and `ifrit ca rotate` --patience and --preset. The defaults are a good starting point.
+These parameters apply to all members. The defaults are a good starting point. Only four parameters can change \
+later: `ifrit ca serve` changes --cert-lifetime and --grace, and `ifrit ca rotate` changes --patience and --preset.
 
-Each member has one monitor per ring. Its crash is detected within seconds as long as fewer than half of them are \
-Byzantine, and otherwise by a slower audit. `ca init` picks the smallest number of rings for which the probability of a slow detection at any \
-given time is at most --epsilon. The risk accumulates as members are replaced: with the defaults it is \
-1 in 1300000 at any given time, and 1 in 16000 over a full turnover of all 1000 members. `ifrit plan` prints both \
-values for any network.")]
+Members are arranged on several rings, in a different order on each. A member's predecessor on a ring is its \
+monitor, which pings it. A crash is detected within seconds as long as fewer than half of the member's monitors are \
+Byzantine. Otherwise the crash is found more slowly, by the audits in which each member probes all others in turn.
+
+`ca init` picks the smallest number of rings for which the risk of such a slow detection, at any given time, is at \
+most --epsilon. The risk accumulates as members are replaced. With the defaults, it is 1 in 1300000 at any given \
+time, and 1 in 16000 while all 1000 members are replaced once. `ifrit plan` prints both values for any network.")]
 pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
@@ -53,28 +55,32 @@ pub(crate) struct InitArgs {
     /// Fraction of members that may be Byzantine, below 0.5.
     #[arg(long, value_name = "SHARE", default_value = "0.10", conflicts_with = "rings", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
-    /// Acceptable probability that a member has too many Byzantine monitors.
+    /// Accepted risk: the probability that some member has so many Byzantine monitors that they can delay the
+    /// detection of its crash.
     #[arg(long, value_name = "SHARE", default_value = "1e-6", conflicts_with = "rings", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
-    /// Number of rings (must be odd). Replaces --members, --byzantine and --epsilon.
+    /// Number of rings, and thus of monitors per member. Must be odd. Replaces --members, --byzantine and
+    /// --epsilon.
     #[arg(long, value_name = "COUNT")]
     pub(crate) rings: Option<u8>,
     /// Create a network without a CA. Anyone with its root file can add members, so it has no
     /// Byzantine fault tolerance.
     #[arg(long, conflicts_with = "cert_lifetime")]
     pub(crate) open: bool,
-    /// Deployment environment. Determines all timeouts.
+    /// Kind of network. Together with the patience, it determines all timeouts.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
     /// Maximum time a healthy member can pause without being reported down. On a LAN, crash
     /// detection takes less than a second longer. [default: depends on the preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Time after which a silent member is removed [default: 24h, longer above 10,000 members]
+    /// Time within which a member that does not return is removed from all views
+    /// [default: 24h, longer above 10,000 members]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) lease: Option<Duration>,
-    /// Budget for value changes: the bytes per second that all Byzantine members combined can cause at
-    /// each member. A higher rate lets every member change its values more often. From 2000 to 1000000.
+    /// Value rate, which limits how often members can change the key-value pairs that they publish. It is the most
+    /// traffic, in bytes per second, that all tolerated attackers together can cause at each member with such
+    /// changes. From 2000 to 1000000.
     #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
     pub(crate) values_rate: u32,
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]
@@ -231,10 +237,10 @@ fn open_next_steps(dir: &Path) -> NextSteps {
 fn describe(root: &Root, params: &Params, open: bool) -> String {
     let network = &root.params;
     let guarantees = format!(
-        "  members      {} expected; more than {} Byzantine members can delay a detection\n  \
+        "  members      {} expected; more than {} Byzantine members can delay the detection of a crash\n  \
            rings        {}; {}\n  \
-           risk         {} that a member has too many Byzantine monitors at any given time;\n               \
-                        {} over a full turnover of the membership\n",
+           risk         {} at any given time that some member has too many Byzantine monitors;\n               \
+                        {} while every member is replaced once\n",
         network.members,
         network.byzantine_max(),
         network.rings,
@@ -245,7 +251,7 @@ fn describe(root: &Root, params: &Params, open: bool) -> String {
 
     format!(
         "{}  timing       a member may pause for {}; a crash is typically detected after {}\n  \
-           lease        a silent member is removed after {}",
+           lease        a member that does not return is removed from all views within {}",
         if open { "" } else { &guarantees },
         format_duration(params.patience),
         format_duration(params.expected_detection()),

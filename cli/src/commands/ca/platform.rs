@@ -211,7 +211,11 @@ async fn fetch_keys(source: &Source) -> anyhow::Result<Keys> {
     let get = async |url: String| send(&url, tls::roots(), Request::builder(), String::new()).await;
     let document = get(format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
     let discovery: Discovery = serde_json::from_slice(&document)?;
-    ensure!(discovery.issuer == issuer, "it calls itself {:?}", discovery.issuer);
+    ensure!(
+        discovery.issuer == issuer,
+        "its discovery document names another issuer, {:?}",
+        discovery.issuer
+    );
 
     let jwk_set = get(discovery.jwks_uri).await?;
     Ok(Keys { url: discovery.issuer, jwk_set })

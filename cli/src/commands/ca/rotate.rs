@@ -34,8 +34,9 @@ and forward it to their peers.
 With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
 apply the change without a restart. No other parameter can change.
 
-With --overlap, the old key signs a new one and is deleted. That cannot be undone. Agents renew their certificates during the first half \
-of the overlap, and a member that is offline throughout renews when it returns. This also replaces a root that has expired. The key cannot be replaced \
+With --overlap, the CA creates a new root with a new key, signs it with the old key, and deletes the old key. That \
+cannot be undone. Agents renew their certificates during the first half of the overlap. A member that is offline for \
+the whole overlap renews when it returns. --overlap also replaces a root that has expired. The key cannot be replaced \
 again until 20 minutes after the overlap ends.")]
 pub(crate) struct RotateArgs {
     /// The CA's directory.
@@ -44,7 +45,7 @@ pub(crate) struct RotateArgs {
     /// Replace the key, and accept certificates from both keys for this long. 30d suits most networks.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
-    /// Deployment environment. Also resets the patience to the preset's default. [default: unchanged]
+    /// Kind of network. Also resets the patience to the preset's default. [default: unchanged]
     #[arg(long, value_enum)]
     pub(crate) preset: Option<Preset>,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]

@@ -44,7 +44,7 @@ impl Harness {
         Arc::clone(&self.members.by_id(&id(PEER)).unwrap().note)
     }
 
-    /// Has the peer sign a new note in the same run.
+    /// Has the peer sign a new note in the same generation.
     fn advertise(&mut self, hosts: &[u8]) {
         let network = network(RINGS);
         let previous = self.note();

@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 
 /// Returns the earliest time at which an accusation may start to age. Rate limits (R24)
 /// can delay the records that follow a recent note:
-/// * After a note from the accused, its next note is delayed by Δ/2, and accusations against it
-///   are announced rather than pushed.
+/// * After a note from the accused, its next note is delayed by half the gossip time, and
+///   accusations against it are announced rather than pushed.
 /// * A note from a skipped member may be delayed at every hop to the accused, and so may a
 ///   newer note on the way back.
 pub(super) fn earliest_start(accused: Ix, slot: &Slot, ctx: &Context<'_>) -> Mono {
@@ -96,7 +96,7 @@ impl Accusations {
         let ageing = self.suspicions.values_mut().filter(|suspicion| !suspicion.is_timed_out());
         for suspicion in ageing {
             for since in suspicion.slots.iter_mut().filter_map(|slot| slot.since.as_mut()) {
-                // An age that started during the pause starts now. One that has yet to start is
+                // An age that started during the pause starts now. An age that has yet to start is
                 // not postponed.
                 let latest = now.max(*since);
                 *since = (*since + now.since(paused_since)).min(latest);

@@ -5,7 +5,7 @@
 //! checks the result against a full recomputation. [`Accusations`] only reads the [`Records`], and
 //! is told when they change.
 //!
-//! Nothing here removes a member. A valid accusation only causes a test
+//! Nothing here removes a member. A valid accusation only causes a liveness check
 //! ([`liveness`](crate::liveness)). The rules matter for the speed of detection, because a monitor
 //! stops pinging a skippable member, and they make the digests of correct members converge.
 
@@ -317,7 +317,8 @@ impl Accusations {
     }
 
     /// Returns the accused and the ring of the accusations on `rings` that skip `ix`. A valid
-    /// accusation skips only skippable members, so the search stops at the first other one.
+    /// accusation skips only skippable members, so each ring is followed only up to the first
+    /// member that is not skippable.
     fn dependents(&self, rings: Mask, ix: Ix, records: &Records) -> Vec<(Ix, u8)> {
         let mut dependents = Vec::new();
         if self.suspicions.is_empty() {
@@ -426,6 +427,44 @@ impl Accusations {
         }
         slot.valid = is_valid;
     }
+
+    // ---- invariants ----
+
+    /// See [`Membership::assert_invariants`](super::Membership::assert_invariants).
+    pub(super) fn assert_invariants(&self, records: &Records) {
+        debug_assert!(
+            self.unjudged.is_empty() && self.unsupported.is_empty(),
+            "every change must end with `judge_pending`"
+        );
+        debug_assert!(
+            self.suspects.len() + self.timed_out.len() <= self.suspicions.len(),
+            "only an accused member can be a suspect or timed out, and never both"
+        );
+        debug_assert!(
+            self.timed_out.len() + records.departed() <= records.roster().len(),
+            "a member must not count as both timed out and departed"
+        );
+        debug_assert_eq!(
+            self.timers.len(),
+            self.suspects.len(),
+            "exactly the suspects must have a rebuttal timer (R5)"
+        );
+
+        for &(at, ix) in &self.timers {
+            debug_assert!(self.suspects.contains(&ix), "a timer must belong to a suspect");
+            debug_assert!(
+                self.is_suspected(ix) && !self.is_skippable(ix, records),
+                "a suspect must have a valid accusation against it, and must not be skippable"
+            );
+
+            let Some(suspicion) = self.suspicion(ix) else { continue };
+            debug_assert_eq!(suspicion.timer, Some(at), "`timers` must agree with the suspicion");
+            debug_assert!(
+                suspicion.slots.is_sorted_by(|a, b| a.ring < b.ring),
+                "a member must have at most one accusation per ring, in ring order (R3)"
+            );
+        }
+    }
 }
 
 /// Returns the reason why `new` does not replace `stored`, or `None` if it does (R3). The
@@ -448,9 +487,9 @@ fn reason_to_discard(
 
 /// Pushes the first valid accusation against a member, unless it has been pushed before (R7).
 ///
-/// Otherwise a single note from a skipped member could cause k accusations to be pushed again. The
-/// push is repeated only after a timeout, which takes seconds: the timeout stops the monitors, and
-/// peers may have rejected the first push.
+/// Otherwise a single note from a skipped member could cause one accusation per ring to be pushed
+/// again. The push is repeated only after a timeout, which takes seconds: the timeout stops the
+/// monitors, and peers may have rejected the first push.
 fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
     planted!(PushAll => suspicion.pushed_valid = false);
     if suspicion.pushed_valid {

@@ -37,7 +37,7 @@ impl Accusations {
     }
 
     /// Returns `true` if a stored accusation is valid. The accuser and the epoch need no check,
-    /// because an accusation is stored only while the former is known and the latter is current.
+    /// because an accusation is stored only while its accuser is known and its epoch is current.
     pub(super) fn is_slot_valid(&self, accused: Ix, slot: &Slot, records: &Records) -> bool {
         debug_assert_eq!(slot.accusation.epoch, records.peer(accused).note.epoch());
         planted!(AccuserMatters if self.may_be_skipped(slot.accuser, records) => return false);
@@ -88,8 +88,8 @@ pub(super) fn skipped_by(accused: Ix, slot: &Slot, records: &Records) -> impl It
     skipped(slot.ring, slot.accuser, accused, records)
 }
 
-/// Like [`between`], for two members that are on the rings. Walks back from the accused, which
-/// takes one search instead of two.
+/// Like [`between`], for two members that are on the rings. Iterates backwards from the accused,
+/// which takes one binary search instead of two.
 fn skipped(ring: u8, accuser: Ix, accused: Ix, records: &Records) -> impl Iterator<Item = Ix> {
     debug_assert!(!records.has_newcomers(), "newcomers must be added to the rings first");
     records.predecessors(ring, &records.peer(accused).certificate.id).take_while(move |ix| {

@@ -57,8 +57,8 @@ impl Accusations {
         }
     }
 
-    /// Gives the rank [`UNSUPPORTED`] to the members that may have lost their support, and in turn to
-    /// those that this leaves without any. Returns all of them.
+    /// Gives the rank [`UNSUPPORTED`] to the members that may have lost their support, and then to
+    /// the members whose support rested on them. Returns all of these members.
     fn withdraw_support(&mut self, records: &Records) -> BTreeSet<Ix> {
         let mut pending = core::mem::take(&mut self.unsupported);
         let mut withdrawn = BTreeSet::new();

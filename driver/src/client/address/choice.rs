@@ -1,7 +1,7 @@
 //! Chooses which of the host's addresses to advertise.
 //!
-//! The routing table only gives a *guess*: it changes while a link is down, or when the host gains a floating
-//! address. An address is *proven* once a peer or the CA has reached the member there.
+//! The routing table only gives a *guess*. That guess changes while a network interface is down, or when the host
+//! gains a floating address. An address is *proven* once a peer or the CA has reached the member there.
 //!
 //! | situation | advertised address |
 //! |---|---|

@@ -11,10 +11,23 @@ use ifrit_node::{Tags, pki::Identity};
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
 
-/// A builder for configuring and starting a member. The driver crates supply the runtime.
+/// Configures and starts a member. Create a builder with `ifrit_tokio::builder()` or `ifrit_smol::builder()`.
 ///
-/// An [`identity`](Self::identity) or a [`data_dir`](Self::data_dir) is required; everything else
-/// has a default.
+/// A member needs an *identity*: a private key, and a certificate from the network's certificate authority (CA).
+/// Usually you set a [`data_dir`](Self::data_dir) and an [`invite`](Self::invite). On its first start, the member
+/// *enrols*: it uses the invite to obtain a certificate from the CA. It stores the identity in the directory, and
+/// loads it from there on later starts.
+///
+/// ```
+/// # use ifrit_driver::{Builder, Runtime};
+/// # async fn example(builder: Builder<impl Runtime>, invite: String) -> Result<(), Box<dyn std::error::Error>> {
+/// let me = builder.data_dir("state").invite(invite).tag("role", "db").start().await?;
+/// me.joined().await?;
+/// # Ok(()) }
+/// ```
+///
+/// If you already have an identity, pass it to [`identity`](Self::identity). For a network without a CA, use
+/// [`open_network`](Self::open_network). All other settings have defaults.
 #[must_use = "a builder does nothing until `start()` is called"]
 pub struct Builder<R> {
     runtime: R,
@@ -67,7 +80,7 @@ impl<R: Runtime> Builder<R> {
         }
     }
 
-    /// Returns the runtime, on which code that is generic over it can spawn tasks and sleep.
+    /// Returns the runtime. Code that is generic over the runtime can use it to spawn tasks and to sleep.
     ///
     /// ```
     /// # use {ifrit_driver::{*, error::*}, std::time::Duration};
@@ -93,26 +106,34 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the directory in which the identity, the epochs and the last view are persisted across
-    /// restarts. Only one process can use it at a time.
+    /// Sets the directory in which the member keeps its state across restarts. Only one process can use the
+    /// directory at a time.
     ///
-    /// Without a data directory nothing is persisted: after a restart, the member relies on its
-    /// clock to pick a higher epoch and on its seeds to rejoin.
+    /// The state consists of the member's identity, its last view of the network, and its *epoch*. The epoch is
+    /// like an incarnation number in SWIM, and must increase across restarts.
+    ///
+    /// Without a data directory, nothing is persisted. After a restart, the member then relies on its clock to pick
+    /// a higher epoch, and on its [seeds](Self::seed_addr) to rejoin.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.source.dir = Some(dir.into());
         self
     }
 
-    /// Sets the invite with which to enrol if [`Builder::data_dir`] holds no usable identity, or if
-    /// the CA no longer renews the certificate. It is safe to leave it in the configuration: a
-    /// revoked member never uses it. See [`obtain_identity`](crate::enrol::obtain_identity).
+    /// Sets the invite with which the member obtains a certificate from the CA. `ifrit ca invite` creates invites.
+    ///
+    /// The member uses the invite only if [`Builder::data_dir`] holds no usable identity, or if the CA refuses to
+    /// renew the certificate. It is safe to leave the invite in the configuration, because a revoked member never
+    /// uses it. See [`obtain_identity`](crate::enrol::obtain_identity) for the details.
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
         self.source.join_method = Some(JoinMethod::Invite(invite.into()));
         self
     }
 
-    /// Enrols and renews with a platform's token instead of an invite. Requires [`Builder::data_dir`]. See
-    /// [`obtain_identity_with_token`](crate::enrol::obtain_identity_with_token).
+    /// Enrols and renews with a token from the platform, such as a Kubernetes service account token, instead of an
+    /// invite.
+    ///
+    /// Requires [`Builder::data_dir`]. See [`obtain_identity_with_token`](crate::enrol::obtain_identity_with_token)
+    /// for the details.
     pub fn token(mut self, token: ifrit_node::pki::PlatformToken) -> Self {
         self.source.ca = Some(token.ca.clone());
         self.source.join_method = Some(JoinMethod::Token(token));
@@ -129,25 +150,31 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets whether the member automatically renews its certificate (after half to two thirds of
-    /// its lifetime) and polls the CA for revocations. Enabled by default if the CA's address is
-    /// known. To renew manually, see [`Client::set_certificate`].
+    /// Sets whether the member renews its certificate, and polls the CA for revocations. Enabled by default if the
+    /// CA's address is known.
+    ///
+    /// The member renews its certificate after half to two thirds of the certificate's lifetime. To renew manually,
+    /// see [`Client::set_certificate`].
     pub fn renew(mut self, enabled: bool) -> Self {
         self.renew = enabled;
         self
     }
 
-    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network
-    /// offers **no protection**; see [`create_open_network`](crate::enrol::create_open_network).
-    /// With a [`Builder::data_dir`], the member keeps its identity across restarts.
+    /// Joins an *open network*, which has no CA. Anyone who has the network's root certificate `root` (PEM) can
+    /// join it.
+    ///
+    /// An open network offers **no protection** against Byzantine members; see
+    /// [`create_open_network`](crate::enrol::create_open_network). With a [`Builder::data_dir`], the member keeps
+    /// its identity across restarts.
     pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.source.join_method = Some(JoinMethod::Open(root.into()));
         self
     }
 
-    /// Sets the UDP address to listen on. Defaults to all interfaces. Port 0 picks a free port; see
-    /// [`Client::local_addr`]. With a [`Builder::data_dir`], the previous run's port is tried
-    /// first, so that peers find the member at the address they remember.
+    /// Sets the UDP address to listen on. Defaults to port 0 on all interfaces.
+    ///
+    /// Port 0 picks a free port; see [`Client::local_addr`]. With a [`Builder::data_dir`], the member first tries
+    /// the port that it had before its restart, so that peers find it at the address that they remember.
     pub fn bind(mut self, addr: SocketAddr) -> Self {
         self.bind = addr;
         self
@@ -157,8 +184,8 @@ impl<R: Runtime> Builder<R> {
     /// called up to [`ADDRS_MAX`](ifrit_core::ADDRS_MAX) times. Port 0 is replaced with the
     /// listening port.
     ///
-    /// By default, a member that listens on all interfaces advertises the local address that routes
-    /// to the CA or a seed, and updates it when it changes.
+    /// By default, a member that listens on all interfaces advertises the local address that routes to the CA or to
+    /// a seed. If that address changes, the member advertises the new address.
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise.push(addr);
         self
@@ -175,9 +202,10 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Adds the address (`host:port`) of a member to join through. It is resolved again on every
-    /// attempt. Up to [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) seeds can be added, in addition
-    /// to those supplied by the CA.
+    /// Adds a *seed*: the address (`host:port`) of a member to join through.
+    ///
+    /// A host name is resolved again on every attempt. You can add up to [`SEEDS_MAX`](ifrit_core::SEEDS_MAX)
+    /// seeds. The member uses them in addition to the addresses that the CA supplies.
     ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
     /// its network.
@@ -192,7 +220,10 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Declares a name, such as `web-1`, which all members see as `declared_name`. See [`Tags`].
+    /// Declares a name, such as `web-1`, which all members see as `declared_name`.
+    ///
+    /// A member can declare any name, so a declared name proves nothing, unlike the name in a certificate. See
+    /// [`Tags`].
     pub fn declared_name(mut self, name: impl Into<String>) -> Self {
         self.tags = self.tags.declared_name(name);
         self
@@ -211,11 +242,14 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Offers a service instance with the member's first values. If the member restarts within the patience, the
-    /// instance then stays listed throughout.
+    /// Offers a service instance from the start, as part of the first values that the member publishes.
     ///
-    /// An instance that [`Services::register`](super::discovery::Services::register) would reject causes a warning. If
-    /// it only lacks a role or an address, it is published anyway, and listed once the member has that.
+    /// Use this method to keep an instance discoverable across a quick restart. The restart must take less than the
+    /// network's *patience*, which is the longest pause that a member can take without being reported down.
+    ///
+    /// If [`Services::register`](super::discovery::Services::register) would reject the instance, the member logs a
+    /// warning. If the only reason is that the member lacks a role or an address, the instance is published anyway.
+    /// Other members then accept the instance once the member has that role or address.
     #[cfg(feature = "discovery")]
     pub fn offer(mut self, service: ServiceDefinition, health: Health) -> Self {
         self.instances.push((service, health));
@@ -236,17 +270,21 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets whether the member also receives the broadcasts of up to ten minutes before its first start.
-    /// Disabled by default, because an old command, such as `flush`, would take effect again.
+    /// Sets whether the member also receives the broadcasts that were sent up to ten minutes before its first
+    /// start.
+    ///
+    /// Disabled by default, because the member would otherwise act on outdated commands, such as a broadcast
+    /// `flush`.
     pub fn broadcast_history(mut self, enabled: bool) -> Self {
         self.broadcast_history = enabled;
         self
     }
 
-    /// Sets the interval between rounds of [gossip](Client::set_gossip). Defaults to the network's
-    /// Δ (0.9 s on a LAN), and is at least
-    /// 10 ms. It does not affect the
-    /// membership protocol.
+    /// Sets the interval between rounds of the application's [gossip](Client::set_gossip). The interval does not
+    /// affect the membership protocol.
+    ///
+    /// The minimum is 10 ms. The default is the network's *gossip time*, which is the time allowed for gossip to
+    /// reach all members (0.9 s on a LAN).
     pub fn gossip_interval(mut self, interval: Duration) -> Self {
         self.gossip_interval = Some(interval);
         self
@@ -254,30 +292,40 @@ impl<R: Runtime> Builder<R> {
 
     /// Sets whether the member's event loop runs on the caller's runtime. Disabled by default.
     ///
-    /// **By default the loop has its own thread**, and only handlers run on the caller's runtime.
-    /// The member then stays live however busy or blocked the application is, so "live" says
-    /// nothing about a hung application: check that with a request. The loop can still be stalled
-    /// by a CPU quota on the whole process, by closures that run on it ([`Client::query`],
-    /// [`Client::wait_for`], [`Client::among`]), and by a `tracing` subscriber that blocks. A stall
-    /// is reported as [`Notice::Stalled`](super::Notice::Stalled).
+    /// **By default, the event loop has its own thread**, and only handlers run on the caller's runtime. The member
+    /// stays live however busy or blocked the application is. A live member can therefore have an application that
+    /// hangs; to detect that, send the member a request.
     ///
-    /// Enable this option for tests with paused time, or to run many members in one process. A task
-    /// that blocks the runtime for longer than the network's patience then takes the member down.
+    /// Three things can still stall an event loop that has its own thread. The member reports a stall as
+    /// [`Notice::Stalled`](super::Notice::Stalled).
+    ///
+    /// - A CPU quota on the whole process.
+    /// - A slow closure that runs on the event loop; see [`Client::query`], [`Client::wait_for`] and
+    ///   [`Client::among`].
+    /// - A `tracing` subscriber that blocks.
+    ///
+    /// Enable this option for tests with paused time, or to run many members in one process. Any task that blocks
+    /// the runtime then also stalls the member. Peers report the member down if the stall is longer than the
+    /// network's *patience*, which is the longest pause that they tolerate.
     pub fn single_runtime(mut self, enabled: bool) -> Self {
         self.is_single_runtime = enabled;
         self
     }
 
-    /// Records every input to the core, and a digest of its outputs, in a trace file for `ifrit-sim
-    /// replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates,
-    /// addresses, tags, values and **the payloads of one-way messages**, but no private key.
+    /// Records a trace file, with which `ifrit-sim replay` can reproduce the member's behaviour.
     ///
-    /// **Keep the file secret.** Whoever can follow it as it grows can hide a crash from this member,
-    /// and whoever has a copy can join an open network.
+    /// The trace holds every input to the protocol core, and a digest of the core's outputs; see
+    /// [`ifrit_core::recorder`].
     ///
-    /// Each run has its own file. The traces of earlier runs are renamed to `PATH.1`, `PATH.2` and
-    /// so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. A replay needs
-    /// the start of its run, so a recording that fills half of that limit stops.
+    /// **Keep the file secret.** It contains certificates, addresses, tags, values and **the payloads of one-way
+    /// messages**, but no private key. An attacker who can read the file while it is being written can hide another
+    /// member's crash from this member. In an open network, anyone who has a copy of the file can join. The file is
+    /// created with mode 0600.
+    ///
+    /// Each start of the member begins a new file. Earlier traces are renamed to `PATH.1`, `PATH.2` and so on, and
+    /// the oldest are deleted to stay within [`Limits::record_bytes`]. Recording stops when the current trace fills
+    /// half of that limit. The oldest part of a trace cannot be dropped instead, because a replay needs the trace
+    /// from its beginning.
     ///
     /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated
     /// and a message is logged.
@@ -292,9 +340,11 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Makes [`Builder::start`] wait for the end of a [transient](StartError::is_transient) error, such as an
-    /// unreachable CA, a wrong clock or a full disk. It tries again every few seconds without a limit, and calls
-    /// `on_error` after each failure. By default, the first error is returned.
+    /// Makes [`Builder::start`] retry after a [transient](StartError::is_transient) error, such as an unreachable
+    /// CA, a wrong clock or a full disk. By default, `start` returns the first error.
+    ///
+    /// With this option, `start` tries again every few seconds, without a limit. It calls `on_error` after each
+    /// transient error.
     ///
     /// ```
     /// # fn configure<R: ifrit_driver::Runtime>(builder: ifrit_driver::Builder<R>) -> ifrit_driver::Builder<R> {
@@ -315,7 +365,8 @@ impl<R: Runtime> Builder<R> {
     /// directory are released.
     ///
     /// # Cancel safety
-    /// If cancelled, the member may still enrol, and then releases its directory. The next start waits for that.
+    /// If this method is cancelled, the member may still enrol in the background, and then releases its data
+    /// directory. The next start with that directory waits until the directory is released.
     pub async fn start(self) -> Result<Client, StartError> {
         // Use the error level so that the span is enabled whenever any of its events is. The field
         // is called `label` because JSON output uses `name` for the span name.
@@ -324,11 +375,14 @@ impl<R: Runtime> Builder<R> {
         self.launch(span.clone()).instrument(span).await
     }
 
-    /// Like [`Builder::start`], but the member neither sends nor receives anything until [`Client::announce`].
-    /// Use this if your handlers need the [`Client`], so that no peer finds the member without them.
+    /// Like [`Builder::start`], but the member neither sends nor receives anything until you call
+    /// [`Client::announce`].
     ///
-    /// Until then, requests and streams fail with `UnknownMember`, and messages and broadcasts wait. [`Client::leave`]
-    /// only stops the member, because nobody knows of this run.
+    /// Use this method if you need the [`Client`] in order to create your handlers. Register the handlers before
+    /// you announce the member, so that no peer finds the member without them.
+    ///
+    /// Before the announcement, requests and streams fail with `UnknownMember`, and messages and broadcasts wait.
+    /// [`Client::leave`] only stops the member, because no peer knows that it has started.
     ///
     /// ```
     /// # use ifrit_driver::{Builder, Handlers, Runtime};

@@ -46,12 +46,12 @@ use tracing::{Instrument, Span, field::display};
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Time to wait for a port or a directory that is in use. An idle member whose last client was dropped releases
-/// them much sooner.
+/// both much sooner.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Delay before a start is repeated after a transient error.
 const START_RETRY: Duration = Duration::from_secs(3);
-/// The same after a refusal by the CA, which counts against the rate limit of the source address.
+/// Delay after a refusal by the CA. It is longer, because a refusal counts against the source address's rate limit.
 const REFUSAL_RETRY: Duration = Duration::from_secs(15);
 
 impl<R: Runtime> Builder<R> {
@@ -62,6 +62,8 @@ impl<R: Runtime> Builder<R> {
             return Err(StartError::NoRuntime);
         }
 
+        // With isolation, the member is prepared on its own thread, so that its socket and timers belong to that
+        // thread's executor.
         let Some(isolation) = runtime.isolation().filter(|_| !self.is_single_runtime) else {
             let prepared = self.prepare(span, None).await?;
             runtime.spawn(prepared.event_loop.in_current_span());
@@ -219,7 +221,7 @@ struct Resources<S> {
 }
 
 impl Plan {
-    /// Acquires the resources. With `on_error`, repeats that until the end of a transient error.
+    /// Acquires the resources. If `on_error` is set, retries after each transient error.
     async fn wait_for_resources<R: Runtime>(
         self,
         runtime: &R,
@@ -307,7 +309,7 @@ fn offer_instances(
     for (service, health) in instances {
         // `publish` serves only as a check. `resume` also accepts a missing role or address.
         if let Err(error) = service.publish(health, &node.view()) {
-            tracing::warn!(service = service.name, %error, "not listed as defined");
+            tracing::warn!(service = service.name, %error, "other members will not accept this instance as it is defined");
         }
         if let Ok(changes) = service.resume(health, &node.view()) {
             publish_values(node, clock, changes)?;
@@ -325,21 +327,21 @@ fn create_trace(path: Option<PathBuf>, limit: u64) -> Result<Option<TraceWriter>
     Ok(Some(trace))
 }
 
-/// Saves an automatically chosen port for the next run. A failure is only logged.
+/// Saves an automatically chosen port for the next start. A failure is only logged.
 fn save_port(store: &Store, port: u16) {
     if let Err(error) = store.save_port(port) {
-        tracing::warn!(%error, "failed to store the port; the next run will use another one");
+        tracing::warn!(%error, "failed to store the port; the next start will use another port");
     }
 }
 
 struct BoundSocket<S> {
     socket: S,
     local_addr: SocketAddr,
-    /// The port, if it was chosen automatically and differs from the previous run's.
+    /// The port, if it was chosen automatically and differs from the port before the restart.
     new_port: Option<u16>,
 }
 
-/// Binds the member's socket. For port 0, it first tries the port of the previous run.
+/// Binds the member's socket. For port 0, it first tries the port that the member had before its restart.
 async fn bind_socket<R: Runtime>(
     runtime: &R,
     addr: SocketAddr,
@@ -373,10 +375,11 @@ async fn bind_when_free<R: Runtime>(runtime: &R, addr: SocketAddr) -> io::Result
     }
 }
 
-/// Opens and locks a data directory. Returns it with the port of the previous run.
+/// Opens and locks a data directory. Also returns the port that the member had before its restart.
 ///
-/// Waits while another member of this process holds it, because a member whose last client was dropped, or whose
-/// start was cancelled, stops in the background. That member may not have written its process id yet.
+/// Waits while another member of this process holds the lock. A member stops in the background if its last client
+/// was dropped or its start was cancelled. Such a member may not have written its process id yet, so this function
+/// also waits briefly for any other holder.
 async fn open_when_free(
     runtime: &impl Runtime,
     dir: &Path,
@@ -491,8 +494,8 @@ impl StateSource {
         // process repeatedly.
         identity.check_dates(now)?;
 
-        // The initial epoch reservation must be on disk before the member sends anything (R19).
-        // Later saves run in the background.
+        // The first reservation of epochs must be on disk before the member sends anything, so that epochs never
+        // repeat (R19). Later saves run in the background.
         if let Some(store) = &mut store {
             store.reserve(clock.now().wall)?;
         }

@@ -16,30 +16,37 @@ const CUT_OFF_RATIO: usize = 4;
 /// Minimum number of lost or expired peers that point to a wider fault. A single loss is most
 /// likely that peer's own fault.
 const CUT_OFF_MIN: usize = 2;
-/// Time after which a lost peer is taken to be dead, provided that some other peer is live. It ends
-/// the condition in a network that has really shrunk.
+/// Time after which a lost peer is assumed to be dead, provided that some other peer is live. Without this limit, a
+/// member of a network that has really shrunk would stay cut off.
 const LOST_RETENTION: Duration = Duration::from_secs(15 * 60);
 
-/// Time after the last of several expiries during which they count as one event. Ephemeral certificates
-/// that cannot be renewed expire over half an hour.
+/// Expiries count as one mass expiry until this long after the last of them. If ephemeral certificates cannot be
+/// renewed, their expiries are spread over half an hour.
 const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
 
 /// How far a [`Catalog`] can be trusted. Displays as a sentence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Completeness {
+    /// Any instance may be missing from the catalog.
+    ///
     /// The member is not [ready](crate::Client::readiness), or does not have
-    /// [all values](crate::values::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry). Any
-    /// instance may be missing.
+    /// [all values](crate::values::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry).
     #[default]
     Incomplete,
-    /// This member may be isolated, so an answer in which nothing passes lists the instances that last passed,
-    /// as [`Health::Stale`].
+    /// This member may be isolated from the network, so peers that appear to be down may be running.
     ///
-    /// Either it has no link, or at least two peers, and four fifths of all, went silent together. Peers that
-    /// have not rebutted an accusation count once one is down, and ephemeral ones only if no peer is left. This
-    /// ends after 15 minutes, unless no peer is left.
+    /// If a lookup finds no passing instance, it therefore returns the instances that last passed, as
+    /// [`Health::Stale`].
+    ///
+    /// A member is cut off if it has no link. It is also cut off if at least four fifths of its peers, and at least
+    /// two peers, went silent together. For that count:
+    ///
+    /// - Peers that have not rebutted an accusation count as silent once at least one peer is down.
+    /// - Ephemeral peers, which have short-lived certificates, count only if no peer is left.
+    ///
+    /// Silent peers cease to count after 15 minutes, unless no peer is left.
     CutOff,
-    /// The catalog is the network's, apart from changes that are still propagating.
+    /// The catalog has all of the network's instances, apart from changes that are still propagating.
     Complete,
 }
 
@@ -76,14 +83,16 @@ struct Entry {
 }
 
 impl Catalog {
-    /// Returns how far this snapshot can be trusted. Check it before acting on an absence.
+    /// Returns how far this snapshot can be trusted. Check it before you act on the absence of an instance.
     pub fn completeness(&self) -> Completeness {
         self.completeness
     }
 
-    /// Returns `true` if the catalog is incomplete because most peers have expired together, as after an outage
-    /// of the CA or a token issuer. This ends once half as many peers are live again, once the expired ones are
-    /// revoked, or after an hour.
+    /// Returns `true` if the catalog is incomplete because most peers have expired together. An outage of the CA or
+    /// of a token issuer can cause that.
+    ///
+    /// A mass expiry ends when half as many peers as before are live, when the expired peers are revoked, or after
+    /// an hour.
     pub fn is_mass_expiry(&self) -> bool {
         self.is_mass_expiry
     }
@@ -101,8 +110,9 @@ impl Catalog {
 
     /// Like [`Catalog::instances`], but returns only those that match `filter`.
     ///
-    /// Prefer this to filtering afterwards, for example by tag: if this member is
-    /// [cut off](Completeness::CutOff) and no *matching* instance passes, those that last passed are stale.
+    /// Prefer this method to filtering the result of `instances`, for example by tag. While this member is
+    /// [cut off](Completeness::CutOff), it falls back to the instances that last passed if no *matching* instance
+    /// passes. With a later filter, a passing instance that does not match would prevent that fallback.
     pub fn select<F: Fn(&Instance) -> bool>(
         &self,
         name: &str,
@@ -155,7 +165,7 @@ impl Catalog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Live,
-    /// Live, but under test. If it is correct and reachable, it rebuts before `overdue_at`.
+    /// Live, but accused. If the member is correct and reachable, it rebuts the accusation before `overdue_at`.
     Accused {
         overdue_at: Mono,
     },
@@ -163,7 +173,7 @@ pub(super) enum Presence {
     Silent {
         is_ephemeral: bool,
     },
-    /// Absent by its own signature, or not listed yet.
+    /// Absent according to its own signed note or will, or not reported up yet.
     Absent,
     Revoked,
     /// Expired, which says nothing about why it went silent.
@@ -218,14 +228,14 @@ impl LostPeers {
         self.ephemeral.remove(id);
     }
 
-    /// Counts all of them as lost just now.
+    /// Treats all lost peers as if they had been lost at `now`.
     fn restart(&mut self, now: Mono) {
         for id in Vec::from_iter(self.since.members()) {
             self.since.insert(id, now);
         }
     }
 
-    /// Forgets those that have been lost for `retention`. Returns `true` if there were any.
+    /// Forgets the peers that have been lost for `retention`. Returns `true` if there were any.
     fn forget(&mut self, retention: Duration, now: Mono) -> bool {
         let before = self.since.len();
         while let Some(id) = self.since.pop_if(|since| now.since(since) >= retention) {
@@ -274,7 +284,7 @@ pub(super) struct Local {
     pub(super) ip: Option<IpAddr>,
     /// The sequence number of the latest revocation list.
     pub(super) revocations: u64,
-    /// The time within which one outage makes all its peers go down. Slower losses are churn.
+    /// The peers that one outage affects all go down within this time. Slower losses are churn.
     pub(super) outage_window: Duration,
 }
 
@@ -482,14 +492,14 @@ impl Indexer {
             self.silent.insert(id);
         }
 
-        // Peers go down one by one, so the silent ones count too. Otherwise the services of the
-        // first would be empty until the rest follow. Accusations alone prove nothing, however,
-        // because an attacker can repeat them after each rebuttal.
+        // Peers go down one by one, so the silent peers count too. Otherwise the services of the first peers to go
+        // down would be empty until the other peers follow. Accusations alone prove nothing, however, because an
+        // attacker can repeat them after each rebuttal.
         let PeerCounts { healthy, silent, lost } = self.count_peers();
         let has_lost_most = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
         self.is_cut_off = has_lost_most || (!local.has_link && self.has_doubts());
 
-        // Which instances are stale depends on both the verdict and the lost peers.
+        // Which instances are stale depends on whether this member is cut off, and on the lost peers.
         if self.is_cut_off != was_cut_off || (self.is_cut_off && has_forgotten_peers) {
             self.changed.extend(self.claims.keys().cloned());
         }
@@ -604,8 +614,8 @@ impl Indexer {
             stale.contains_key(&instance.member) || !self.hidden.contains(&instance.member)
         });
 
-        // An instance that is down is omitted if another has its address. Live ones take
-        // precedence, and then stale ones.
+        // An instance that is down is omitted if another instance has its address. Live instances take precedence,
+        // and then stale instances.
         down.sort_by_key(|instance| !stale.contains_key(&instance.member));
         let mut taken_addrs: BTreeSet<_> =
             instances.iter().flat_map(|instance| &instance.addrs).copied().collect();

@@ -44,14 +44,20 @@ impl Client {
 /// }
 /// ```
 ///
-/// **An instance is listed only if its member's certificate has a role with the service's name, or
-/// the role `*`.** Every reader checks this itself. In an open network, all claims count. A member
-/// that has the role can still lie about its own health and address.
+/// # Roles
+/// **Other members accept an instance only if its member's certificate has a role with the service's name, or the
+/// role `*`.** Every member checks this itself. In an open network, any member can offer any service. A member that
+/// has the role can still lie about its own health and address.
 ///
-/// Services travel as [values](crate::values::Values) with keys under `ifrit/`, and likewise do not survive
-/// a restart, unless the new run [offers](crate::Builder::offer) them from its start. They share
-/// the values' budget, except that leaving [`Health::Passing`] is published at once. The
-/// application checks its own health.
+/// # Publishing
+/// The application checks its own health, and reports it with [`Services::register`].
+///
+/// A member publishes its instances as [values](crate::values::Values), with keys under `ifrit/`. Changes count
+/// against the rate limit of values, except that a change from [`Health::Passing`] to any other health is published
+/// at once.
+///
+/// Like other values, instances do not survive a restart, unless the member [offers](crate::Builder::offer) them
+/// from its start.
 #[derive(Clone, Copy, Debug)]
 pub struct Services<'a>(&'a Client);
 
@@ -119,9 +125,9 @@ impl Services<'_> {
 
     /// Returns the passing instances of a service, including this member's, sorted by member id.
     ///
-    /// This scans all members on the event loop. To choose an instance per request, read the
-    /// latest snapshot of a [watch](Services::watch) instead, which also keeps the last passing instances
-    /// while this member is [cut off](Completeness::CutOff), and notices a [mass expiry](Catalog::is_mass_expiry).
+    /// This method scans all members on the event loop. To choose an instance for each request, read the latest
+    /// snapshot of a [watch](Services::watch) instead. A watch also keeps the last passing instances while this
+    /// member is [cut off](Completeness::CutOff), and it notices a [mass expiry](Catalog::is_mass_expiry).
     ///
     /// # Errors
     /// Returns [`LookupError::Incomplete`] instead of a list that may lack instances.
@@ -198,7 +204,7 @@ struct Peer {
     presence: Presence,
     /// Whether it is live, but its latest values are overdue (R31).
     is_overdue: bool,
-    /// If its records are from its previous run, the time at which they expire.
+    /// If its records are from its previous generation, the time at which they expire.
     restarting_until: Option<Mono>,
 }
 
@@ -270,7 +276,7 @@ fn read_member(view: &View<'_>, id: MemberId, now: Mono) -> (Peer, Option<Record
         return (unknown, None);
     };
 
-    // After a restart, the previous run's values stand in for a limited time (R33).
+    // After a restart, the previous generation's values are used for a limited time (R33).
     let carried_over = view.carried_over_values(&id).filter(|(until, _)| now < *until);
     let (restarting_until, previous_values) = carried_over.unzip();
     let values = view.values(&id).chain(previous_values.into_iter().flatten());
@@ -316,7 +322,7 @@ pub struct ServiceWatch {
     local: Option<Local>,
     /// The next time at which the catalog may change without an event.
     reassess_at: Option<Mono>,
-    /// The members to read again when the records of their previous run expire.
+    /// The members to read again when the records of their previous generation expire.
     restarting: Timers,
     /// Version and completeness of the last snapshot.
     reported: Option<(u64, Completeness)>,
@@ -330,7 +336,7 @@ enum Stale {
 }
 
 impl ServiceWatch {
-    /// Omits the instances of a member once it has been down for this long, until it returns.
+    /// Omits the instances of a member that has been down for `time`, until that member returns.
     pub fn hide_after(mut self, time: std::time::Duration) -> Self {
         self.indexer.hide_after(time);
         self
@@ -390,8 +396,8 @@ impl ServiceWatch {
         Some(())
     }
 
-    /// Returns the last known sequence number of the revocation lists, if a new list matters although
-    /// it causes no event: the revocation of a member that has expired can end a mass expiry.
+    /// Returns the last known sequence number of the revocation lists, if the watch must poll for a new list.
+    /// Revoking a member that has expired causes no event, but it can end a mass expiry.
     fn watched_revocations(&self) -> Option<u64> {
         let local = self.local.filter(|_| self.indexer.expired().next().is_some());
         local.map(|local| local.revocations)

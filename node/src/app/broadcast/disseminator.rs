@@ -1,8 +1,8 @@
-//! Relays broadcasts between ring neighbours over streams.
+//! The disseminator, which forwards broadcasts between ring neighbours over streams.
 //!
 //! Each side opens a stream when it has something to announce. The initiator sends announcements
 //! and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two
-//! relay streams, and none until there is something to announce.
+//! broadcast streams, and none until there is something to announce.
 
 use super::{BroadcastEvent, BroadcastFrame, BroadcastState, FrameReader, Validator, untimely};
 use crate::{
@@ -29,16 +29,16 @@ use std::{
     time::Duration,
 };
 
-/// The state of a relay whose node is about to stop.
+/// The state of a disseminator whose node is about to stop.
 #[derive(Debug)]
 struct Draining {
-    /// Delivery positions when draining began. Later broadcasts are relayed but not delivered, so
-    /// that the next run delivers them instead.
+    /// Delivery positions when draining began. Later broadcasts are forwarded but not delivered, so
+    /// that the member's next generation delivers them instead.
     delivered: Vec<u8>,
     confirm_at: Mono,
 }
 
-/// One direction of a relay stream.
+/// One direction of a broadcast stream.
 #[derive(Debug, Default)]
 struct BroadcastStream {
     stream: Option<StreamKey>,
@@ -117,7 +117,7 @@ impl Validator for ViewValidator<'_> {
 }
 
 impl Disseminator {
-    /// Returns the number of bytes stored for relaying.
+    /// Returns the number of bytes stored for forwarding.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.broadcasts.stored_bytes()
     }
@@ -132,7 +132,8 @@ impl Disseminator {
         self.broadcasts.deadline().into_iter().chain(confirm_at).min()
     }
 
-    /// Stops delivering broadcasts, and starts asking neighbours to confirm the local ones.
+    /// Stops delivering broadcasts, and starts asking neighbours to confirm the local member's
+    /// broadcasts.
     pub(crate) fn drain(&mut self, io: &mut Io<'_>) {
         self.broadcasts.settle(io.now.mono);
         self.draining = Some(Draining { delivered: self.delivered(), confirm_at: io.now.mono });
@@ -142,7 +143,8 @@ impl Disseminator {
     /// Returns the encoded positions up to which broadcasts have been delivered.
     pub(crate) fn delivered(&self) -> Vec<u8> {
         match &self.draining {
-            // The member may still broadcast while it drains, and must not receive that in its next run.
+            // The member may still broadcast while it drains, and must not receive those broadcasts
+            // after a restart.
             Some(draining) => {
                 draining.delivered.iter().copied().chain(self.broadcasts.own_positions()).collect()
             }
@@ -161,7 +163,8 @@ impl Disseminator {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
 
-        // The epoch of the next note identifies the run: no earlier or later run uses it (R19).
+        // The epoch of the next note identifies the generation, because no other generation uses
+        // that epoch (R19).
         let generation = io.view.epoch().saturating_add(1);
         let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);
@@ -193,7 +196,7 @@ impl Disseminator {
         self.refresh_at = Mono::default();
     }
 
-    /// Refreshes the set of ring neighbours and starts relaying to those that have a link.
+    /// Refreshes the set of ring neighbours and starts forwarding to those that have a link.
     pub(crate) fn refresh_neighbours(&mut self, io: &Io<'_>) {
         self.refresh_at = io.now.mono + self.gossip_time;
         self.backoff.retain(|_, until| *until > io.now.mono);
@@ -422,10 +425,10 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
                 other: Bytes::copy_from_slice(theirs.bytes()),
             })
         }
-        BroadcastEvent::InvalidData { relay } => {
-            tracing::debug!(%relay, "relay sent an invalid broadcast");
+        BroadcastEvent::InvalidData { from } => {
+            tracing::debug!(peer = %from, "a forwarding peer sent an invalid broadcast");
             io.counters.broadcast_garbage += 1;
-            io.offenders.record(relay, Offence::Broadcast);
+            io.offenders.record(from, Offence::Broadcast);
             return;
         }
     };

@@ -1,5 +1,5 @@
 //! Tracks how far neighbours have taken over the local member's broadcasts, and carries its
-//! delivery positions over to the next run.
+//! delivery positions over to its next generation.
 
 use super::{
     BroadcastState, RESTART_GAP_GOSSIP_TIMES,
@@ -15,9 +15,10 @@ pub(super) struct Published {
     pub(super) uploaded: (u64, Mono),
     /// Size of the broadcasts beyond that range.
     pub(super) unsent_bytes: usize,
-    /// The position up to which some neighbour has confirmed each broadcast, or there was no other
-    /// member, and when it last advanced.
-    relayed: (u64, Mono),
+    /// The position up to which broadcasts have been handed over, and when it last advanced. A
+    /// broadcast is handed over once some neighbour has confirmed it, or if there was no other
+    /// member.
+    handed_over: (u64, Mono),
     /// Number of broadcasts that need no confirmation.
     settled: u64,
 }
@@ -32,7 +33,7 @@ impl Published {
     /// Returns the number of unconfirmed broadcasts, given the range that each of the quorum's
     /// neighbours has confirmed. A neighbour needs no broadcasts before the start of its range.
     fn unconfirmed(&self, stored: Range<u64>, confirmed: &[Range<u64>], quorum: &Quorum) -> usize {
-        let (relayed_end, _) = self.relayed;
+        let (handed_over_end, _) = self.handed_over;
 
         // Between two of these bounds, the same neighbours need each broadcast.
         let starts = confirmed.iter().map(|range| range.start);
@@ -51,10 +52,10 @@ impl Published {
                 // No neighbour needs these broadcasts, and there is no other member.
                 None if quorum.peers <= confirmed.len() => end,
                 // The last members of a cluster to stop have only their earlier confirmations.
-                None if confirmed.is_empty() => relayed_end,
+                None if confirmed.is_empty() => handed_over_end,
                 // No neighbour needs them, but another member may. Count those that are still
-                // stored and were never relayed.
-                None => relayed_end.max(stored.start),
+                // stored and were never handed over.
+                None => handed_over_end.max(stored.start),
             };
             count += (end - confirmed_end.clamp(start, end)) as usize;
         }
@@ -73,7 +74,8 @@ pub(crate) struct Quorum {
     pub(crate) peers: usize,
 }
 
-/// Size of a saved position: the author, its floor, the run, the next sequence number and the topic.
+/// Size of a saved position: the author, its floor, the generation, the next sequence number and
+/// the topic.
 const POSITION_LEN: usize = 64;
 
 fn encode(Position { series_id, floor, next }: Position) -> Vec<u8> {
@@ -83,29 +85,29 @@ fn encode(Position { series_id, floor, next }: Position) -> Vec<u8> {
 
 impl BroadcastState {
     /// Exempts from confirmation the broadcasts that a neighbour took over at least a detection
-    /// bound ago. Pings have since announced them to the connected neighbours, and a silent one
-    /// could otherwise delay every stop.
+    /// bound ago. Pings have since announced them to the connected neighbours, and a silent
+    /// neighbour could otherwise delay every stop.
     pub(crate) fn settle(&mut self, now: Mono) {
         let bound = Params::derive(&self.network).detection;
         for published in self.published.values_mut() {
-            let (relayed_end, relayed_at) = published.relayed;
-            if now.since(relayed_at) >= bound {
-                published.settled = relayed_end;
+            let (handed_over_end, handed_over_at) = published.handed_over;
+            if now.since(handed_over_at) >= bound {
+                published.settled = handed_over_end;
             }
         }
     }
 
-    /// Records that the network has no other member, so that later ones need none of the broadcasts
-    /// so far.
+    /// Records that the network has no other member, so that members that join later need none of
+    /// the broadcasts sent so far.
     pub(crate) fn on_alone(&mut self, now: Mono) {
         for (series_id, published) in &mut self.published {
             let (stored, _) = self.store.range(*series_id);
-            published.relayed = (stored.end, now);
+            published.handed_over = (stored.end, now);
         }
     }
 
-    /// Announces each local run to every neighbour that has not confirmed all of it, and asks for
-    /// its position.
+    /// Announces each local series to every neighbour that has not confirmed all of it, and asks
+    /// for its position.
     pub(crate) fn request_confirmations(&mut self) {
         for (series_id, published) in &self.published {
             let (stored, _) = self.store.range(*series_id);
@@ -138,9 +140,9 @@ impl BroadcastState {
 
         // The position advances only if the confirmation leaves no stored broadcast out.
         let confirmed = peer.confirmed(series_id, &self.store);
-        let (relayed_end, _) = published.relayed;
-        if confirmed.contains(&relayed_end.max(stored.start)) {
-            published.relayed = (confirmed.end, now);
+        let (handed_over_end, _) = published.handed_over;
+        if confirmed.contains(&handed_over_end.max(stored.start)) {
+            published.handed_over = (confirmed.end, now);
         }
     }
 
@@ -159,8 +161,8 @@ impl BroadcastState {
         count
     }
 
-    /// Encodes the time of the member's first start, and the position up to which each run has been
-    /// delivered.
+    /// Encodes the time of the member's first start, and the position up to which each series has
+    /// been delivered.
     pub(crate) fn positions(&self) -> Vec<u8> {
         let mut out = self.first_start.0.to_be_bytes().to_vec();
         out.extend(self.store.positions().flat_map(encode));
@@ -168,14 +170,15 @@ impl BroadcastState {
     }
 
     /// Encodes the positions of the broadcasts that this process has sent. Appended to earlier
-    /// [`Self::positions`], they replace those of the same run and topic.
+    /// [`Self::positions`], they replace the positions of the same series.
     pub(crate) fn own_positions(&self) -> impl Iterator<Item = u8> {
         let is_own = |position: &Position| self.published.contains_key(&position.series_id);
         self.store.positions().filter(is_own).flat_map(encode)
     }
 
-    /// Skips the broadcasts that an earlier run has delivered, given its [`Self::positions`].
-    /// Unless the member `wants_history`, also skips those from before its first start.
+    /// Skips the broadcasts that an earlier generation has delivered, given its
+    /// [`Self::positions`]. Unless the member `wants_history`, also skips those from before its
+    /// first start.
     pub(crate) fn restore(&mut self, now: Now, saved: &[u8], wants_history: bool) {
         let (first_start, positions) = match saved.split_first_chunk() {
             Some((time, positions)) => (Wall(u64::from_be_bytes(*time)), positions),

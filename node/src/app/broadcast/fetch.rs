@@ -1,5 +1,5 @@
-//! Fetch state of one run: the neighbours' offers, at most one request to each, and the broadcasts
-//! buffered beyond a gap.
+//! Fetch state of one series: the neighbours' offers, at most one request to each, and the
+//! broadcasts buffered beyond a gap.
 
 use super::store::Stamp;
 use crate::limits::{BROADCAST_PULL_BYTES, BROADCAST_RATE};
@@ -34,14 +34,14 @@ pub(super) struct Offer {
     pub(super) is_start: bool,
     /// Arrival order. Earlier offers have lower values and are preferred.
     pub(super) order: u64,
-    /// Time since which the offer has waited for requests that cover less. It is served next, so
-    /// that a neighbour cannot throttle a run by offering one broadcast at a time.
+    /// Time since which the offer has waited for requests that cover less. Such an offer is served
+    /// next, so that a neighbour cannot throttle a series by offering one broadcast at a time.
     pub(super) passed_over_at: Option<Mono>,
     /// The outstanding request, and the time until which no other neighbour is asked. Streams are
     /// reliable, so requests are never retransmitted.
     pub(super) request: Option<(Transfer, Mono)>,
-    /// Whether the last request was overdue or not answered as offered. The next one then does not
-    /// delay requests to other neighbours.
+    /// Whether the last request was overdue or not answered as offered. The next request then does
+    /// not delay requests to other neighbours.
     pub(super) has_failed: bool,
 }
 
@@ -123,8 +123,8 @@ impl Fetch {
             .min()
     }
 
-    /// Returns `true` if `sequence` precedes every buffered broadcast. Each run may buffer its
-    /// lowest broadcast even if other runs have filled the buffer.
+    /// Returns `true` if `sequence` precedes every buffered broadcast. Each series may buffer its
+    /// lowest broadcast even if other series have filled the buffer.
     pub(super) fn is_lowest(&self, sequence: u64) -> bool {
         self.buffered.keys().next().is_none_or(|first| sequence < *first)
     }

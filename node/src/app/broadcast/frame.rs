@@ -1,5 +1,5 @@
-//! Relay stream framing. The stream's initiator sends announcements and broadcasts; the acceptor
-//! sends requests.
+//! Framing of broadcast streams. The stream's initiator sends announcements and broadcasts; the
+//! acceptor sends requests.
 //!
 //! A frame consists of a tag (u8), a length (u32) and a payload. Unknown tags are skipped for
 //! forward compatibility.
@@ -23,26 +23,26 @@ const TAG_AGE: u8 = 10;
 
 const HEADER_LEN: usize = 5;
 
-/// A frame on a relay stream.
+/// A frame on a broadcast stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BroadcastFrame {
-    /// Offers the broadcasts `first..next` of a run. `is_start` claims that the earlier ones are
+    /// Offers the broadcasts `first..next` of a series. `is_start` claims that the earlier ones are
     /// from before the receiver's start, rather than lost.
     Range { series_id: SeriesId, first: u64, next: u64, tip: Tip, is_start: bool },
     /// The age of a broadcast in milliseconds, and the broadcast as signed by its author.
     Body(u32, Vec<u8>),
     /// Requests those of the broadcasts `first..next` that the receiver stores, up to
-    /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the run's last
+    /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the series' last
     /// request.
     Pull { series_id: SeriesId, first: u64, next: u64 },
     /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
-    /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already
-    /// has.
+    /// Tips of up to [`TIPS_MAX`] series, identifying broadcasts that the neighbour probably
+    /// already has.
     Tips(Vec<Tip>),
-    /// Requests announcements for the runs whose tips the sender does not recognise.
+    /// Requests announcements for the series whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
-    /// Asks how far the receiver has delivered a run of the sender, after an upload or before a
+    /// Asks how far the receiver has delivered a series of the sender, after an upload or before a
     /// stop.
     Confirm { series_id: SeriesId },
     /// Responds to [`BroadcastFrame::Confirm`] with the next sequence number to be delivered.
@@ -71,16 +71,16 @@ impl BroadcastFrame {
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
             Self::Range { series_id, first, next, tip, is_start } => {
-                let range = encode_run(series_id, &[*first, *next]);
+                let range = encode_series(series_id, &[*first, *next]);
                 join(TAG_RANGE, &[&range, tip, &[u8::from(*is_start)]])
             }
             Self::Body(age, bytes) => join(TAG_BODY, &[&age.to_be_bytes(), bytes]),
             Self::Pull { series_id, first, next } => {
-                join(TAG_PULL, &[&encode_run(series_id, &[*first, *next])])
+                join(TAG_PULL, &[&encode_series(series_id, &[*first, *next])])
             }
-            Self::Confirm { series_id } => join(TAG_CONFIRM, &[&encode_run(series_id, &[])]),
+            Self::Confirm { series_id } => join(TAG_CONFIRM, &[&encode_series(series_id, &[])]),
             Self::Delivered { series_id, next } => {
-                join(TAG_DELIVERED, &[&encode_run(series_id, &[*next])])
+                join(TAG_DELIVERED, &[&encode_series(series_id, &[*next])])
             }
             Self::Again => join(TAG_AGAIN, &[]),
             Self::Tips(tips) => join(TAG_TIPS, &[tips.as_flattened()]),
@@ -199,8 +199,8 @@ impl FrameReader {
     }
 }
 
-/// Encodes a run id followed by sequence numbers.
-fn encode_run(series_id: &SeriesId, numbers: &[u64]) -> Vec<u8> {
+/// Encodes a series id followed by sequence numbers.
+fn encode_series(series_id: &SeriesId, numbers: &[u64]) -> Vec<u8> {
     let mut out =
         [&series_id.author.0[..], &series_id.generation.to_be_bytes(), &series_id.topic].concat();
     for number in numbers {

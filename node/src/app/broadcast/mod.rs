@@ -1,50 +1,84 @@
-//! Reliable broadcast: every correct member delivers an author's broadcasts to each topic exactly
-//! once and in order. Topics are independent, so a *run* here is one topic in one run of an author.
+//! Reliable broadcast: every correct member delivers the broadcasts of each series exactly once and
+//! in order. A *series* consists of the broadcasts that one author sends on one topic in one
+//! generation. Each series has its own sequence numbers, and is independent of all others.
 //!
-//! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a
-//! broadcast but not alter it. Each member announces the sequence numbers it stores for each run to
-//! some of its ring neighbours ([`BroadcastFrame::Range`]), which request the ones they are missing.
-//! Each member therefore receives each body about once. Catching up after a partition or
-//! restart uses the same mechanism: all runs are announced to a new neighbour. Delivery requires
-//! one path of correct members from author to receiver, which the rings provide.
+//! This module is a sans-IO state machine that consumes and produces [`BroadcastFrame`]s. The
+//! [`Disseminator`] carries these frames over streams.
 //!
-//! **Fan-out.** The hash of a broadcast selects the rings, so all members use the same ones. A
-//! member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes fan-in equal
-//! to fan-out. If 10 % of members are Byzantine, about one member in 1000 has only Byzantine or
-//! silent predecessors on those rings. As a fallback, predecessors on [`LAZY_FANOUT`] further rings
-//! piggyback the broadcast's 8-byte tip ([`BroadcastFrame::Tips`]) on their next ping. A member that
-//! already has the broadcast does not respond.
+//! # Dissemination
 //!
-//! A request covers a range, so throughput does not depend on the round-trip time. If a relay falls
-//! Δ/8 behind the author's rate limit, the request is sent to another relay. A relay that sends
-//! invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified
-//! broadcasts count (R22). Broadcasts that are no longer stored anywhere are reported as missed.
-//! This happens when later broadcasts of the run have arrived and the gap is not filled within Δ,
-//! or within 4Δ if a trusted neighbour still offers the missing ones. A restarted member waits up
-//! to 10Δ for its links, because neighbours that have restarted too store nothing older. If an
-//! author crashes before any member has fetched its last broadcasts, their loss is undetectable.
+//! The author signs each broadcast, and other members forward it unchanged. A forwarding peer can
+//! therefore withhold a broadcast, but cannot alter it. Delivery requires one path of correct
+//! members from the author to the receiver, which the rings provide.
+//!
+//! For each series, a member announces the sequence numbers that it stores to some of its ring
+//! neighbours ([`BroadcastFrame::Range`]). The neighbours request the broadcasts that they lack, so
+//! each member receives each body about once. Catching up after a partition or a restart uses the
+//! same mechanism: a member announces all series to a new neighbour.
 //!
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
-//! limit are fetched later and do not delay other authors.
+//! limit are fetched later, and do not delay other authors.
 //!
-//! **History.** A member tells each neighbour its age ([`BroadcastFrame::Age`]), and is offered only
-//! the broadcasts that the neighbour has stored for less time. This compares no clocks, and errs
-//! towards delivery, so one correct neighbour suffices for everything since the start. A Byzantine
-//! or partitioned neighbour can pass on history. A Byzantine one can also pass off the beginning of
-//! a run as history if no neighbour stores it any more.
+//! # Fan-out
 //!
-//! A member that has just started believes the ages of its backlog, up to what the timestamps
-//! allow. If an author's clock is ahead, it may pass on that much history. If the clock is behind,
-//! a Byzantine relay can make it withhold from members that first started within that time.
+//! The hash of a broadcast selects the rings on which it is announced, so all members use the same
+//! rings. A member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes the
+//! fan-in equal to the fan-out.
 //!
-//! **Not guaranteed:** if an author equivocates by signing two bodies with the same sequence
-//! number, members may disagree on which one they deliver. Each member delivers only one, and
-//! reports the equivocation if it sees both.
+//! If 10 % of the members are Byzantine, about one member in 1000 has only Byzantine or silent
+//! predecessors on those rings. As a fallback, the predecessors on [`LAZY_FANOUT`] further rings
+//! piggyback the broadcast's *tip*, an 8-byte prefix of its hash, on their next ping
+//! ([`BroadcastFrame::Tips`]). A member that already has the broadcast does not respond.
+//!
+//! # Faulty peers
+//!
+//! A request covers a range of broadcasts, so throughput does not depend on the round-trip time. A
+//! forwarding peer must respond as fast as the author's rate limit allows. If it falls behind by an
+//! eighth of the gossip time, the request is sent to another peer. A peer that sends invalid data
+//! is temporarily ignored. Neither fault can block a broadcast, because only verified broadcasts
+//! count as received (R22).
+//!
+//! # Gaps
+//!
+//! Broadcasts that are no longer stored anywhere are reported as missed. A member notices such a
+//! gap when later broadcasts of the series arrive. Before it reports the gap, it waits for the
+//! missing broadcasts:
+//!
+//! - Normally, it waits for one gossip time.
+//! - If a trusted neighbour still offers the missing broadcasts, it waits for four gossip times.
+//! - After a restart, it waits for up to ten gossip times, so that more links can come up. Its
+//!   first neighbours may have restarted too, in which case they store no older broadcasts.
+//!
+//! # History
+//!
+//! *History* means the broadcasts from before a member's first start, which the member does not
+//! want by default. A member tells each neighbour its age ([`BroadcastFrame::Age`]). The neighbour
+//! then offers only the broadcasts that it has stored for less than that time. This method compares
+//! no clocks, and errs towards delivery. One correct neighbour is therefore enough to receive
+//! everything since the start. However, a Byzantine or partitioned neighbour can make a member
+//! deliver history. A Byzantine neighbour can also pass off the beginning of a series as history,
+//! if no neighbour still stores those broadcasts.
+//!
+//! A member that has just started fetches a backlog of broadcasts. It believes the ages that its
+//! peers claim for these broadcasts, but only as far as their timestamps allow. This makes it
+//! depend on the author's clock:
+//!
+//! - If the author's clock is ahead, the member may forward history that is up to that much older
+//!   than its receiver.
+//! - If the author's clock is behind, a Byzantine peer can overstate a broadcast's age by that
+//!   much. The member then withholds the broadcast from members that first started within that
+//!   time.
 //!
 //! Broadcasts older than the retention time are never delivered, even if a neighbour still stores
 //! them. This prevents replays to members that are new or have lost their delivery state.
 //!
-//! This module is a sans-IO state machine that consumes and produces [`BroadcastFrame`]s.
+//! # Not guaranteed
+//!
+//! - If an author crashes before any member has fetched its last broadcasts, their loss is
+//!   undetectable.
+//! - If an author equivocates by signing two bodies with the same sequence number, members may
+//!   deliver different bodies. Each member delivers only one body, and reports the equivocation if
+//!   it sees both.
 
 mod disseminator;
 mod drain;
@@ -91,13 +125,13 @@ const UPLOAD_LIMIT: RateLimit =
 /// Interval between sweeps for expired broadcasts.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Time after a start, in multiples of Δ, during which a member believes the ages that relays
-/// claim. Its backlog would otherwise look new to other newcomers. Later, a false age would only
-/// spread.
+/// Number of gossip times after its start during which a member believes the ages that forwarding
+/// peers claim. Its backlog would otherwise look new to other newcomers. After this period there is
+/// no backlog, so believing a peer would only spread false ages.
 const CATCH_UP_GOSSIP_TIMES: u32 = 16;
-/// Time after a restart, in multiples of Δ, for which a member waits for a neighbour that can fill
-/// a gap. It covers a join that waits for silent contacts. The gap holds back later broadcasts, so
-/// this must end within the recovery bound.
+/// Number of gossip times after a restart for which a member waits for a neighbour that can fill a
+/// gap. This period covers a join that waits for silent contacts. The gap holds back later
+/// broadcasts, so the wait must end within the recovery bound.
 const RESTART_GAP_GOSSIP_TIMES: u32 = 10;
 
 /// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members
@@ -132,24 +166,24 @@ pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &BroadcastMe
 /// An event emitted by the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BroadcastEvent {
-    /// The next broadcast of a run.
+    /// The next broadcast of a series.
     Delivered(BroadcastMessage),
-    /// Broadcasts of a run that are no longer available from any member.
+    /// Broadcasts of a series that are no longer available from any member.
     Missed { series_id: SeriesId, topic: String, numbers: Range<u64> },
-    /// The author signed two bodies with the same sequence number. Reported once per run.
+    /// The author signed two bodies with the same sequence number. Reported once per series.
     Equivocation { series_id: SeriesId, ours: Signed, theirs: Signed },
-    /// A relay sent a malformed broadcast or one with an invalid signature.
-    InvalidData { relay: MemberId },
+    /// A forwarding peer sent a malformed broadcast or one with an invalid signature.
+    InvalidData { from: MemberId },
 }
 
 impl BroadcastEvent {
-    /// Reports a gap in the run of `message`.
+    /// Reports a gap in the series of `message`.
     fn missed(message: &BroadcastMessage, numbers: Range<u64>) -> Self {
         Self::Missed { series_id: message.series_id(), topic: message.topic().into(), numbers }
     }
 }
 
-/// Identifies the run or peer that a timer belongs to.
+/// Identifies the series or peer that a timer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     Series(SeriesId),
@@ -212,18 +246,18 @@ impl BroadcastState {
         }
     }
 
-    /// Returns the maximum number of bytes stored for relaying.
+    /// Returns the maximum number of bytes stored for forwarding.
     pub(crate) fn capacity(&self) -> usize {
         self.store.capacity()
     }
 
-    /// Returns the number of bytes stored for relaying.
+    /// Returns the number of bytes stored for forwarding.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.store.bytes()
     }
 
-    /// Broadcasts `bytes` and returns its sequence number.
-    /// `generation` is an epoch from the current run; it is ignored after the first call.
+    /// Broadcasts `bytes` and returns its sequence number. `generation` is an epoch that identifies
+    /// the current generation. It is ignored after the first call.
     pub(crate) fn publish(
         &mut self,
         Now { mono: now, wall }: Now,
@@ -258,14 +292,15 @@ impl BroadcastState {
             BroadcastMessage::new(&self.network, series_id, sequence, wall, (topic, bytes), sign);
         published.unsent_bytes += size(&message);
 
-        // Opening the run may end an earlier local run, but no broadcasts are lost.
+        // Opening the series may end an earlier generation of the local member, but no broadcasts
+        // are lost.
         self.open(now, series_id);
         self.store.append(now, Stamp::at(now), message);
         self.announce(series_id, &Fetch::default(), validator);
         Ok(sequence)
     }
 
-    /// Re-announces all runs to a member that has become a neighbour again and may have missed
+    /// Re-announces all series to a member that has become a neighbour again and may have missed
     /// announcements.
     pub(crate) fn on_neighbour_returned(&mut self, id: &MemberId) {
         if let Some(peer) = self.peers.get_mut(id) {
@@ -345,11 +380,12 @@ impl BroadcastState {
             BroadcastFrame::Age(_) => {}
             BroadcastFrame::Again => {
                 peer.is_resend_pending = true;
+                // A small frame triggers all announcements, so resend at most once per gossip time.
                 let at = peer.resend_at.max(now);
                 self.timers.insert((at, Timer::Peer(from)));
             }
             BroadcastFrame::Unknown(tips) => {
-                for series_id in tips.iter().filter_map(|tip| self.store.run_of(tip)) {
+                for series_id in tips.iter().filter_map(|tip| self.store.series_of(tip)) {
                     peer.queue_range(series_id);
                 }
                 self.active.insert(from);
@@ -367,7 +403,7 @@ impl BroadcastState {
                 self.on_confirmation(now, from, series_id, next)
             }
             BroadcastFrame::Tips(mut tips) => {
-                tips.retain(|tip| self.store.run_of(tip).is_none());
+                tips.retain(|tip| self.store.series_of(tip).is_none());
                 peer.unknown.extend(tips);
 
                 // On overflow, fall back to requesting all announcements.
@@ -403,6 +439,8 @@ impl BroadcastState {
 
         if self.prune_at <= now {
             self.prune_at = now + PRUNE_INTERVAL;
+            // Outlast the window in which `untimely` accepts a broadcast, or a replay of it would
+            // be delivered again.
             let author_ttl = BROADCAST_RETENTION + 2 * self.network.max_clock_skew();
             self.store.prune(now, author_ttl, validator);
             self.saved_quotas.retain(|_, uploaded| !uploaded.is_full(now));
@@ -443,8 +481,8 @@ impl BroadcastState {
                 return Some(BroadcastFrame::Tips(tips));
             }
 
-            // Until the peer has responded, it is only known to have been running when it was
-            // asked.
+            // Until the peer has stated its age, assume the latest possible start: the time at
+            // which it was asked.
             let since = peer.started_at.or(peer.asked_at)?;
             let is_age_known = peer.started_at.is_some();
 
@@ -470,7 +508,8 @@ impl BroadcastState {
             let entry =
                 self.store.entry(series_id, sequence).filter(|_| sequence < transfer.range.end);
             let Some(store::Stored { sent, message, .. }) = entry else {
-                // Nothing of the request is stored, so tell the peer what is.
+                // None of the requested broadcasts is stored, so tell the peer which broadcasts
+                // are.
                 peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
                 let (_, frame) = announcement(&self.store, series_id, since, is_age_known);
                 return Some(frame);
@@ -530,13 +569,14 @@ impl BroadcastState {
         (range, is_start): (Range<u64>, bool),
         tip: frame::Tip,
     ) {
+        // This process has written the series, so no peer can have more of it.
         if self.published.contains_key(&series_id) {
             return;
         }
         let Some(next) = self.store.next(series_id) else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
 
-        // If the tips differ, the peer must see the local one too, or it would miss the
+        // If the tips differ, the peer must see the local tip too, or it would miss the
         // equivocation.
         let (_, local_tip) = self.store.range(series_id);
         if range.end > next || (range.end == next && tip == local_tip) {
@@ -597,7 +637,7 @@ impl BroadcastState {
             Duration::MAX
         } else {
             // A false age would hide the broadcast from other members, so its timestamp caps a
-            // relay's claim.
+            // forwarding peer's claim.
             (self.restored_at.wall + uptime).since(message.at())
         }
     }
@@ -621,6 +661,7 @@ impl BroadcastState {
         };
 
         let is_new = sequence >= next && !fetch.buffered.contains_key(&sequence);
+        // The next broadcast in order is delivered at once, so it needs no space in the buffer.
         let is_full = self.buffered_bytes >= BROADCAST_WAITING_BYTES && sequence != next;
         let has_capacity = !is_full || fetch.is_lowest(sequence);
 
@@ -635,8 +676,8 @@ impl BroadcastState {
             return;
         }
 
-        // The author may have left the view since the request, which is not the relay's fault
-        // (R22).
+        // The author may have left the view since the request, which is not the forwarding peer's
+        // fault (R22).
         if !validator.knows(&series_id.author) || !has_capacity {
             return;
         }
@@ -661,7 +702,8 @@ impl BroadcastState {
         let cost = message.bytes().len() + BROADCAST_OVERHEAD;
         self.store.quota(now, series_id.author).take(cost as u64, AUTHOR_LIMIT, now);
 
-        // If the buffer is full, this is the run's lowest broadcast, and it displaces the highest.
+        // If the buffer is full, this broadcast is the lowest of its series, and displaces the
+        // highest.
         self.buffered_bytes += size(&message);
         if is_full && let Some((_, (_, highest))) = fetch.buffered.pop_last() {
             self.buffered_bytes -= size(&highest);
@@ -725,9 +767,9 @@ impl BroadcastState {
         }
     }
 
-    /// Reports a relay that sent invalid data and temporarily ignores it.
+    /// Reports a forwarding peer that sent invalid data and temporarily ignores it.
     fn on_invalid_data(&mut self, now: Mono, from: MemberId, validator: &impl Validator) {
-        self.events.push_back(BroadcastEvent::InvalidData { relay: from });
+        self.events.push_back(BroadcastEvent::InvalidData { from });
 
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let until = peer.ignore(now);
@@ -742,6 +784,7 @@ impl BroadcastState {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if peer.ignored_until.is_some_and(|until| until <= now) {
             peer.ignored_until = None;
+            // The peer's offers were dropped while it was ignored.
             peer.needs_resync = true;
         }
 
@@ -756,12 +799,12 @@ impl BroadcastState {
         self.active.insert(id);
     }
 
-    /// Announces a run to the successors on the selected rings, skipping those that are already up
-    /// to date.
+    /// Announces a series to the successors on the selected rings, skipping those that are already
+    /// up to date.
     fn announce(&mut self, series_id: SeriesId, fetch: &Fetch, validator: &impl Validator) {
         let (range, tip) = self.store.range(series_id);
         let rings = self.network.rings;
-        // The tip selects the rings, so that all members use the same ones.
+        // The tip selects the rings, so that all members use the same rings.
         let first_ring = usize::from(tip[0] % rings);
 
         let mut notified = Vec::with_capacity(EAGER_FANOUT + LAZY_FANOUT);
@@ -788,8 +831,8 @@ impl BroadcastState {
         }
     }
 
-    /// Starts tracking a run. If this evicts an older run, reports that run's undelivered
-    /// broadcasts as missed.
+    /// Starts tracking a series. If this evicts an older generation of the author, reports that
+    /// generation's undelivered broadcasts as missed.
     fn open(&mut self, now: Mono, series_id: SeriesId) {
         for (ended, next) in self.store.open(now, series_id) {
             let last = self.fetches.get(&ended).and_then(|fetch| fetch.buffered.last_key_value());
@@ -800,15 +843,15 @@ impl BroadcastState {
     }
 
     /// Withdraws all of a neighbour's offers and all requests sent to it. Returns the affected
-    /// runs.
+    /// series.
     fn withdraw_all(&mut self, id: &MemberId) -> Vec<SeriesId> {
         let mut series = self.peers.get(id).map(PeerState::offers).unwrap_or_default();
         series.retain(|series_id| self.withdraw(id, *series_id));
         series
     }
 
-    /// Withdraws a neighbour's offer for a run, along with the request. Returns `true` if there was
-    /// one.
+    /// Withdraws a neighbour's offer for a series, along with the request. Returns `true` if there
+    /// was an offer.
     fn withdraw(&mut self, id: &MemberId, series_id: SeriesId) -> bool {
         let offer = self.fetches.get_mut(&series_id).and_then(|fetch| fetch.offers.remove(id));
         if offer.is_none() {
@@ -833,7 +876,7 @@ impl BroadcastState {
     }
 }
 
-/// Returns the part of a run to offer to a peer that started at `since`, and the frame that
+/// Returns the part of a series to offer to a peer that started at `since`, and the frame that
 /// offers it.
 fn announcement(
     store: &MessageStore,

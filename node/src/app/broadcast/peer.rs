@@ -13,17 +13,17 @@ use std::{
     time::Duration,
 };
 
-/// A FIFO queue with one entry per run. A peer's frame can add or remove any entry, so neither
-/// takes linear time.
+/// A FIFO queue with one entry per series. A peer's frame can add or remove any entry, so neither
+/// operation may take linear time.
 #[derive(Debug, Default)]
-pub(super) struct RunQueue<T = ()> {
+pub(super) struct SeriesQueue<T = ()> {
     order: BTreeMap<u64, (SeriesId, T)>,
-    /// The key of each run in `order`.
+    /// The key of each series in `order`.
     entries: BTreeMap<SeriesId, u64>,
 }
 
-impl<T> RunQueue<T> {
-    /// Appends an entry, or replaces that of the same run in place.
+impl<T> SeriesQueue<T> {
+    /// Appends an entry, or replaces the entry of the same series in place.
     pub(super) fn push(&mut self, series_id: SeriesId, value: T) {
         let end = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
         let key = *self.entries.entry(series_id).or_insert(end);
@@ -47,16 +47,16 @@ impl<T> RunQueue<T> {
 
 #[derive(Debug, Default)]
 pub(super) struct PeerState {
-    /// Runs whose sequence ranges have yet to be announced to this peer.
-    pending_ranges: RunQueue,
-    /// Runs whose tips will be piggybacked on the next ping.
-    pending_tips: RunQueue,
+    /// Series whose sequence ranges have yet to be announced to this peer.
+    pending_ranges: SeriesQueue,
+    /// Series whose tips will be piggybacked on the next ping.
+    pending_tips: SeriesQueue,
     /// Whether a ping is about to be sent, so that the pending tips should be flushed.
     should_send_tips: bool,
     /// Tips received from the peer that match no stored broadcast.
     pub(super) unknown: Vec<Tip>,
     /// The peer's requests, which are served round-robin.
-    pub(super) uploads: RunQueue<Transfer>,
+    pub(super) uploads: SeriesQueue<Transfer>,
     pub(super) uploaded: TokenBucket,
     /// Requests that have yet to be sent to the peer.
     pub(super) pulls: BTreeMap<SeriesId, Range<u64>>,
@@ -70,7 +70,7 @@ pub(super) struct PeerState {
     pub(super) needs_resync: bool,
     /// Whether any of the peer's announcements were dropped for lack of capacity.
     overflowed: bool,
-    /// The runs in which the peer is ahead of the local member.
+    /// The series in which the peer is ahead of the local member.
     offers: BTreeSet<SeriesId>,
     /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
@@ -82,11 +82,11 @@ pub(super) struct PeerState {
     /// Earliest time at which all announcements may be resent to the peer.
     pub(super) resend_at: Mono,
     pub(super) is_resend_pending: bool,
-    /// The local runs whose delivery position the peer has yet to be asked for.
+    /// The local series whose delivery position the peer has yet to be asked for.
     pub(super) to_confirm: BTreeSet<SeriesId>,
-    /// The position that the peer has confirmed in each local run.
+    /// The position that the peer has confirmed in each local series.
     pub(super) confirmed: BTreeMap<SeriesId, u64>,
-    /// The peer's runs whose delivery position it has asked for.
+    /// The peer's series whose delivery position it has asked for.
     pub(super) to_report: BTreeSet<SeriesId>,
 }
 
@@ -95,8 +95,8 @@ impl PeerState {
         self.pulls.insert(series_id, range);
     }
 
-    /// Returns the part of a local run that the peer has confirmed. It starts after the broadcasts
-    /// that predate the peer.
+    /// Returns the part of a local series that the peer has confirmed. It starts after the
+    /// broadcasts that predate the peer.
     pub(super) fn confirmed(&self, series_id: SeriesId, store: &MessageStore) -> Range<u64> {
         let first = self.started_at.map(|at| store.first_since(series_id, at));
         let start = first.filter(|(_, is_start)| *is_start).map_or(0, |(first, _)| first);
@@ -104,8 +104,8 @@ impl PeerState {
         start..end
     }
 
-    /// Queues a response. A correct peer has at most one request per offer, so the oldest one
-    /// beyond twice that number is obsolete.
+    /// Queues a response. A correct peer has at most one request per offer, so if the queue holds
+    /// twice the maximum number of offers, its oldest request is obsolete.
     pub(super) fn queue_upload(&mut self, series_id: SeriesId, range: Range<u64>) {
         self.uploads.remove(series_id);
         if self.uploads.entries.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
@@ -120,7 +120,7 @@ impl PeerState {
         let mut from_author =
             self.offers.range(SeriesId { generation: 0, topic: [0; 8], ..series_id }..);
         let has_many = from_author
-            .nth(BROADCAST_SERIES_MAX - 1)
+            .nth(BROADCAST_GENERATIONS_MAX - 1)
             .is_some_and(|offer| offer.author == series_id.author);
         let capacity =
             if has_many { BROADCAST_OFFERS_PER_PEER / 2 } else { BROADCAST_OFFERS_PER_PEER };
@@ -154,12 +154,12 @@ impl PeerState {
         self.pending_ranges.push(series_id, ());
     }
 
-    /// Queues a run's tip to be sent with the next ping.
+    /// Queues a series' tip to be sent with the next ping.
     pub(super) fn queue_tip(&mut self, series_id: SeriesId) {
         self.pending_tips.push(series_id, ());
     }
 
-    /// Cancels the queued announcement and tip for a run in which the peer is up to date.
+    /// Cancels the queued announcement and tip for a series in which the peer is up to date.
     pub(super) fn cancel_announcements(&mut self, series_id: SeriesId) {
         self.pending_ranges.remove(series_id);
         self.pending_tips.remove(series_id);
@@ -176,7 +176,7 @@ impl PeerState {
         self.should_send_tips
     }
 
-    /// Takes the runs whose tips should be sent now.
+    /// Takes the series whose tips should be sent now.
     pub(super) fn take_pending_tips(&mut self) -> Vec<SeriesId> {
         if !self.should_send_tips {
             return Vec::new();

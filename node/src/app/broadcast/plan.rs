@@ -1,4 +1,4 @@
-//! Advances a run: delivers broadcasts in order, skips unavailable ones and requests the rest.
+//! Advances a series: delivers broadcasts in order, skips unavailable ones and requests the rest.
 
 use super::{
     AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator,
@@ -9,7 +9,7 @@ use super::{
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::SeriesId};
 
-/// Timeout for a gap that a trusted neighbour offers to fill, in multiples of Δ.
+/// Timeout for a gap that a trusted neighbour offers to fill, in gossip times.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
 
 /// A request that could be sent. The lowest candidate wins, so the order of the fields matters.
@@ -26,7 +26,7 @@ struct Candidate {
 }
 
 impl BroadcastState {
-    /// Advances a possibly incomplete run and reschedules its timer.
+    /// Advances a possibly incomplete series and reschedules its timer.
     pub(super) fn plan(&mut self, now: Mono, series_id: SeriesId, validator: &impl Validator) {
         let Some(mut fetch) = self.fetches.remove(&series_id) else { return };
         if let Some(at) = fetch.timer.take() {
@@ -49,7 +49,7 @@ impl BroadcastState {
     }
 
     /// Makes as much progress as possible. Returns the time at which to resume, or `None` if the
-    /// run is up to date or has ended.
+    /// series is up to date or has ended.
     fn advance(
         &mut self,
         now: Mono,
@@ -88,7 +88,7 @@ impl BroadcastState {
     }
 
     /// Delivers the buffered broadcasts that are next in order. Returns the sequence number after
-    /// them, or `None` if the run has ended.
+    /// them, or `None` if the series has ended.
     fn deliver(
         &mut self,
         now: Mono,
@@ -140,7 +140,8 @@ impl BroadcastState {
     ) -> Mono {
         let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
 
-        // Only the author's offer ends a newcomer's wait, because a relay may be withholding.
+        // Only the author's offer ends a newcomer's wait, because a forwarding peer may be
+        // withholding broadcasts.
         if next == 0 && fetch.is_start_by(&series_id.author, *first) {
             return now;
         }
@@ -149,18 +150,19 @@ impl BroadcastState {
         let mut gap_offers =
             fetch.offers.iter().filter(|(id, offer)| offer.range.start < *first && is_trusted(id));
         let is_offered = gap_offers.clone().next().is_some();
-        let deltas = if is_offered { OFFERED_GAP_TIMEOUT } else { 1 };
+        let gossip_times = if is_offered { OFFERED_GAP_TIMEOUT } else { 1 };
 
-        // The timeout does not run while the author's quota prevents a request.
+        // The timeout is suspended while the author's quota prevents a request.
         let has_quota = self.store.quota(now, series_id.author).has(1, AUTHOR_LIMIT, now);
         if !has_quota && gap_offers.any(|(_, offer)| offer.request.is_none()) {
             fetch.blocked_since = None;
         }
         let blocked_since = *fetch.blocked_since.get_or_insert(now);
-        let deadline = blocked_since + self.gossip_time * deltas;
+        let deadline = blocked_since + self.gossip_time * gossip_times;
 
-        // A restarted member waits for more neighbours, unless that is pointless: what the author
-        // no longer offers is unlikely to be stored elsewhere, and history is not wanted.
+        // A restarted member waits for more neighbours, except in two cases. If the author is among
+        // the neighbours, broadcasts that it does not offer are unlikely to be stored elsewhere. If
+        // all neighbours call the gap history, the member does not want those broadcasts.
         let is_settled = fetch.offers.contains_key(&series_id.author)
             || (next == 0 && fetch.offers.values().all(|offer| offer.is_start));
         if is_settled { deadline } else { deadline.max(self.gaps_until) }

@@ -1,5 +1,5 @@
-//! Storage for delivered broadcasts: the position in each run, and the bodies retained for
-//! relaying.
+//! Storage for delivered broadcasts: the position in each series, and the bodies retained for
+//! forwarding.
 
 use super::{Validator, frame::Tip};
 use crate::limits::*;
@@ -35,17 +35,17 @@ impl Stamp {
     }
 }
 
-/// A broadcast that is retained for relaying.
+/// A broadcast that is retained for forwarding.
 #[derive(Debug)]
 pub(super) struct Stored {
     /// The latest time at which it can have been sent.
     pub(super) sent: Stamp,
     pub(super) message: BroadcastMessage,
-    /// Kept, because a small frame from a peer must not make this member hash 64 KiB.
+    /// The tip is cached, because a small frame from a peer must not make this member hash 64 KiB.
     pub(super) tip: Tip,
 }
 
-/// Delivery state of one run.
+/// Delivery state of one series.
 #[derive(Debug, Default)]
 struct Series {
     /// Next sequence number. All lower ones have been delivered or reported as missed.
@@ -55,7 +55,7 @@ struct Series {
     bytes: usize,
     /// [`Stored::sent`] of the last broadcast that is no longer stored, if known.
     dropped: Option<Stamp>,
-    /// Whether an equivocation has been reported for this run.
+    /// Whether an equivocation has been reported for this series.
     equivocated: bool,
 }
 
@@ -67,7 +67,7 @@ impl Series {
 
 #[derive(Debug)]
 struct Author {
-    /// Lowest run number that has not ended.
+    /// Lowest generation that has not ended.
     floor: u64,
     series: BTreeMap<SeriesId, Series>,
     /// Number of bytes stored, including overhead.
@@ -78,10 +78,10 @@ struct Author {
     last_seen: Mono,
 }
 
-/// How far a run has been delivered, as saved across restarts.
+/// How far a series has been delivered, as saved across restarts.
 pub(super) struct Position {
     pub(super) series_id: SeriesId,
-    /// The author's lowest run number that has not ended.
+    /// The author's lowest generation that has not ended.
     pub(super) floor: u64,
     /// Next sequence number.
     pub(super) next: u64,
@@ -94,7 +94,7 @@ pub(super) struct MessageStore {
     authors: BTreeMap<MemberId, Author>,
     /// Authors ordered by the number of bytes stored.
     sizes: BTreeSet<(usize, MemberId)>,
-    /// Maps the tip of every stored message to its run.
+    /// Maps the tip of every stored message to its series.
     tips: BTreeMap<Tip, SeriesId>,
     bytes: usize,
 }
@@ -141,8 +141,8 @@ impl MessageStore {
         })
     }
 
-    /// Returns the next expected sequence number, or `None` if the run has ended or has too many
-    /// topics.
+    /// Returns the next expected sequence number, or `None` if the series' generation has ended or
+    /// has too many topics.
     pub(super) fn next(&self, series_id: SeriesId) -> Option<u64> {
         let Some(author) = self.authors.get(&series_id.author) else { return Some(0) };
         if let Some(series) = author.series.get(&series_id) {
@@ -157,7 +157,7 @@ impl MessageStore {
         (topics < BROADCAST_TOPICS_MAX).then_some(0)
     }
 
-    /// Returns a run's range of stored sequence numbers and its tip.
+    /// Returns a series' range of stored sequence numbers and its tip.
     pub(super) fn range(&self, series_id: SeriesId) -> (Range<u64>, Tip) {
         let Some(series) = self.series(series_id) else { return (0..0, Tip::default()) };
         let tip = series.stored.back().map(|stored| stored.tip).unwrap_or_default();
@@ -183,12 +183,12 @@ impl MessageStore {
         series.stored.get(index)
     }
 
-    /// Returns the run of the stored message with the given tip.
-    pub(super) fn run_of(&self, tip: &Tip) -> Option<SeriesId> {
+    /// Returns the series of the stored message with the given tip.
+    pub(super) fn series_of(&self, tip: &Tip) -> Option<SeriesId> {
         self.tips.get(tip).copied()
     }
 
-    /// Returns all runs that have stored messages.
+    /// Returns all series that have stored messages.
     pub(super) fn all_series(&self) -> impl Iterator<Item = SeriesId> + '_ {
         self.sizes.iter().flat_map(|(_, author)| {
             let series =
@@ -202,16 +202,16 @@ impl MessageStore {
         &mut self.author(now, author).quota
     }
 
-    /// Starts tracking a run whose first message has been verified. If the author has then
-    /// restarted too often, ends its oldest run, and returns the next sequence number of each of
-    /// its topics.
+    /// Starts tracking a series whose first message has been verified. If the author has then
+    /// restarted too often, ends its oldest generation, and returns the next sequence number of
+    /// each series of that generation.
     pub(super) fn open(&mut self, now: Mono, series_id: SeriesId) -> Vec<(SeriesId, u64)> {
         let author = self.author(now, series_id.author);
         let Entry::Vacant(entry) = author.series.entry(series_id) else { return Vec::new() };
         entry.insert(Series::default());
 
-        let numbers = BTreeSet::from_iter(author.series.keys().map(|known| known.generation));
-        let Some(oldest) = numbers.into_iter().nth_back(BROADCAST_SERIES_MAX) else {
+        let generations = BTreeSet::from_iter(author.series.keys().map(|known| known.generation));
+        let Some(oldest) = generations.into_iter().nth_back(BROADCAST_GENERATIONS_MAX) else {
             return Vec::new();
         };
         author.floor = oldest + 1;
@@ -225,7 +225,7 @@ impl MessageStore {
         ended
     }
 
-    /// Appends the next message of a run, which was sent no later than `sent`.
+    /// Appends the next message of a series, which was sent no later than `sent`.
     pub(super) fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
         let series_id = message.series_id();
         let size = size(&message);
@@ -248,7 +248,7 @@ impl MessageStore {
     }
 
     /// Skips ahead to `next`, giving up on earlier broadcasts, which were sent no later than
-    /// `sent`. Drops the run's stored messages, because the stored range must be contiguous.
+    /// `sent`. Drops the series' stored messages, because the stored range must be contiguous.
     pub(super) fn skip(&mut self, now: Mono, series_id: SeriesId, next: u64, sent: Stamp) {
         while self.drop_first(series_id) {}
         let series = self.author(now, series_id.author).series.entry(series_id).or_default();
@@ -256,7 +256,7 @@ impl MessageStore {
         series.dropped = Some(sent);
     }
 
-    /// Returns the position of each run.
+    /// Returns the position of each series.
     pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
         self.authors.values().flat_map(|author| {
             author.series.iter().map(|(series_id, series)| Position {
@@ -276,7 +276,7 @@ impl MessageStore {
         self.series(series_id).is_some_and(|series| series.equivocated)
     }
 
-    /// Records an equivocation in the run. Returns `true` if it is the first.
+    /// Records an equivocation in the series. Returns `true` if it is the first.
     pub(super) fn mark_equivocated(&mut self, series_id: SeriesId) -> bool {
         let Some(series) = self.series_mut(series_id) else { return false };
         let is_first = !series.equivocated;
@@ -320,7 +320,7 @@ impl MessageStore {
         }
     }
 
-    /// Drops the oldest message of the author's largest run, so that one topic cannot displace
+    /// Drops the oldest message of the author's largest series, so that one topic cannot displace
     /// another.
     fn drop_oldest_of(&mut self, author: MemberId) {
         let largest = self.authors[&author].series.iter().max_by_key(|(_, series)| series.bytes);
@@ -329,7 +329,7 @@ impl MessageStore {
         }
     }
 
-    /// Drops the oldest stored message of a run. Returns `false` if there is none.
+    /// Drops the oldest stored message of a series. Returns `false` if there is none.
     fn drop_first(&mut self, series_id: SeriesId) -> bool {
         let Some(series) = self.series_mut(series_id) else { return false };
         let Some(Stored { sent, message, tip }) = series.stored.pop_front() else {

@@ -1,5 +1,5 @@
 //! Multi-member state machine tests. Broadcasts must be delivered exactly once and in order, and
-//! every gap must be reported, regardless of how relays, authors and links behave.
+//! every gap must be reported, regardless of how forwarding peers, authors and links behave.
 
 mod liars;
 mod net;
@@ -95,7 +95,7 @@ fn evicted_broadcasts_are_reported_as_missed() {
 }
 
 #[test]
-fn restarted_author_starts_new_run_and_receives_old_one() {
+fn restarted_author_starts_new_generation_and_receives_old_one() {
     let mut net = Net::line(3);
     for n in 0..5u64 {
         net.publish(0, n.to_string().as_bytes());
@@ -110,23 +110,24 @@ fn restarted_author_starts_new_run_and_receives_old_one() {
 }
 
 #[test]
-fn only_latest_runs_are_tracked_after_repeated_restarts() {
+fn only_latest_generations_are_tracked_after_repeated_restarts() {
     let mut net = Net::line(3);
-    for _ in 0..BROADCAST_SERIES_MAX * 3 {
+    for _ in 0..BROADCAST_GENERATIONS_MAX * 3 {
         net.publish(0, b"0");
         net.run(LONG);
         net.restart(0);
     }
-    assert_eq!(net.bodies(2, 0).len(), BROADCAST_SERIES_MAX * 3);
-    assert!(net.ends[&2].state.store.all_series().count() <= BROADCAST_SERIES_MAX);
+    assert_eq!(net.bodies(2, 0).len(), BROADCAST_GENERATIONS_MAX * 3);
+    assert!(net.ends[&2].state.store.all_series().count() <= BROADCAST_GENERATIONS_MAX);
     net.check();
 }
 
 #[test]
-fn faulty_relay_delays_only_first_broadcast() {
+fn faulty_forwarding_peer_delays_only_first_broadcast() {
     for behaviour in [Behaviour::Silent, Behaviour::Corrupting] {
         let mut net = Net::new(4);
-        // Both relays are linked to the author. The Byzantine relay's announcement arrives first.
+        // Both forwarding peers are linked to the author. The Byzantine forwarding peer's
+        // announcement arrives first.
         net.set_behaviour(1, behaviour);
         for (a, b) in [(0, 1), (0, 2), (1, 3), (2, 3)] {
             net.link(a, b);
@@ -148,8 +149,8 @@ fn faulty_relay_delays_only_first_broadcast() {
 }
 
 #[test]
-fn one_correct_relay_is_enough_for_delivery() {
-    // All relays but one are Byzantine.
+fn one_correct_forwarding_peer_is_enough_for_delivery() {
+    // All forwarding peers but one are Byzantine.
     for behaviour in [Behaviour::Silent, Behaviour::Corrupting, Behaviour::Slow(3000)] {
         let mut net = Net::new(12);
         for attacker in 1..10 {
@@ -178,8 +179,8 @@ fn flooding_author_is_throttled_without_delaying_others() {
         for _ in 0..20 {
             let end = net.ends.get_mut(&0).expect("member should exist");
             *end.state.store.quota(net.now, id(0)) = TokenBucket::default();
-            for generation in end.state.published.values_mut() {
-                (generation.uploaded.0, generation.unsent_bytes) = (u64::MAX, 0);
+            for published in end.state.published.values_mut() {
+                (published.uploaded.0, published.unsent_bytes) = (u64::MAX, 0);
             }
             net.publish(0, &large);
             published += 1;
@@ -281,9 +282,9 @@ fn store_respects_configured_capacity() {
 fn offer_overflow_triggers_resync() {
     let mut net = Net::new(2);
     let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
-    // Exceed the per-neighbour offer limit: 150 authors with 4 runs each.
+    // Exceed the per-neighbour offer limit: 150 authors with 4 generations each.
     for author in 10..160u8 {
-        for generation in 1..=BROADCAST_SERIES_MAX as u64 {
+        for generation in 1..=BROADCAST_GENERATIONS_MAX as u64 {
             let series_id = SeriesId { author: id(author), generation, topic: [0; 8] };
             state.open(net.now, series_id);
             let message =
@@ -467,7 +468,7 @@ proptest! {
         assert_eq!(net.bodies(1, 2).last(), Some(&b"0".to_vec()));
         let (entries, bytes) = net.ends[&1].state.load();
         let per_peer = 3 * BROADCAST_OFFERS_PER_PEER + 192;
-        prop_assert!(entries <= 3 * per_peer && bytes <= 40 * BROADCAST_SERIES_MAX * 100 * 1000, "{entries} {bytes}");
+        prop_assert!(entries <= 3 * per_peer && bytes <= 40 * BROADCAST_GENERATIONS_MAX * 100 * 1000, "{entries} {bytes}");
     }
 
     #[test]
@@ -532,7 +533,7 @@ proptest! {
 }
 
 #[test]
-fn lower_offer_of_a_relay_does_not_turn_history_into_a_gap() {
+fn lower_offer_of_a_forwarding_peer_does_not_turn_history_into_a_gap() {
     let mut net = Net::line(2);
     net.publish(0, b"old");
     net.run(LONG);

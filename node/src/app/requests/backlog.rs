@@ -1,4 +1,4 @@
-//! Shares the memory for responses.
+//! Divides the memory for responses fairly among topics and peers.
 //!
 //! A response's size is known only once its handler has run, when it is too late to make the request wait. Each
 //! admitted request therefore reserves the size of its topic's recent responses.
@@ -24,7 +24,7 @@ pub(super) struct Backlog {
     capacity: usize,
     /// The responses that are queued or being sent.
     unsent: Ledger<RequestToken>,
-    /// Those responses, and the reservations.
+    /// The memory that each source uses for unsent responses and for reservations.
     usage: Usage<Source>,
     usage_by_flow: Usage<Flow>,
     /// The expected size of a response, for the flows where that is large.
@@ -44,7 +44,8 @@ impl Backlog {
 
     /// Returns `true` if `source` may start further handlers.
     pub(super) fn admits(&self, source: &Source) -> bool {
-        // Reservations cannot be evicted, so those of a hung topic could otherwise block all others.
+        // Reservations cannot be evicted, so the reservations of a topic whose handlers hang could
+        // otherwise block all other topics.
         if self.usage_by_flow.of(&source.0) == 0 {
             return true;
         }
@@ -87,7 +88,8 @@ impl Backlog {
         self.unreserve(source, 1 + len);
     }
 
-    /// An estimate rises at once, because one that is too low loses responses. It falls by a quarter per response.
+    /// An estimate rises at once, because an estimate that is too low loses responses. It falls by
+    /// a quarter per response.
     fn update_estimate(&mut self, flow: &Flow, len: usize) {
         let previous = self.estimates.remove(flow).unwrap_or(0);
         let estimate = len.max(previous - previous / 4);
@@ -101,7 +103,8 @@ impl Backlog {
         self.estimates.insert(flow.clone(), estimate);
     }
 
-    /// Returns the response to evict if there are too many: the largest of the peer with the most unsent data.
+    /// Returns the response to evict if the memory limit is exceeded: the largest response of the
+    /// peer with the most unsent data.
     pub(super) fn victim(&self) -> Option<RequestToken> {
         if self.unsent_bytes() <= self.capacity {
             return None;

@@ -1,7 +1,8 @@
 //! Application gossip: periodically sends a payload to two neighbours and collects their replies.
 //!
 //! Each exchange is a request with a dedicated stream type and counts towards the request quotas.
-//! An exchange is dropped if no reply arrives within one period, or Δ if that is longer.
+//! An exchange is dropped if no reply arrives within one period, or within the gossip time if that
+//! is longer.
 
 use super::outgoing::OutgoingRequests;
 use crate::{
@@ -17,7 +18,7 @@ pub(crate) struct Gossip {
     content: Option<Bytes>,
     /// Interval between rounds.
     period: Duration,
-    /// Time to wait for a reply: one period, but at least Δ.
+    /// Time to wait for a reply: one period, but at least the gossip time.
     timeout: Duration,
     due: Mono,
     /// Ring to use in the next round.
@@ -26,8 +27,8 @@ pub(crate) struct Gossip {
 }
 
 impl Gossip {
-    /// The interval defaults to Δ, the time a note update takes to propagate. A shorter one costs
-    /// more than the membership protocol itself.
+    /// The interval defaults to the gossip time, within which a new note reaches all members. A
+    /// shorter interval costs more than the membership protocol itself.
     pub(crate) fn new(network: &NetworkParams, interval: Option<Duration>) -> Self {
         let period = interval.unwrap_or_else(|| network.gossip_time()).max(GOSSIP_INTERVAL_MIN);
         let timeout = period.max(network.gossip_time());

@@ -1,7 +1,7 @@
 //! Incoming requests.
 //!
-//! A request is admitted when its topic and peer have a share of the memory for requests, and of that
-//! for responses. Until then it waits, and costs only its header.
+//! A request is admitted when its topic and peer have a share of both the memory for requests and
+//! the memory for responses. Until then the request waits, and costs only its header.
 
 use super::{
     Purpose,
@@ -82,7 +82,7 @@ pub(crate) struct IncomingRequests {
     backlog: Backlog,
     /// Streams whose response is written but not yet acknowledged.
     unacknowledged: BTreeSet<StreamKey>,
-    /// Sources that have released something for which requests or responses may be waiting.
+    /// Sources that have released capacity for which requests or responses may be waiting.
     unblocked: BTreeSet<Source>,
 }
 
@@ -317,7 +317,8 @@ impl IncomingRequests {
         }
     }
 
-    /// Notes that a request has released something, if anything is waiting.
+    /// Records that a request has released capacity, if any request or response is waiting for
+    /// capacity.
     fn unblock(&mut self, token: RequestToken) {
         let Some(request) = self.requests.get(&token) else { return };
         let has_queued =
@@ -327,7 +328,7 @@ impl IncomingRequests {
         }
     }
 
-    /// Sends the queued responses that now fit, and admits the waiting requests that do.
+    /// Sends the queued responses that now fit, and admits the waiting requests that now fit.
     pub(crate) fn advance_queues(&mut self, io: &mut Io<'_>) {
         while let Some(source) = self.unblocked.pop_first() {
             while let Some(peer) = self.peers.get_mut(&source.1)

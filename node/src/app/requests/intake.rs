@@ -18,7 +18,7 @@ pub(super) type Source = (Flow, MemberId);
 pub(super) struct Intake {
     /// The requests that are being received or handled, each with its full size.
     budget: Budget<Flow, MemberId>,
-    /// Those of them that are being received. Only these can be evicted.
+    /// The subset of those requests that is still being received. Only these can be evicted.
     receiving: Ledger<RequestToken>,
     receiving_per_peer: usize,
     waiting: PeerQueue<Flow, RequestToken>,
@@ -45,8 +45,9 @@ impl Intake {
         self.budget.admits(flow, peer) && self.receiving.usage(peer) < self.receiving_per_peer
     }
 
-    /// Returns a request to evict if `source` has none of the budget, and can get none. Peers that never complete
-    /// their requests could otherwise lock out all others. The victim's peer keeps more than `source`'s has.
+    /// Returns a request to evict if `source` has none of the budget, and can get none. Peers that
+    /// never complete their requests could otherwise lock out all others. After the eviction, the
+    /// victim's peer still holds more than the peer of `source`.
     pub(super) fn victim(&self, (flow, peer): &Source) -> Option<RequestToken> {
         if self.budget.admits(flow, peer) || self.budget.held(flow, peer) > 0 {
             return None;
@@ -86,8 +87,9 @@ impl Intake {
         self.waiting.remove(peer, flow, token);
     }
 
-    /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts. The search is
-    /// bounded, but always includes the peer that has released something, and another that waits for its flow.
+    /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts. The
+    /// search is bounded, but always includes the peer that has released capacity, and another peer
+    /// that waits in the same flow.
     pub(super) fn next_waiting(
         &mut self,
         (flow, peer): &Source,

@@ -19,8 +19,8 @@
 //! 2. **Driver.** `Driver::on_call` passes it to [`Requests::send`].
 //! 3. **Application layer.** `OutgoingRequests::enqueue` waits in `Dials` for its share of a link.
 //!    `Session::open_ready` then opens a stream and sends the body.
-//! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the bytes until `Node::poll` calls `Transport::transmit`, which
-//!    returns the datagrams that the driver sends.
+//! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the
+//!    bytes until `Node::poll` calls `Transport::transmit`, which returns the packets that the driver sends.
 
 mod backlog;
 mod gossip;

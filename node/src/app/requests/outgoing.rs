@@ -73,9 +73,11 @@ impl Requests<'_> {
     /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
     /// 64 bytes for [`Target::Echo`].
     ///
-    /// The request waits in the node until the recipient has capacity for it. Beyond the recipient's share of
-    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes), it fails at once with [`RequestError::Busy`].
-    /// That is back-pressure: send it again after the next reply.
+    /// The request waits in the node until the recipient has capacity for it. If the pending
+    /// requests exceed the recipient's share of
+    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes), the request fails at once
+    /// with [`RequestError::Busy`]. This error signals backpressure, so send the request again
+    /// after the next reply.
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_on_topic(to, Topic::default(), body, timeout)
     }
@@ -270,7 +272,8 @@ impl OutgoingRequests {
 
         let budget = &mut self.budgets[request.size()];
         match to {
-            // A ping is still sent, because it serves to check the membership verdict.
+            // A ping is still sent, because its purpose is to find out whether the member is really
+            // gone.
             Target::Member(member) if io.view.is_gone(&member) => {
                 return Err(RequestError::Unreachable(LinkError::NotLive));
             }

@@ -20,7 +20,8 @@ pub(super) struct Waiting {
     pub(super) key: StreamKey,
 }
 
-/// An accepted stream's part of the budget, which is returned once neither of its holders needs it.
+/// An accepted stream's part of the budget, which is returned once the stream has ended and the
+/// application has released it.
 #[derive(Debug)]
 struct Slot {
     peer: MemberId,

@@ -273,7 +273,8 @@ impl Messages {
         let receiving = match io.transport.stream(key).read(1, &mut byte) {
             Read::Blocked => return,
             Read::Bytes(_) if byte == [REPLY_CONTINUE] => HalfState::Open,
-            // Only an accepted stream gets an application's code. Its reset has overtaken the byte.
+            // Only an accepted stream gets an application's code. The reset has therefore overtaken
+            // the byte that accepts the stream.
             Read::Reset(cause @ Reset::Code(_)) => HalfState::Stopped(cause),
             Read::Reset(cause) => return self.fail(id, cause.into(), io),
             Read::Bytes(_) | Read::Finished => return self.fail(id, StreamError::Lost, io),
@@ -568,7 +569,8 @@ impl Messages {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match stream.sending {
             HalfState::Open => {
-                // The stream uses credit that requests need until it is reset, and the application may never write again.
+                // The stream uses credit that requests need until it is reset, and the application
+                // may never write again.
                 io.transport.stream(key).reset(Reset::Dropped);
                 stream.sending = HalfState::Stopped(cause);
 

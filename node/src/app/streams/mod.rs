@@ -1,10 +1,10 @@
 //! Message streams: bidirectional, ordered sequences of messages. Each direction is closed
 //! independently.
 //!
-//! `admission` decides when an incoming stream is accepted. `framing` splits the bytes of a stream into messages,
-//! `messages` tracks both halves of each stream, and `credit` gives each stream its own window. The window starts small and grows while
-//! the application reads, so an unread stream blocks nothing else and a busy stream can saturate a
-//! high-latency link.
+//! `admission` decides when an incoming stream is accepted. `framing` splits the bytes of a stream
+//! into messages, `messages` tracks both halves of each stream, and `credit` gives each stream its
+//! own window. The window starts small and grows while the application reads, so an unread stream
+//! blocks nothing else and a busy stream can saturate a high-latency link.
 
 mod admission;
 mod credit;
@@ -28,8 +28,9 @@ use bytes::Bytes;
 ///
 /// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving
 /// half ends when the peer finishes, or with [`stop`](Self::stop). The node drops the stream once
-/// both halves have ended. An open stream keeps its link alive, and ends if the link is lost or
-/// the peer is down. What the peer has finished by then can still be read.
+/// both halves have ended. An open stream keeps its link alive, and ends if the link is lost or the
+/// peer is down. If the peer has already finished the stream by then, its messages can still be
+/// read.
 #[derive(Debug)]
 pub struct Stream<'a> {
     pub(super) session: Session<'a>,

@@ -13,7 +13,7 @@ const MEMBERS: u8 = 8;
 const CALLER: u8 = 2;
 /// A host at which nothing responds.
 const SILENT: u8 = 77;
-/// Time for a handshake, a link check and the operation itself.
+/// Time for a handshake, a keep-alive and the operation itself.
 const ROUND_TRIPS: Duration = Duration::from_millis(30);
 
 #[derive(Clone, Copy, Debug)]
@@ -73,11 +73,11 @@ impl Pair {
         let callee = id(self.callee);
         let generation =
             |world: &World| world.ends[&CALLER].view().member(&callee).unwrap().generation;
-        let earlier_run = generation(&self.world);
+        let earlier_generation = generation(&self.world);
 
         self.world.crash(self.callee);
         self.world.start_as(identity(&self.world.authority, self.callee), host, &[1]);
-        self.world.until(|world| generation(world) > earlier_run);
+        self.world.until(|world| generation(world) > earlier_generation);
     }
 
     /// Performs an operation, and returns its outcome and its duration.
@@ -269,16 +269,16 @@ fn idle_stream_keeps_its_link_alive_until_it_is_closed() {
 }
 
 #[test]
-fn seed_link_that_a_relay_cuts_is_replaced_without_an_accusation() {
+fn seed_link_that_a_proxy_cuts_is_replaced_without_an_accusation() {
     let mut world = World::new();
-    world.relayed_pair = Some([1, 2]);
+    world.proxied_pair = Some([1, 2]);
     world.start(1, &[]);
     world.start(2, &[9]);
     world.until(|world| world.all_live(2));
     world.run(LONG);
     assert_eq!(world.ends[&2].transport.member_at(addr(9)), Some(id(1)));
 
-    world.relayed_pair = None;
+    world.proxied_pair = None;
     world.until(|world| world.ends[&2].transport.member_at(addr(1)) == Some(id(1)));
     assert!(world.ends.values().all(|end| end.core_counters().accusations == 0));
 }

@@ -442,7 +442,7 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
         let (before, mut longest) = (frames(&world), 0);
         while frames(&world) - before < 50_000 {
             assert!(world.now.since(now.mono) < LONG, "{lane:?}: frames are not counted");
-            // Deliver all datagrams queued at the socket, then run one turn.
+            // Deliver all packets queued at the socket, then run one turn.
             let (began, now) = (frames(&world), world.at());
             let victim = world.ends.get_mut(&1).expect("the member is running");
             while let Some(entry) =
@@ -533,6 +533,6 @@ fn unreported_ca_request_causes_one_warning() {
         _ => None,
     });
     assert!(
-        matches!(warnings.collect::<Vec<_>>()[..], [warning] if warning.contains("Output::Ca"))
+        matches!(warnings.collect::<Vec<_>>()[..], [warning] if warning.contains("NodeOutput::Ca"))
     );
 }

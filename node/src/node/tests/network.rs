@@ -87,7 +87,7 @@ pub(crate) trait Host {
     fn deadline(&self) -> Option<Mono>;
     /// Called at every step, whether or not the deadline has passed.
     fn wake(&mut self, now: Now, shared: &mut Self::Shared);
-    /// Performs all pending work and returns the datagrams to send.
+    /// Performs all pending work and returns the packets to send.
     fn poll(&mut self, now: Now, shared: &mut Self::Shared) -> Vec<(SocketAddr, Vec<u8>)>;
     /// Describes the host's state for test failure messages.
     fn describe(&self) -> String;
@@ -100,19 +100,19 @@ pub(crate) struct Network<H: Host> {
     pub(crate) authority: Authority,
     pub(crate) ends: BTreeMap<u8, H>,
     pub(crate) shared: H::Shared,
-    /// In-flight datagrams (source, destination, payload), keyed by arrival time.
+    /// In-flight packets (source, destination, payload), keyed by arrival time.
     pub(crate) wire: BTreeMap<(Mono, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
     sent: u64,
     pub(crate) rtt: Duration,
-    /// Maximum random delay added to each datagram, in milliseconds. Datagrams between two hosts
-    /// are never reordered.
+    /// Maximum random delay added to each packet, in milliseconds. Packets between two hosts are
+    /// never reordered.
     pub(crate) jitter: u8,
     last_arrival: BTreeMap<(u8, SocketAddr), Mono>,
-    /// Additional delay for datagrams sent by each host.
+    /// Additional delay for packets sent by each host.
     pub(crate) delays: BTreeMap<u8, Duration>,
-    /// Percentage of datagrams that are lost.
+    /// Percentage of packets that are lost.
     pub(crate) loss: u64,
-    /// Percentage of datagrams with flipped bits.
+    /// Percentage of packets with flipped bits.
     pub(crate) corruption: u64,
     /// Members that start handshakes and respond to a Retry, but ignore all other packets.
     pub(crate) deaf: BTreeSet<u8>,
@@ -121,8 +121,8 @@ pub(crate) struct Network<H: Host> {
     /// Host number of each member that shares a machine. Members on the same machine use different
     /// ports.
     pub(crate) hosts: BTreeMap<u8, u8>,
-    /// Pair of members whose datagrams are forwarded by a relay at the address of member 9.
-    pub(crate) relayed_pair: Option<[u8; 2]>,
+    /// Pair of members whose packets are forwarded by a proxy at the address of member 9.
+    pub(crate) proxied_pair: Option<[u8; 2]>,
 }
 
 impl<H: Host> Network<H> {
@@ -145,7 +145,7 @@ impl<H: Host> Network<H> {
             deaf: BTreeSet::new(),
             blackholed: BTreeSet::new(),
             hosts: BTreeMap::new(),
-            relayed_pair: None,
+            proxied_pair: None,
         }
     }
 
@@ -153,7 +153,7 @@ impl<H: Host> Network<H> {
         Now { mono: self.now, wall: START + self.now.since(Mono(0)) + self.wall_ahead }
     }
 
-    /// Returns a different seed for each run of member `n`.
+    /// Returns a different seed for each generation of member `n`.
     pub(crate) fn seed(&self, n: u8) -> ifrit_core::RngSeed {
         ifrit_core::RngSeed(hash(b"test", &[&[n], &self.sent.to_le_bytes()]))
     }
@@ -195,14 +195,14 @@ impl<H: Host> Network<H> {
         Some(self.ends.values().filter_map(H::deadline).chain(packet).min()?.max(self.now))
     }
 
-    /// Advances to the next datagram or timer. Returns `false` if there is none.
+    /// Advances to the next packet or timer. Returns `false` if there is none.
     pub(crate) fn step(&mut self) -> bool {
         let Some(next) = self.next() else { return false };
         self.now = next;
         let now = self.at();
         while let Some(entry) = self.wire.first_entry().filter(|entry| entry.key().0 <= next) {
             let (mut from, mut to, bytes) = entry.remove();
-            if let Some([one, other]) = self.relayed_pair
+            if let Some([one, other]) = self.proxied_pair
                 && to == addr(9)
             {
                 to = if from == addr(one) { addr(other) } else { addr(one) };
@@ -222,7 +222,7 @@ impl<H: Host> Network<H> {
         true
     }
 
-    /// Polls all hosts and sends the datagrams they produce.
+    /// Polls all hosts and sends the packets they produce.
     pub(crate) fn settle(&mut self) {
         let now = self.at();
         let polled: Vec<_> =
@@ -253,7 +253,7 @@ impl<H: Host> Network<H> {
     }
 }
 
-/// Splits a batch into its datagrams.
+/// Splits a batch into its packets.
 pub(crate) fn packets(
     to: SocketAddr,
     bytes: &[u8],

@@ -25,7 +25,7 @@ pub const CSR_MAX: usize = 2048;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CsrError {
-    /// The request exceeds [`CSR_MAX`], or is not PKCS #10.
+    /// The request exceeds 2,048 bytes, or is not PKCS #10.
     #[error("malformed certificate request (expected PKCS #10 in DER, at most {CSR_MAX} bytes)")]
     Malformed,
     /// The signature does not prove possession of the key.

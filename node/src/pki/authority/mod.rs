@@ -112,9 +112,9 @@ impl Authority {
     ) -> Result<Self, AuthorityError> {
         params.check()?;
 
-        let generation = self.root.generation + 1;
-        let der = self_signed_root(params, generation, &key, not_before, not_after);
-        let cross_params = ca_params(&params.id, generation, not_before.min(until), until);
+        let serial = self.root.serial + 1;
+        let der = self_signed_root(params, serial, &key, not_before, not_after);
+        let cross_params = ca_params(&params.id, serial, not_before.min(until), until);
         let cross = self.sign(&cross_params, &key.public_key());
 
         // Parsing the bare certificate drops the current root's own predecessor.
@@ -137,13 +137,8 @@ impl Authority {
         params.check()?;
 
         let not_before = not_before.max(self.root.not_before + Duration::from_secs(1));
-        let der = self_signed_root(
-            params,
-            self.root.generation,
-            &self.key,
-            not_before,
-            self.root.not_after,
-        );
+        let der =
+            self_signed_root(params, self.root.serial, &self.key, not_before, self.root.not_after);
 
         let root = self.root.reissue(&der, &P256Verifier);
         let root = root.ok_or(CertificateError::Profile("only the timing of a root can change"))?;
@@ -207,8 +202,8 @@ impl Authority {
         Ok(self.sign(&params, key))
     }
 
-    /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI,
-    /// so it cannot be used as a member certificate.
+    /// Issues the TLS certificate of the CA's HTTPS service, for the DNS name `ca.ifrit`. The
+    /// certificate has no URI, so it cannot be used as a member certificate.
     pub fn issue_service(
         &self,
         key: &PublicKey,
@@ -255,7 +250,7 @@ impl Authority {
     fn sign(&self, params: &CertificateParams, subject: &PublicKey) -> Vec<u8> {
         let root = &self.root;
         let issuer_params =
-            ca_params(&root.params.id, root.generation, root.not_before, root.not_after);
+            ca_params(&root.params.id, root.serial, root.not_before, root.not_after);
         let issuer = Issuer::new(issuer_params, DeterministicKey::new(&self.key));
         params
             .signed_by(&SubjectKey(*subject), &issuer)
@@ -268,12 +263,12 @@ impl Authority {
 /// Creates a self-signed root certificate (DER) that contains the network parameters.
 fn self_signed_root(
     network: &NetworkParams,
-    generation: u64,
+    serial: u64,
     key: &P256Signer,
     not_before: Wall,
     not_after: Wall,
 ) -> Vec<u8> {
-    let mut params = ca_params(&network.id, generation, not_before, not_after);
+    let mut params = ca_params(&network.id, serial, not_before, not_after);
     params.custom_extensions = vec![extension(&PARAMS_OID.map(u64::from), &network.encode())];
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
@@ -285,16 +280,16 @@ fn extension(oid: &[u64], value: &[u8]) -> CustomExtension {
     CustomExtension::from_oid_content(oid, value.expect("extension values are small"))
 }
 
-/// Returns the parameters of a root certificate or cross-certificate. Each generation has a
+/// Returns the parameters of a root certificate or cross-certificate. Each root of a network has a
 /// distinct subject name.
 fn ca_params(
     network: &NetworkId,
-    generation: u64,
+    serial: u64,
     not_before: Wall,
     not_after: Wall,
 ) -> CertificateParams {
-    let suffix = if generation == 1 { String::new() } else { format!(" root {generation}") };
-    let mut params = base_params(generation, not_before, not_after);
+    let suffix = if serial == 1 { String::new() } else { format!(" root {serial}") };
+    let mut params = base_params(serial, not_before, not_after);
     params.distinguished_name.push(DnType::CommonName, format!("ifrit {network}{suffix}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -209,7 +209,7 @@ fn backpressured_lane_does_not_block_other_lanes() {
         world.run(Duration::from_millis(100));
     }
     world.frame(1, 2, Lane::Urgent, b"urgent");
-    world.frame(1, 2, Lane::Sync, b"walk");
+    world.frame(1, 2, Lane::Sync, b"sync");
     world.until(|world| world.end(2).frames.len() == 2);
     assert!(world.end(2).transport.lanes().has_deferred());
     world.run(Duration::from_secs(10));

@@ -28,7 +28,7 @@ fn open(world: &mut World, dir: Dir, bytes: &[u8]) -> Option<StreamId> {
 /// Asserts that member 2 still receives frames from both the attacker and a third member.
 fn assert_links_work(world: &mut World) {
     let before = world.end(2).frames.len();
-    world.frame(1, 2, Lane::Sync, b"walk");
+    world.frame(1, 2, Lane::Sync, b"sync");
     world.frame(3, 2, Lane::Urgent, b"urgent");
     world.until(|world| world.end(2).frames.len() == before + 2);
     assert_eq!(world.end(2).link_states(id(1)), [true]);
@@ -73,7 +73,7 @@ fn finishing_or_resetting_lane_closes_link() {
 #[test]
 fn flood_of_unknown_lanes_is_harmless() {
     let mut world = three_members();
-    world.frame(1, 2, Lane::Sync, b"walk");
+    world.frame(1, 2, Lane::Sync, b"sync");
     let mut opened = 0;
     for kind in 0..2000_u32 {
         if let Some(stream) = open(&mut world, Dir::Uni, &[100 + (kind % 100) as u8; 50]) {
@@ -92,7 +92,7 @@ fn flood_of_unknown_lanes_is_harmless() {
 #[test]
 fn idle_streams_are_bounded_by_stream_credit() {
     let mut world = three_members();
-    world.frame(1, 2, Lane::Sync, b"walk");
+    world.frame(1, 2, Lane::Sync, b"sync");
     world.until(|world| world.end(2).frames.len() == 1);
     for _ in 0..1000 {
         open(&mut world, Dir::Bi, &[1]);

@@ -1,8 +1,8 @@
 //! Accuses every member on every ring, starting with its own successor.
 //!
 //! *Goal*: become the closest predecessor of every member, which would work if accused members were
-//! skipped on the rings. *Defence*: only members that are not live are skipped (R2). An invalid
-//! accusation costs no signature check.
+//! skipped on the rings. *Defence*: an accusation may only skip members that are skippable, not
+//! members that are merely accused (R2). An invalid accusation costs no signature check.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

@@ -17,7 +17,7 @@ use ifrit_core::{
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "digest-liar", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("stall", "0.5", "fraction of walk responses to withhold")];
+const PARAMS: &[Param] = &[("stall", "0.5", "fraction of sync responses to withhold")];
 
 /// Byte range of the digest in pings and pongs, after the tag and token.
 const DIGEST_AT: core::ops::Range<usize> = 9..25;
@@ -33,7 +33,8 @@ struct DigestLiar {
 }
 
 impl DigestLiar {
-    /// Sends a copy of a datagram with a random digest. Returns `false` if it is too short for one.
+    /// Sends a copy of a datagram with a random digest. Returns `false` if it is too short to hold
+    /// a digest.
     fn send_bogus_digest(
         &mut self,
         ctx: &mut AdversaryCtx<'_>,

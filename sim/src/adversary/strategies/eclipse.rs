@@ -2,9 +2,9 @@
 //! about it or addressed to it.
 //!
 //! *Goal*: remove the victim from every view, or leave only Byzantine members in the victim's view.
-//! *Defence*: with at most t colluders, the victim rebuts and disables their rings (R4), and its
-//! other neighbours forward its notes (R7, R8). With t+1 colluders around one victim there is no
-//! guarantee (R36): the victim has to keep rebutting.
+//! *Defence*: if the number of colluders is within the tolerance, the victim rebuts and disables
+//! their rings (R4), and its other neighbours forward its notes (R7, R8). With more colluders
+//! around one victim, there is no guarantee (R36): the victim has to keep rebutting.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

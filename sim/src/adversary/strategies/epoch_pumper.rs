@@ -1,8 +1,8 @@
 //! Signs a stream of notes with increasing epochs, alternately leaving and rejoining.
 //!
 //! *Goal*: make every member verify and forward each note, since all are new and valid, and change
-//! the ring neighbours each time. *Defence*: only one note per member is forwarded every Δ/2,
-//! namely the pending note with the highest epoch (R24).
+//! the ring neighbours each time. *Defence*: a member forwards only one note per owner in each half
+//! of a gossip time, namely the pending note with the highest epoch (R24).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

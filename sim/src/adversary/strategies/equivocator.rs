@@ -51,7 +51,8 @@ impl Interceptor for Equivocator {
         let notes = [false, true].map(|half| {
             ctx.note(|note| {
                 note.epoch += 1;
-                // Disabling more than t rings is misbehaviour, which `mask-abuser` covers.
+                // Disabling more rings than the tolerance is misbehaviour, which `mask-abuser`
+                // covers.
                 let can_disable_ring = note.mask.count() > t + 1;
                 diverge(note, if can_disable_ring { self.round } else { 0 }, half);
             })

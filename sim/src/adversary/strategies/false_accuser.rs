@@ -2,9 +2,9 @@
 //! it is not.
 //!
 //! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the
-//! accuser's ring. It may disable t rings, and the probability that it has more than t Byzantine
-//! predecessors is only ε (R4). An accusation is only valid if it comes from the closest
-//! predecessor (R2).
+//! accuser's ring. It may disable as many rings as the tolerance allows. The probability that it
+//! has more Byzantine predecessors than that is at most the network's accepted risk (R4). An
+//! accusation is only valid if it comes from the closest predecessor (R2).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

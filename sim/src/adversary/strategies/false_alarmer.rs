@@ -1,7 +1,7 @@
-//! Keeps naming every member in alarms.
+//! Keeps sending alarms about every member.
 //!
-//! *Goal*: make correct members spend their bandwidth on checks, or use up a budget that the alarm about a
-//! real crash needs. *Defence*: alarms cause one check per member and rest, and an alarm that comes too
+//! *Goal*: make correct members spend their bandwidth on audits, or use up a budget that the alarm about a real
+//! crash needs. *Defence*: alarms cause at most one audit of each member per cooldown, and an alarm that comes too
 //! early is deferred rather than dropped (R16).
 
 use crate::{

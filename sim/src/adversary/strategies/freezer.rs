@@ -2,7 +2,7 @@
 //! silent.
 //!
 //! *Goal*: keep a crashed member live for longer, by holding up the sync on each new link.
-//! *Defence*: neither the age of an accusation (R5) nor a test (R11) waits for a sync.
+//! *Defence*: neither the age of an accusation (R5) nor a liveness check (R11) waits for a sync.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "freezer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("keeps", "4", "time to keep each link open, in multiples of Δ")];
+const PARAMS: &[Param] =
+    &[("keeps", "4", "time to keep each link open, in multiples of the gossip time")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let keeps = input.number(PARAMS, "keeps")?.try_into().map_err(|_| "`keeps` is too large")?;

@@ -1,8 +1,8 @@
 //! Replies to pings but forwards nothing.
 //!
 //! *Goal*: stop updates from propagating. *Defence*: updates are sent to several random neighbours
-//! (R7), every ping carries a view digest that can trigger a sync (R8), and not all of the 2k ring
-//! neighbours are Byzantine.
+//! (R7), every ping carries a view digest that can trigger a sync (R8), and not all of a member's
+//! ring neighbours, two per ring, are Byzantine.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

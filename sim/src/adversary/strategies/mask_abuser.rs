@@ -3,9 +3,9 @@
 //! not accuse it.
 //!
 //! *Goal*: keep the crashed member in every view by disabling the rings of all its correct
-//! monitors. *Defence*: at most t of k rings may be disabled; disabling more is misbehaviour. One
-//! of the remaining t+1 rings has a correct monitor if at most t predecessors are Byzantine. Beyond
-//! that, alarms and audits find the crash (R15, R16).
+//! monitors. *Defence*: disabling more rings than the tolerance is misbehaviour, so a majority of
+//! the rings stays enabled. If the number of Byzantine predecessors is within the tolerance, one of
+//! these rings has a correct monitor. Otherwise, alarms and audits find the crash (R15, R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -20,7 +20,7 @@ pub(super) const STRATEGY: Strategy = Strategy { name: "mask-abuser", params: PA
 
 const PARAMS: &[Param] = &[
     ("every", "\"1s\"", "interval between notes"),
-    ("illegal", "0.0", "fraction of notes with more than t rings disabled"),
+    ("illegal", "0.0", "fraction of notes that disable more rings than the tolerance allows"),
     ("crash", "\"30s\"", "delay until the `around` member, or else the first colluder, crashes"),
     ("around", "", "index of the member that crashes; the colluders directly precede it"),
     ("inside", "true", "whether the `around` member is itself Byzantine"),

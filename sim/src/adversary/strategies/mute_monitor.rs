@@ -1,8 +1,8 @@
 //! Never sends accusations, not even against crashed members.
 //!
-//! *Goal*: keep a crashed member in every view.
-//! *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is
-//! correct (R1). If all are mute, an audit finds the crash (R15).
+//! *Goal*: keep a crashed member in every view. *Defence*: each enabled ring has its own monitor,
+//! and there are more enabled rings than tolerated attackers, so at least one monitor is correct
+//! (R1). If all monitors are mute, an audit finds the crash (R15).
 
 use crate::{
     adversary::{Strategy, StrategyInput},

@@ -1,10 +1,11 @@
-//! Hides live members from a newcomer. While it is joining, the attackers send it accusations that
-//! skip live members, which it parks. Their chain starts at an attacker that stays accused forever,
-//! because it keeps signing notes with the same epoch and ever lower hashes.
+//! Hides live members from a newcomer. While the newcomer is joining, the attackers send it
+//! accusations that skip live members, and it parks these accusations. The chain of accusations
+//! starts at a *root*: an attacker that stays accused forever, because it keeps signing notes with
+//! the same epoch and ever lower hashes.
 //!
-//! *Goal*: keep the newcomer from ever listing the accused members. They never learn of the parked
-//! accusations, so none of them rebuts. *Defence*: a newcomer tests every member, whatever is said
-//! about it (R13).
+//! *Goal*: keep the newcomer from ever reporting the accused members up. They never learn of the
+//! parked accusations, so none of them rebuts. *Defence*: a newcomer runs a liveness check of every
+//! member, regardless of any accusations (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -102,7 +103,7 @@ impl Presumer {
     }
 }
 
-/// Announces an unknown member, which delays the newcomer's join by Δ/8.
+/// Announces an unknown member, which delays the newcomer's join by an eighth of the gossip time.
 fn delay_join(ctx: &mut AdversaryCtx<'_>, newcomer: MemberId) {
     ctx.send_frame(newcomer, Lane::Records, announce(&[MemberId([0xee; 32])], 0));
 }

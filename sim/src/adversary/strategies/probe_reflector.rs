@@ -1,8 +1,9 @@
 //! Keeps signing notes that advertise changing ports on a victim's host, and answers no probe. The
-//! attackers accuse each other, so that every note starts a test at every member.
+//! attackers accuse each other, so that every note starts a liveness check at every member.
 //!
 //! *Goal*: aim the probes of the whole cluster at the victim. *Defence*: addresses that have never
-//! answered get one test per observer and ping interval, however many notes name them (R11).
+//! answered get one liveness check per observer and ping interval, however many notes name them
+//! (R11).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

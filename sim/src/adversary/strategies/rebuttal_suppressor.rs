@@ -2,8 +2,9 @@
 //! core, which therefore declares the accused down.
 //!
 //! *Goal*: get the accused declared down, which would work if rebuttals had to pass through the
-//! attacker. *Defence*: rebuttals are pushed to several neighbours (R7); each ring neighbour is
-//! queried every Δ/2 for newer notes from accused members (R8); k rings provide 2k neighbours.
+//! attacker. *Defence*: rebuttals are pushed to several neighbours (R7). Twice per gossip time,
+//! each ring neighbour is also queried for newer notes from accused members (R8). Every ring
+//! provides two such neighbours.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,8 +1,8 @@
 //! Announces updates about every member, but never delivers them.
 //!
 //! *Goal*: make peers wait for the update, so that an accused member's newer note arrives too late.
-//! *Defence*: rebuttals are pushed in full, and a request is retried with another member after Δ/8
-//! (R7).
+//! *Defence*: rebuttals are pushed in full, and a request is retried with another member after an
+//! eighth of the gossip time (R7).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

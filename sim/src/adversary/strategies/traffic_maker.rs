@@ -4,7 +4,8 @@
 //!
 //! *Goal*: traffic amplification, where a few bytes from the attacker cause far more traffic at
 //! every other member. *Mitigation*: the victim disables the accuser's ring (R4), only one note per
-//! member is propagated every Δ/2 (R24), and all data that a peer requests is metered (R8).
+//! member is propagated in each half of a gossip time (R24), and all data that a peer requests is
+//! metered (R8).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -5,9 +5,9 @@
 //!
 //! *Goal*: make the accusation valid in every view in which the nearer attacker has left (R2),
 //! while the victim considers that attacker live and does not rebut (R4). The rate limit keeps the
-//! two sides from converging: each accepts one note per member every Δ/2, the one with the highest
-//! epoch, which always comes directly from the attacker (R24). *Defence*: an accusation is no older
-//! than the newest note it depends on (R5).
+//! two sides from converging: in each half of a gossip time, each side accepts only the attacker's
+//! note with the highest epoch, and that note always comes directly from the attacker (R24).
+//! *Defence*: an accusation is no older than the newest note it depends on (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

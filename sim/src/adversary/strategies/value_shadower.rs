@@ -1,10 +1,11 @@
-//! Announces newer values for every correct member, answers each request with a set that is older
-//! than any other, and announces again. It also gives its own values to a single member, whose
-//! correct peers therefore lack a set that it has.
+//! Announces newer values for every correct member, but only delivers outdated sets. It answers
+//! each request with a set that is older than any other, and then announces again. It also gives
+//! its own values to a single member, the *reader*, so that the reader has a set that its correct
+//! peers lack.
 //!
 //! *Goal*: occupy a reader's requests, and make it penalise correct peers, so that it never obtains
 //! the real values. *Defence*: nothing that one peer sends cancels, delays or penalises a request
-//! to another (R31).
+//! to another peer (R31).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,4 +1,4 @@
-//! Puts a bogus values digest in every pong, and ignores the comparison that follows.
+//! Puts a bogus values digest in every pong, and ignores the values sync that follows.
 //!
 //! *Goal*: keep a newcomer from ever concluding that it has all values, which would work if it had
 //! to agree with every peer. *Defence*: a newcomer waits only for the sets that their owners have

@@ -443,7 +443,7 @@ impl<'a> Runner<'a> {
                 self.state.truth.facts[observer].joined.get_or_insert(observed.at);
                 self.stats.on_join(observer, observed.at);
 
-                // A member that has expired by its own clock lists itself again.
+                // A member that has expired by its own clock sees itself as live again.
                 if self.state.views.set(observer, observer, true, observed.at) {
                     self.expected.changed(observer, observer, true, observed.at);
                 }

@@ -109,7 +109,7 @@ impl Runner<'_> {
         entry.roles = roles.map(|name| (name.clone(), initial)).collect();
         entry.ids.push(id);
 
-        // Whoever still lists the former id does not list this member.
+        // An observer that still sees the former id as live does not see this member as live.
         if entry.ids.len() > 1 {
             let now = self.state.world.now();
             for observer in (0..self.state.world.len()).filter(|observer| *observer != member) {

@@ -54,9 +54,9 @@ const PREFIX: &str = "generated:";
 /// faults of the rings.
 ///
 /// Generated scenarios stay within the protocol's guarantees. They have no expectations about
-/// removals if packets may take longer than Δ. Only sparse worlds have more Byzantine members than
-/// the rings tolerate, and accuracy does not depend on that bound. Every run must therefore pass,
-/// and a failing seed indicates a bug in the protocol, the simulator or a check.
+/// removals if packets may take longer than the gossip time. Only sparse worlds have more Byzantine
+/// members than the rings tolerate, and accuracy does not depend on that bound. Every run must
+/// therefore pass, and a failing seed indicates a bug in the protocol, the simulator or a check.
 pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed, None) };
     if seed % 8 >= 6 {
@@ -126,7 +126,8 @@ fn mixed(seed: u64) -> String {
     text
 }
 
-/// Returns `true` if messages arrive within Δ even when all added latencies apply simultaneously.
+/// Returns `true` if messages arrive within the gossip time even when all added latencies apply
+/// simultaneously.
 fn meets_gossip_time(scenario: &Scenario) -> bool {
     let added = scenario.at.iter().map(|at| match at.action {
         ScenarioAction::Latency { add, .. } => add,

@@ -4,7 +4,7 @@ use super::{Harm, HarmKind, Kind, Playout, SPREADS, after, before, plan};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Time after its join within which a newcomer lists every correct member.
+/// Time after its join within which a newcomer sees every correct member as live.
 const NEWCOMER_VIEW: Duration = Duration::from_secs(5);
 
 impl Playout<'_> {

@@ -73,7 +73,7 @@ impl Disk {
         self.state().room = Some(operations);
     }
 
-    /// Gives the disk room again.
+    /// Frees space on the disk, so that writes succeed again.
     pub fn free(&self) {
         self.state().room = None;
     }

@@ -105,12 +105,12 @@ impl Loop {
         let machine = Arc::clone(&self.time.machine);
         while machine.shared.now() < until {
             let began = machine.shared.now();
-            let listed = self.find_recipient().await;
-            let to = self.to.or_else(|| listed.as_ref().map(|member| member.id));
+            let found = self.find_recipient().await;
+            let to = self.to.or_else(|| found.as_ref().map(|member| member.id));
 
             let cancel_after = self.load.cancel_after.unwrap_or(Duration::MAX);
             if let Some(result) = self.within(cancel_after, self.call(to)).await {
-                let to = listed.map(|member| (member.id, member.generation));
+                let to = found.map(|member| (member.id, member.generation));
                 let ended = machine.shared.now();
                 machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
             }
@@ -119,7 +119,7 @@ impl Loop {
         }
     }
 
-    /// Returns the recipient of the next call, if it is listed.
+    /// Returns the recipient of the next call, if the sender sees it as live.
     async fn find_recipient(&mut self) -> Option<Member> {
         self.key += 1;
         let key = self.key.to_be_bytes();

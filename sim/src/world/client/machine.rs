@@ -69,7 +69,7 @@ impl CaRoute {
     }
 }
 
-/// One run of the CA's process.
+/// The CA's process, from one start to its exit.
 #[derive(Debug)]
 pub(in crate::world) struct CaService {
     pub(in crate::world) api: HttpApi,
@@ -87,7 +87,7 @@ impl CaService {
 struct Woken {
     /// The members whose tasks were woken by somebody else.
     members: Vec<usize>,
-    /// Is told about the next one.
+    /// Is woken when the next member is added.
     watcher: Option<Waker>,
 }
 
@@ -172,7 +172,7 @@ impl Shared {
     }
 }
 
-/// The machine of one incarnation of a member.
+/// The machine of one generation of a member.
 #[derive(Debug)]
 pub(in crate::world) struct Machine {
     pub(in crate::world) member: usize,

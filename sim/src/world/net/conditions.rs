@@ -13,7 +13,7 @@ use std::{
 pub(super) const ACK_DELAY: Duration = Duration::from_millis(25);
 
 /// Maximum number of consecutive losses considered. With exponential backoff, more would exceed any
-/// Δ.
+/// gossip time.
 const LOSSES_MAX: u32 = 16;
 
 /// A distribution of one-way packet latency.
@@ -95,7 +95,7 @@ impl Latency {
 
     /// Returns `true` if messages arrive within `gossip_time` at the given loss rate. An accusation
     /// reaches the accused by two paths, directly and by gossip, and the probability that both are
-    /// late must not exceed ε = 0.001.
+    /// late must not exceed 0.001.
     pub fn delivers_within(&self, gossip_time: Duration, loss: f64) -> bool {
         let both_late = |losses: u32| loss.powi(2 * (losses as i32 + 1));
         let losses = (0..LOSSES_MAX).find(|losses| both_late(*losses) <= 0.001);

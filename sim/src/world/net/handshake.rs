@@ -225,7 +225,7 @@ impl Net {
             transit(node, target, 1) + transit(target, node, 2) + transit(node, target, 3);
         let at = schedule.now() + flights + schedule.spent();
         let event = EventKind::Link(LinkEvent::Accept { from: node, dial: dial.into() });
-        schedule.enqueue_for_any_incarnation(target, at, event);
+        schedule.enqueue_for_any_generation(target, at, event);
     }
 
     /// Handles the final flight at the acceptor `node`. If a new link should be created, returns

@@ -519,7 +519,7 @@ impl Net {
             let transit = queued + self.conditions.transit_time(node, peer, count);
             let at = schedule.now() + transit + schedule.spent();
             let event = EventKind::Udp { from, port, ecn, bytes: bytes.into() };
-            schedule.enqueue_for_any_incarnation(peer, at, event);
+            schedule.enqueue_for_any_generation(peer, at, event);
         };
         arrive(count);
         if self.conditions.duplicates(node, peer, count) {
@@ -542,11 +542,11 @@ fn schedule_link_event(schedule: &mut Schedule, node: usize, at: Mono, event: Li
     schedule.enqueue(node, at, EventKind::Link(event));
 }
 
-/// Schedules delivery of a packet to whichever incarnation of `node` is running at that time.
+/// Schedules delivery of a packet to whichever generation of `node` is running at that time.
 fn deliver(schedule: &mut Schedule, node: usize, at: Mono, link: Link, packet: Packet) {
     let at = at + schedule.spent();
     let event = EventKind::Link(LinkEvent::Packet { link, packet });
-    schedule.enqueue_for_any_incarnation(node, at, event);
+    schedule.enqueue_for_any_generation(node, at, event);
 }
 
 /// Returns `node`'s link as seen from the peer.

@@ -178,7 +178,7 @@ impl Pki {
         self.successor.get_or_init(|| self.succeed(WALL_START + VALIDITY / 2))
     }
 
-    /// Issues a certificate for the same key and id, signed by the [successor](Self::successor).
+    /// Issues a certificate for the same key and id, signed by the CA's next root.
     pub(crate) fn renew_by_successor(
         &self,
         scalar: &[u8; 32],
@@ -233,8 +233,8 @@ impl Pki {
         sign_list(&self.authority, sequence, revoked, Vec::new())
     }
 
-    /// Like [`revoke`](Self::revoke), but signed by the [successor](Self::successor). The list also
-    /// announces the new root.
+    /// Like [`revoke`](Self::revoke), but signed by the CA's next root. The list also announces the
+    /// new root.
     pub(crate) fn revoke_by_successor(&self, sequence: u64, revoked: &[MemberId]) -> Revocations {
         sign_list(self.successor(), sequence, revoked, self.successor().root().bundle())
     }

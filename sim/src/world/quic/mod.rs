@@ -31,7 +31,7 @@ pub enum Stack {
     /// The core alone, on simulated links.
     #[default]
     Core,
-    /// Real nodes, on virtual UDP.
+    /// Real nodes, with QUIC and TLS, on virtual UDP.
     Node,
     /// Real [clients](ifrit_driver::Client), each with the driver's event loop, on virtual UDP.
     Client,
@@ -220,7 +220,7 @@ impl QuicNode {
                     let write = DiskWrite::Records(Records::Bytes(records));
                     return Step::Persist { seq, write };
                 }
-                // The world supplies each incarnation with the most recently renewed certificate.
+                // The world supplies each generation with the most recently renewed certificate.
                 NodeOutput::Persist { .. } => {}
                 // The tap has the notification from which the event was made.
                 NodeOutput::Notify(NodeEvent::Event(_)) => {}

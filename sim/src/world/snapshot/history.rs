@@ -10,7 +10,8 @@ use std::{fmt, sync::Arc};
 /// Greatest loss rate in each direction for which the guarantees hold, with a margin for rounding.
 const LOSS_MAX: f64 = 0.2 + 1e-9;
 
-/// An assumption of accuracy that did not hold between an observer and a member.
+/// An assumption of the accuracy guarantee that did not hold between an observer and a member. It
+/// excuses the observer for reporting that member down while the member was running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Excuse {
@@ -24,12 +25,13 @@ pub enum Excuse {
     Loss,
     /// Their packets were lost in bursts, rather than independently.
     Bursts,
-    /// Their mean round trip took longer than the preset's maximum ping timeout.
+    /// Their mean round trip took longer than the preset's max round-trip time.
     SlowNetwork,
-    /// The socket of either overflowed, or a packet waited for the member's CPU for longer than
-    /// that timeout.
+    /// The socket of either member overflowed, or a packet waited for the member's CPU for longer
+    /// than the max round-trip time.
     Overload,
-    /// The uplink of either dropped a packet, or delayed one for more than half of that timeout.
+    /// The uplink of either member dropped a packet, or delayed one for more than half the max
+    /// round-trip time.
     Bandwidth,
 }
 

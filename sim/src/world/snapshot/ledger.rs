@@ -1,4 +1,5 @@
-//! What the operator of the real CA has been told, and is therefore owed.
+//! The commands that the real CA has acknowledged to its operator, and that must therefore take
+//! effect.
 
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono, Wall};
@@ -46,7 +47,7 @@ impl Entry {
         self.ids.last().copied()
     }
 
-    /// Returns `true` if the member is owed its place in every view.
+    /// Returns `true` if the member must be live in every view.
     pub(crate) fn is_owed(&self) -> bool {
         self.is_wanted
             && !self.needs_invite

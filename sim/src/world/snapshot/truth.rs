@@ -29,7 +29,7 @@ pub struct MemberFacts {
     pub published: Option<Publication>,
     /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
-    /// The same, but kept across a restart.
+    /// Time of the member's last crash. Unlike `crashed`, it is kept across a restart.
     pub last_crash: Option<Mono>,
     /// Time at which the member left, or by which all views had dropped it after its certificate
     /// expired.
@@ -38,8 +38,8 @@ pub struct MemberFacts {
     /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)`
     /// if there was no disturbance.
     pub disturbed_until: Mono,
-    /// End time of the member's last pause. One within the network's patience is not a disturbance,
-    /// but the member cannot detect anything until it ends.
+    /// End time of the member's last pause. A pause within the network's patience is not a
+    /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
     /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
     /// or the last overflow of that observer's socket, if it was later.
@@ -106,8 +106,7 @@ pub struct FailedStart {
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovalKind {
-    /// The observer or the subject is Byzantine or gone, or the note is from an earlier
-    /// incarnation.
+    /// The observer or the subject is Byzantine or gone, or the note is from an earlier generation.
     Legitimate,
     /// Both members are correct and running, but an assumption of the guarantee does not hold.
     Excused(Excuse),
@@ -122,8 +121,9 @@ pub struct GroundTruth {
     pub facts: Vec<MemberFacts>,
     /// The detection bound. Views may remain wrong for this long after a disturbance ends.
     pub grace: Duration,
-    /// Time before a removal in which its test ran, allowing for a repeated volley (R11).
-    test_window: Duration,
+    /// Time before a removal in which its liveness check ran, allowing for a repeated probe train
+    /// (R11).
+    check_window: Duration,
     /// The network conditions and long pauses so far.
     pub history: ConditionHistory,
     /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if
@@ -134,17 +134,17 @@ pub struct GroundTruth {
     /// Time at which links were last severed.
     pub severed: Option<Mono>,
     /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
-    /// certificate, round trips above the ping timeout, or a limit on CPU time or bandwidth.
+    /// certificate, round trips above the max round-trip time, or a limit on CPU time or bandwidth.
     pub has_fault: bool,
     /// Whether hosts and network are healthy for the whole run, apart from at most 5 % of packet loss.
     pub is_healthy: bool,
     /// Whether the current partition still lets packets pass from earlier groups to later groups.
     pub oneway: bool,
-    /// Time until which messages may take longer than Δ.
+    /// Time until which messages may take longer than the gossip time.
     pub slow_until: Mono,
     /// The highest slowdown (R25) so far among members with limited CPU time, or 1.
     pub slowdown: u32,
-    /// What the operator of the real CA is owed.
+    /// The commands that the real CA has acknowledged, which must take effect.
     pub(crate) ledger: Ledger,
 }
 
@@ -184,8 +184,8 @@ impl GroundTruth {
         Self {
             facts,
             grace: params.detection,
-            test_window: params.check_duration() + params.train_duration(),
-            history: ConditionHistory::new(members, params.ping_timeout),
+            check_window: params.check_duration() + params.train_duration(),
+            history: ConditionHistory::new(members, params.max_round_trip),
             last_disturbance,
             last_fault: now,
             severed: None,
@@ -205,8 +205,8 @@ impl GroundTruth {
             || self.is_in_effect(fact.partitioned_until, now)
     }
 
-    /// Returns `true` if messages may take longer than Δ, or if such a period ended less than the
-    /// detection bound ago.
+    /// Returns `true` if messages may take longer than the gossip time, or if such a period ended
+    /// less than the detection bound ago.
     pub fn is_slow(&self, now: Mono) -> bool {
         self.is_in_effect(self.slow_until, now)
     }
@@ -250,10 +250,10 @@ impl GroundTruth {
         excuse.map_or(RemovalKind::False, RemovalKind::Excused)
     }
 
-    /// Returns an assumption of accuracy that would not have held during a test of `subject` that
-    /// ends at `now`, if any.
+    /// Returns an assumption of accuracy that would not have held during a liveness check of
+    /// `subject` that ends at `now`, if any.
     pub fn excuse(&self, observer: usize, subject: usize, now: Mono) -> Option<Excuse> {
-        let since = now - self.test_window;
+        let since = now - self.check_window;
         let overload =
             (self.facts[subject].overloaded_at >= Some(since)).then_some(Excuse::Overload);
         self.history.excuse(observer, subject, since).or(overload)

@@ -191,7 +191,12 @@ fn outcome() -> Outcome {
             violation("expect.false_removals", 60.0, None, "1 pair & <i>no</i> more"),
         ],
         not_exercised: Vec::new(),
-        excused: vec![violation("false-removal", 12.0, Some(8), "messages may take longer than Δ")],
+        excused: vec![violation(
+            "false-removal",
+            12.0,
+            Some(8),
+            "messages may take longer than the gossip time",
+        )],
         view: ViewSizes { min: 9, mean: 9.0, max: 9, expected: 9 },
         converged_at_s: Some(33.5),
         converged_after_s: Some(3.5),

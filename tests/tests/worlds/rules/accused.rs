@@ -75,7 +75,7 @@ fn r4_accusation_reaches_accused_via_third_party() {
 }
 
 #[test]
-fn r4_member_accused_on_t_rings_stays_live_and_monitored() {
+fn r4_member_accused_on_tolerated_number_of_rings_stays_live_and_monitored() {
     let mut world = converged(20, 7, 2);
     let victim = 3;
     let attackers: Vec<_> = (0..3).map(|ring| (ring, world.along(ring, victim, -1))).collect();
@@ -85,7 +85,7 @@ fn r4_member_accused_on_t_rings_stays_live_and_monitored() {
     assert!(world.all_see(victim, State::Live) || world.all_see(victim, State::Accused));
     let mask = world.sees(victim, victim).unwrap().mask;
     assert!((0..3).all(|ring| !mask.enabled(ring)), "{mask:?}");
-    assert_eq!(mask.count(), 4, "exactly t rings should be disabled");
+    assert_eq!(mask.count(), 4, "exactly the tolerated number of rings should be disabled");
 
     // The monitors on the remaining rings still detect a crash.
     world.crash(victim);
@@ -94,7 +94,7 @@ fn r4_member_accused_on_t_rings_stays_live_and_monitored() {
 }
 
 #[test]
-fn r4_more_than_t_accusers_do_not_remove_member() {
+fn r4_more_accusers_than_tolerated_do_not_remove_member() {
     let mut world = converged(20, 7, 3);
     let victim = 3;
     let attackers: Vec<_> = (0..7).map(|ring| (ring, world.along(ring, victim, -1))).collect();
@@ -157,10 +157,10 @@ fn r4_rebuttal_propagates_under_loss() {
     }
 }
 
-/// R4: t attackers that continuously accuse their successors on every ring trigger only a few
-/// rebuttals, and none once their rings are disabled.
+/// R4: the tolerated number of attackers continuously accuse their successors on every ring. They
+/// trigger only a few rebuttals, and none once their rings are disabled.
 #[test]
-fn r4_rebuttals_forced_by_t_attackers_are_bounded() {
+fn r4_rebuttals_forced_by_tolerated_attackers_are_bounded() {
     const MEMBERS: usize = 24;
     let (t, k) = (3, 7);
     let mut world = converged(MEMBERS, k, 1);

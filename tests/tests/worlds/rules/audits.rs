@@ -1,5 +1,5 @@
-//! Audits, alarms and relays (R15 to R17): no attacker hides a crash, and no cluster pays with a
-//! false report.
+//! Audits, alarms and relays (R15 to R17): no attacker can hide a crash, and audits cause no false
+//! report.
 
 use super::s;
 use ifrit_core::{Command, Lane, Mono, Notification, params::NetworkSpec, view::State};
@@ -93,7 +93,7 @@ fn r15_withheld_notes_only_delay_the_report() {
 }
 
 #[test]
-fn r15_member_that_failed_a_check_returns_without_a_note() {
+fn r15_member_that_failed_an_audit_returns_without_a_note() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let observer = world.along(0, 0, 6);
     drop_all_frames(&mut world, 0..12);
@@ -109,7 +109,7 @@ fn r15_member_that_failed_a_check_returns_without_a_note() {
 }
 
 #[test]
-fn r15_checks_tolerate_pauses_and_loss() {
+fn r15_audits_tolerate_pauses_and_loss() {
     let mut world = World::converged(shipped(10, 1));
     let strategy = adversary::strategy("false-alarmer").unwrap();
     world.corrupt_all(strategy, &[9], &toml::Table::new()).unwrap();
@@ -124,7 +124,7 @@ fn r15_checks_tolerate_pauses_and_loss() {
 
 /// Only member 12 can reach both groups.
 #[test]
-fn r17_groups_stay_listed_through_a_single_bridge() {
+fn r17_groups_stay_live_through_a_single_bridge() {
     for (seed, rings, loss_ppm) in [(1, 35, 0), (2, 35, 10_000), (3, 11, 0)] {
         let mut world = World::converged(shipped(13, seed).rings(rings));
         separate(&mut world, 0..6, 6..12);
@@ -136,7 +136,7 @@ fn r17_groups_stay_listed_through_a_single_bridge() {
 }
 
 #[test]
-fn r17_members_without_addresses_stay_listed_without_a_common_neighbour() {
+fn r17_members_without_addresses_stay_live_without_a_common_neighbour() {
     let mut world = World::converged(Setup::new(24, 1).rings(1));
     for member in [0, world.along(0, 0, 12)] {
         world.command(member, Command::SetAddrs(Vec::new())).unwrap();
@@ -178,14 +178,14 @@ fn r17_relay_is_forgotten_long_before_the_next_audit() {
 }
 
 #[test]
-fn r17_newcomer_lists_members_that_only_relays_reach() {
+fn r17_newcomer_sees_members_live_that_only_relays_reach() {
     let mut world = World::converged(Setup { newcomers: 1, ..shipped(10, 1) });
     separate(&mut world, 10..11, 0..3);
     world.set_seeds(10, (3..10).collect());
     world.start(10);
 
-    let lists_all = |world: &World| world.live_view(10).len() == 11;
-    assert!(world.run_until_condition(s(4), lists_all).is_some(), "{}", world.explain());
+    let sees_all_live = |world: &World| world.live_view(10).len() == 11;
+    assert!(world.run_until_condition(s(4), sees_all_live).is_some(), "{}", world.explain());
 }
 
 /// Sends `observer` an alarm about `subject`, on behalf of its successor (R16).
@@ -217,7 +217,7 @@ fn r17_known_bridge_is_enough_among_many_members_despite_loss() {
     let remote = &ring[40..70];
     leave_one_bridge(&mut world, observer, ring[20], remote);
 
-    // The search for one remote member finds the bridge.
+    // Indirect probing of one remote member finds the bridge.
     raise_alarm(&mut world, observer, remote[0]);
     world.run_for(s(6));
 
@@ -268,8 +268,8 @@ fn r17_member_without_an_address_returns_at_another_without_a_common_neighbour()
 
         world.run_for(s(20));
         world.heal();
-        let is_listed = |world: &World| world.sees_live(observer, subject);
-        assert!(world.run_until_condition(s(120), is_listed).is_some());
+        let is_live = |world: &World| world.sees_live(observer, subject);
+        assert!(world.run_until_condition(s(120), is_live).is_some());
         world.run_for(s(30));
     }
 }
@@ -307,7 +307,7 @@ fn r15_expired_observer_reports_nobody_down() {
 }
 
 #[test]
-fn r17_checks_tolerate_a_link_that_keeps_failing_briefly() {
+fn r17_audits_tolerate_a_link_that_keeps_failing_briefly() {
     for (down_ms, up_ms) in [(700, 300), (1700, 700), (1800, 400)] {
         let mut world = World::converged(shipped(10, 1));
         for _ in 0..100 {

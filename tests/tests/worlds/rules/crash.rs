@@ -26,7 +26,8 @@ fn await_detection(world: &mut World, gone: &[usize]) {
     );
 }
 
-/// Round trips take 600 ms, but pings time out after 150 ms and Δ assumes less than 300 ms.
+/// Round trips take 600 ms, but pings time out after 150 ms and the gossip time assumes less than
+/// 300 ms.
 #[test]
 fn r5_slow_links_are_reported_and_accusations_stop() {
     let mut world = converged(12, 23, 1);
@@ -113,7 +114,7 @@ fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
 fn r1_staggered_monitors_detect_crash_within_one_period() {
     let mut world = converged(60, 23, 2);
     let params = world.params();
-    let bound = params.ping_period + params.quick_accusation_time() + params.ping_timeout;
+    let bound = params.ping_period + params.quick_accusation_time() + params.max_round_trip;
 
     for gone in [[3, 20], [40, 41], [50, 59]] {
         // Crash at different phases of the monitoring cycle.
@@ -167,7 +168,7 @@ fn r1_dial_started_before_restart_does_not_cause_accusation() {
 
         let restarted = world.now();
         world.start(gone);
-        // Lower epochs belong to the previous run; rebuttals have higher ones.
+        // Lower epochs belong to the previous generation; rebuttals have higher ones.
         let epoch = world.member(gone).view().epoch();
         world.run_for(s(12));
 
@@ -347,7 +348,7 @@ fn r5_mass_pause_causes_no_removals_by_paused_members() {
 
 #[test]
 fn r23_silent_member_does_not_slow_neighbours() {
-    // Returns the time in which a new note reaches everybody else, and Δ.
+    // Returns the time in which a new note reaches all other members, and the gossip time.
     let spread = |has_silent_member: bool| {
         let mut world = converged(20, 7, 9);
         if has_silent_member {

@@ -54,7 +54,7 @@ fn r12_no_correct_member_goes_down_whenever_its_pause_begins() {
     pause_without_gossip(40);
 }
 
-/// Pauses accused members at every multiple of `step_ms` during their test.
+/// Pauses accused members at every multiple of `step_ms` during their liveness check.
 fn pause_without_gossip(step_ms: usize) {
     let (victims, crashed) = ([0, 1, 2, 3], 4);
     for offset in (0..2600).step_by(step_ms) {
@@ -98,7 +98,8 @@ fn r12_member_that_stays_accused_is_reported_down_when_it_crashes() {
     assert!(world.run_until_condition(world.params().detection, is_down).is_some());
 }
 
-/// Crashes all but `live` of the members, and asserts that a newcomer lists exactly the survivors.
+/// Crashes all but `live` of the members, and asserts that a newcomer sees exactly the survivors as
+/// live.
 fn newcomer_among_dead(live: usize, members: usize) {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(members, 1).rings(5) });
     for node in live..members {
@@ -124,13 +125,13 @@ fn newcomer_among_dead(live: usize, members: usize) {
 }
 
 #[test]
-fn r13_newcomer_lists_exactly_the_live_members() {
+fn r13_newcomer_sees_exactly_the_running_members_live() {
     newcomer_among_dead(10, 120);
 }
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r13_newcomer_lists_exactly_the_live_members_among_1000_dead() {
+fn r13_newcomer_sees_exactly_the_running_members_live_among_1000_dead() {
     newcomer_among_dead(30, 1030);
 }
 
@@ -160,7 +161,7 @@ fn r13_members_that_cannot_reach_each_other_stay_live() {
 
 /// A newcomer is cut off and paused just after it has learnt of a crashed member.
 #[test]
-fn r13_time_that_the_observer_was_frozen_lists_no_crashed_member() {
+fn r13_pause_of_the_observer_makes_no_crashed_member_live() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(35) });
     world.set_seeds(12, vec![0, 1, 2]);
     world.crash(3);
@@ -199,7 +200,7 @@ impl Interceptor for Replayer {
 }
 
 #[test]
-fn r10_replayed_answer_passes_no_later_test() {
+fn r10_replayed_answer_passes_no_later_liveness_check() {
     let mut world = converged(12, 7, 1);
     world.corrupt(0, Box::new(Replayer::default()));
 
@@ -226,7 +227,7 @@ fn reflected(members: usize, has_audits: bool) -> u64 {
         world.run_for(s(1) / 2);
 
         let ring = world.own_mask(attacker).unwrap().rings().next().unwrap();
-        // A prompt rebuttal would cancel the tests before they start.
+        // A prompt rebuttal would cancel the liveness checks before they start.
         world.pause(attacker, s(2) / 5);
         world.accuse_to_all(world.along(ring, attacker, -1), attacker, ring);
         world.run_for(s(1) / 2);
@@ -235,13 +236,13 @@ fn reflected(members: usize, has_audits: bool) -> u64 {
     let bytes = world.journal().packet_bytes_to(victim);
     let elapsed = world.now().since(start);
 
-    // Each observer runs one test per interval, and the one at the start.
-    let tests = elapsed.div_duration_f64(interval) + 1.0;
-    let mut probes = tests * (2 * TRAIN_ROUNDS) as f64;
+    // Each observer runs one liveness check per ping interval, and one more at the start.
+    let checks = elapsed.div_duration_f64(interval) + 1.0;
+    let mut probes = checks * (2 * TRAIN_ROUNDS) as f64;
     if has_audits {
-        // An alarm adds one check per rest: a probe, a test and a search.
-        let checks = elapsed.div_duration_f64(world.params().alarm_cooldown(members, true)) + 1.0;
-        probes += checks * (1 + 4 * TRAIN_ROUNDS) as f64;
+        // Alarms add one audit per cooldown: a probe, a liveness check and indirect probing.
+        let audits = elapsed.div_duration_f64(world.params().alarm_cooldown(members, true)) + 1.0;
+        probes += audits * (1 + 4 * TRAIN_ROUNDS) as f64;
     }
 
     let limit = probes as u64 * (members * PROBE_LEN) as u64;
@@ -254,12 +255,12 @@ fn third_host_observers() -> usize {
 }
 
 #[test]
-fn r11_advertised_third_host_gets_one_test_per_observer_and_interval() {
+fn r11_advertised_third_host_gets_one_liveness_check_per_observer_and_interval() {
     println!("{} B/s without audits", reflected(third_host_observers(), false));
 }
 
 #[test]
-fn r11_advertised_third_host_also_gets_one_check_per_observer_and_rest() {
+fn r11_advertised_third_host_also_gets_one_audit_per_observer_and_cooldown() {
     println!("{} B/s with audits", reflected(third_host_observers(), true));
 }
 
@@ -282,7 +283,7 @@ fn r10_transport_without_packets_joins_and_detects_crashes() {
     assert_eq!((0..=30).map(packet_bytes).sum::<u64>(), 0);
 }
 
-/// An event loop that has not been taught about packets.
+/// An event loop that ignores packets.
 #[derive(Debug)]
 struct IgnoresPackets;
 
@@ -310,7 +311,7 @@ fn r10_loop_that_ignores_packets_is_told() {
 }
 
 #[test]
-fn r12_restarted_member_stays_up_although_its_new_note_is_withheld() {
+fn r12_restarted_member_stays_live_although_its_new_note_is_withheld() {
     let mut world = converged(12, 7, 1);
     let (observer, victim) = (1, 0);
     let generation = world.sees(observer, victim).unwrap().generation;
@@ -330,7 +331,7 @@ fn r12_restarted_member_stays_up_although_its_new_note_is_withheld() {
 }
 
 #[test]
-fn r13_new_run_is_not_listed_under_the_note_of_the_previous_one() {
+fn r13_new_generation_is_not_live_under_the_note_of_the_previous_one() {
     let mut world = converged(12, 7, 1);
     world.crash(0);
     world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();

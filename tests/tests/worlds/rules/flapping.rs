@@ -87,11 +87,11 @@ fn r14_explanation_tells_when_a_member_goes_down_and_returns() {
         // The member is still only accused just before the predicted time, and down just after it.
         let accused = explain(&world);
         let remaining = accused.down_at.unwrap().since(world.clocks(0).mono);
-        world.run_for(remaining - world.params().ping_timeout);
+        world.run_for(remaining - world.params().max_round_trip);
         let member = explain(&world).suspicion.member;
         assert_eq!(member.state, State::Accused);
         assert!(member.since >= accused.suspicion.member.since, "the state's age must not jump");
-        world.run_for(world.params().ping_timeout * 2);
+        world.run_for(world.params().max_round_trip * 2);
         assert_eq!(explain(&world).suspicion.member.state, State::Down);
 
         world.net.conditions.member_loss_ppm[1] = 0;
@@ -118,7 +118,7 @@ fn r14_accusations_alone_cause_no_flapping() {
     let mut world = converged(20, 7, 4);
     let attackers: Vec<_> = (0..5).map(|ring| (ring, world.along(ring, 3, -1))).collect();
 
-    // With more than t accusers the victim must rebut forever (R36).
+    // With more accusers than the tolerance, the victim must rebut forever (R36).
     for _ in 0..60 {
         for (ring, attacker) in &attackers {
             world.mark_byzantine(*attacker);

@@ -195,12 +195,12 @@ impl Interceptor for GreedyRequester {
 
         let everything = want(&self.wanted);
         // A made-up digest differs from that of any view.
-        let walk = SyncRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
-        let walk_frame = [&[FRAME_SYNC_REQUEST][..], &walk.encode()].concat();
+        let request = SyncRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
+        let sync_frame = [&[FRAME_SYNC_REQUEST][..], &request.encode()].concat();
 
         for to in self.targets.iter().copied() {
             if ctx.peers.contains(&to) {
-                ctx.send_frame(to, Lane::Sync, walk_frame.clone());
+                ctx.send_frame(to, Lane::Sync, sync_frame.clone());
                 for _ in 0..4 {
                     ctx.send_frame(to, Lane::Records, everything.clone());
                 }
@@ -613,7 +613,7 @@ impl Interceptor for Bursts {
 }
 
 #[test]
-fn r9_announcement_bursts_delay_join_by_at_most_four_gossip_time() {
+fn r9_announcement_bursts_delay_join_by_at_most_four_gossip_times() {
     for seed in 1..6 {
         let members = 40;
         let newcomer = members;

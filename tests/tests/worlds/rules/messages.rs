@@ -189,7 +189,7 @@ impl Interceptor for NoAnswers {
 }
 
 #[test]
-fn r34_restarted_member_is_heard_before_it_has_passed_a_test() {
+fn r34_restarted_member_is_heard_before_it_has_passed_a_liveness_check() {
     let mut world = converged(3, 7, 1);
     world.crash(0);
     world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();

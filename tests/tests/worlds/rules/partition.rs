@@ -188,7 +188,7 @@ fn r4_accusations_are_sent_to_accused_once_per_link() {
     let before = world.sent(5);
     world.run_for(s(60));
     let rate = (world.sent(5) - before) / 60;
-    assert!(rate < 20_000, "sent {rate} B/s (199 kB/s if resent every Δ)");
+    assert!(rate < 20_000, "sent {rate} B/s (199 kB/s if resent once per gossip time)");
 }
 
 #[test]

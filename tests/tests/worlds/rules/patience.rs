@@ -62,7 +62,7 @@ fn r5_crash_is_detected_soon_after_patience() {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
 
-        // A test ends with a second volley, which follows the first by the patience (R11).
+        // A liveness check ends with a second probe train, one patience after the first (R11).
         let bound = MS * (patience + margin) + world.params().train_duration();
         assert_eq!(crash_and_count_reports(&mut world, 7, bound), 59, "{patience} ms");
     }

@@ -509,12 +509,12 @@ fn r18_serving_revocation_lists_is_rate_limited() {
     let before = world.sent(4);
     world.run_for(s(60));
 
-    // The member may send the list once per Δ, on top of its ordinary traffic.
+    // The member may send the list once per gossip time, on top of its ordinary traffic.
     let bytes = world.sent(4) - before;
     let list_len = list.signed().bytes().len() as u64;
-    let deltas = 60_000 / world.params().gossip_time.as_millis() as u64 + 1;
+    let max_sends = 60_000 / world.params().gossip_time.as_millis() as u64 + 1;
     assert!(
-        bytes < list_len * deltas + 60 * 4_000,
+        bytes < list_len * max_sends + 60 * 4_000,
         "{bytes} B in a minute, for lists of {list_len} B"
     );
     assert_eq!(world.removals(Mono(0)), []);

@@ -90,7 +90,8 @@ struct Placement {
 }
 
 impl Placement {
-    /// Finds a placement in which an attacker directly precedes the victim on at most t rings.
+    /// Finds a placement in which an attacker directly precedes the victim on at most the tolerated
+    /// number of rings.
     fn find(world: &World, rings: u8, t: usize) -> Option<Self> {
         // Every choice of four different rings. The first two are interchangeable.
         let choices: Vec<[u8; 4]> = (0..rings)
@@ -377,10 +378,10 @@ impl Cascade {
     }
 }
 
-/// An attacker's lease has expired everywhere but at two members with slow clocks. Accusations that
-/// skip it make a second attacker skippable everywhere else, then a third, and then one of those
-/// two members. The other has no reason to test it, and so depends on monitors for which it is
-/// skippable.
+/// An attacker's lease has expired in every view except those of the victim and the observer, whose
+/// clocks are slow. In all other views, accusations that skip this attacker make a second attacker
+/// skippable, then a third, and then the victim. The observer has no reason to run a liveness check
+/// on the victim. It therefore depends on monitors in whose views the victim is skippable.
 #[test]
 fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     let (members, expiring) = (30, 30);
@@ -388,7 +389,7 @@ fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     let Cascade { cases, attackers, observer } = Cascade::find(&world, members, expiring).unwrap();
     let [first_case, second_case, victim_case] = cases;
     let victim = victim_case.accused;
-    let relay = attackers[0];
+    let first_attacker = attackers[0];
     let params = world.params();
 
     for attacker in attackers.iter().chain([&expiring]) {
@@ -401,7 +402,7 @@ fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     // The expiring member never runs, so its note borrows the fields of another member's. Its lease
     // ended two seconds ago, except on the slow clocks.
     let mut fields = None;
-    world.note(relay, 0, |note| fields = Some(note.clone()));
+    world.note(first_attacker, 0, |note| fields = Some(note.clone()));
     let epoch = world.wall().0 - params.lease.as_millis() as u64 - 2000;
     let fields = NoteFields { id: world.id(expiring), epoch, generation: None, ..fields.unwrap() };
     let note = world.pki().note(&world.scalar(expiring), fields);
@@ -422,7 +423,7 @@ fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
         world.run_for(s(1));
     }
     let skips = |member: usize| world.member(member).view().is_skippable(&world.id(victim));
-    assert!(skips(relay) && !skips(observer) && world.sees_live(relay, victim));
+    assert!(skips(first_attacker) && !skips(observer) && world.sees_live(first_attacker, victim));
 
     world.crash(victim);
     world.run_for(params.detection);
@@ -502,8 +503,8 @@ fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
         }
         world.run_for(world.params().detection * 2);
         for observer in survivors {
-            let still_listed = rack.clone().find(|member| world.sees_live(observer, *member));
-            assert_eq!(still_listed, None, "seed {seed}");
+            let still_live = rack.clone().find(|member| world.sees_live(observer, *member));
+            assert_eq!(still_live, None, "seed {seed}");
         }
     }
 }

@@ -118,7 +118,7 @@ fn r28_removed_keys_do_not_reappear_after_partition() {
 }
 
 #[test]
-fn r32_restart_discards_values_of_previous_run() {
+fn r32_restart_discards_values_of_previous_generation() {
     for (seed, value) in [(1, None), (2, Some(&b"new"[..]))] {
         for is_lost in [false, true] {
             let mut world = converged(12, 7, seed);
@@ -171,7 +171,7 @@ struct SetFrames {
 }
 
 /// Signs a stream of value sets, two per sequence number if `equivocates` is set. Announces them to
-/// all peers and relays no other values.
+/// all peers and forwards no values of other members.
 #[derive(Debug)]
 struct Publisher {
     every: Duration,
@@ -206,7 +206,7 @@ impl Interceptor for Publisher {
             ctx.send_frame(from, Lane::Sync, self.frames_for(&from).set.clone());
         }
 
-        // The core sees no value frames, so it relays no values.
+        // The core sees no value frames, so it forwards no values.
         !(FRAME_VALUES_ANNOUNCE..=FRAME_VALUES_SYNC_RESPONSE).contains(&frame[0])
     }
 
@@ -490,16 +490,16 @@ fn r30_newcomer_receives_latest_values_despite_replay() {
     assert!(slowest <= s(10), "{slowest:?}");
 }
 
-/// How a Byzantine relay treats other members' values.
+/// How a Byzantine forwarding peer treats other members' values.
 #[derive(Debug)]
-enum Relay {
+enum Forwarder {
     /// Announces values but does not send them.
     Withholds,
     /// Modifies a value.
     Tampers,
 }
 
-impl Interceptor for Relay {
+impl Interceptor for Forwarder {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(lane, [FRAME_VALUES, rest @ .., last]) = message else { return true };
         if matches!(self, Self::Tampers) {
@@ -510,15 +510,15 @@ impl Interceptor for Relay {
 }
 
 #[test]
-fn r28_relays_cannot_withhold_or_modify_values() {
+fn r28_forwarding_peers_cannot_withhold_or_modify_values() {
     let mut reports = 0;
     for seed in 1..=3 {
         let mut world = converged(30, 9, seed);
         for attacker in [4, 11] {
-            world.corrupt(attacker, Box::new(Relay::Withholds));
+            world.corrupt(attacker, Box::new(Forwarder::Withholds));
         }
         for attacker in [18, 25] {
-            world.corrupt(attacker, Box::new(Relay::Tampers));
+            world.corrupt(attacker, Box::new(Forwarder::Tampers));
         }
 
         for round in 0..5 {
@@ -545,7 +545,7 @@ fn r28_relays_cannot_withhold_or_modify_values() {
         }
     }
 
-    assert!(reports > 0, "tampering relay should be reported");
+    assert!(reports > 0, "tampering peer should be reported");
 }
 
 /// Exchanges no values with one member.
@@ -581,20 +581,20 @@ fn r31_changes_of_other_owners_do_not_use_up_a_readers_budget() {
     }
 }
 
-/// A relay sends a note and a set in the owner's name, signed with the owner's key or with its own.
+/// A forwarding peer sends a note and a set in the owner's name, signed with the owner's key or with its own.
 #[test]
 fn r26_only_the_owner_can_write_its_tags_and_values() {
     for is_owner in [true, false] {
         let start = || {
             let world = converged(8, 3, 1);
-            let relay = world.along(0, 0, 1);
+            let forwarder = world.along(0, 0, 1);
             let owner = world.along(0, 0, 2);
-            let key = world.scalar(if is_owner { owner } else { relay });
-            (world, relay, owner, key)
+            let key = world.scalar(if is_owner { owner } else { forwarder });
+            (world, forwarder, owner, key)
         };
 
         // Tags.
-        let (mut world, relay, owner, key) = start();
+        let (mut world, forwarder, owner, key) = start();
         let mut forged = None;
         world.note(owner, 1, |fields| {
             forged = Some(NoteFields { tags: b"new".to_vec(), ..fields.clone() })
@@ -602,12 +602,12 @@ fn r26_only_the_owner_can_write_its_tags_and_values() {
 
         world.crash(owner);
         let note = world.pki().note(&key, forged.unwrap());
-        world.send_records(relay, 0, &[wire::Bundle::of(world.id(owner)).note(&note)]);
+        world.send_records(forwarder, 0, &[wire::Bundle::of(world.id(owner)).note(&note)]);
         world.run_for(s(1));
         assert_eq!(world.sees(0, owner).unwrap().tags == b"new", is_owner);
 
         // Values.
-        let (mut world, relay, owner, key) = start();
+        let (mut world, forwarder, owner, key) = start();
         world.crash(owner);
         let network = *world.pki().params();
         let number = world.wall().0;
@@ -615,8 +615,8 @@ fn r26_only_the_owner_can_write_its_tags_and_values() {
         let [announcement, set] =
             wire::values(&network, world.id(owner), number, &[("a", b"new")], &mut *signer);
 
-        world.inject_frame(relay, 0, Lane::Sync, &announcement);
-        world.inject_frame(relay, 0, Lane::Sync, &set);
+        world.inject_frame(forwarder, 0, Lane::Sync, &announcement);
+        world.inject_frame(forwarder, 0, Lane::Sync, &set);
         world.run_for(s(1));
         assert_eq!(world.values(0, owner).len(), usize::from(is_owner));
     }

@@ -178,9 +178,9 @@ fn past_counterexamples_pass() {
     }
 }
 
-/// The checks failed on these correct runs.
+/// The simulator's checks once failed on these runs, although the runs are correct.
 #[test]
-fn past_false_alarms_pass() {
+fn past_false_positives_pass() {
     for seed in [1_000_473, 1_000_509] {
         let scenario = Scenario::read(format!("generated:{seed}").as_ref(), None).unwrap();
         let outcome = run(&scenario, seed, Options::default()).expect("scenario can be run");

@@ -126,6 +126,6 @@ fn note_floods_are_reported_with_their_cause() {
     // The attacker marks its notes as rebuttals, so it looks like a victim whose accusers notify no
     // other member.
     assert_eq!(floods(8, "accuse = false\nask = false"), [(0, Some(Vec::new()))]);
-    // The attacker precedes one of the other two on more than t rings.
+    // The attacker precedes one of the other two on more rings than the tolerance.
     assert_eq!(floods(3, "notes = false\nask = false"), [(2, Some(vec![0]))]);
 }

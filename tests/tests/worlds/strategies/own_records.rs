@@ -67,8 +67,8 @@ fn epoch_pumper() {
         let mut world = run_attack("epoch-pumper", params, s(6));
         let pumped = stats(&world).sent;
         assert!(pumped > 5000, "{pumped}");
-        // R24: each member forwards at most one of the attacker's notes per Δ/4, with a burst of
-        // four.
+        // R24: each member forwards the attacker's notes at a rate of at most four per gossip time,
+        // with a burst of four.
         let bound = 4 + s(6).as_nanos() / (world.params().gossip_time / 4).as_nanos();
         let new_records = sum(&world, |counters| counters.new_records);
         assert!(
@@ -133,7 +133,8 @@ fn outcast() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R36: the rings detect a member's crash if it has t Byzantine predecessors. With t+1, that takes an alarm.
+/// R36: the rings detect a member's crash if it has the tolerated number of Byzantine predecessors.
+/// With one more Byzantine predecessor, the detection needs an alarm.
 #[test]
 fn mask_abuser() {
     let strategy = adversary::strategy("mask-abuser").unwrap();

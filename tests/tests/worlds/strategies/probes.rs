@@ -10,11 +10,11 @@ use std::net::SocketAddr;
 
 #[test]
 fn selective_answerer() {
-    let listed_by = |world: &World| {
+    let seen_live_by = |world: &World| {
         world.correct().into_iter().filter(|node| world.sees_live(*node, ATTACKERS[0])).count()
     };
     let mut world = run_attack("selective-answerer", "", s(15));
-    assert!((1..world.correct().len()).contains(&listed_by(&world)), "views should disagree");
+    assert!((1..world.correct().len()).contains(&seen_live_by(&world)), "views should disagree");
     let agree = |world: &World| {
         let digest = |node: &usize| world.member(*node).view().digest();
         world.correct().windows(2).all(|pair| digest(&pair[0]) == digest(&pair[1]))
@@ -24,7 +24,11 @@ fn selective_answerer() {
 
     let last = format!("share = 1\nsilence = \"600ms\"\nignore = {}", TRAIN_ROUNDS - 1);
     let mut world = run_attack("selective-answerer", &last, s(15));
-    assert_eq!(listed_by(&world), world.correct().len(), "one answer should pass a test");
+    assert_eq!(
+        seen_live_by(&world),
+        world.correct().len(),
+        "one answer should pass a liveness check"
+    );
     assert_crash_detected(&mut world, 2);
 }
 
@@ -55,13 +59,13 @@ fn probe_reflector() {
     let host = world.sees(victim, victim).unwrap().addrs[0].ip();
     let bytes: u64 =
         (9000..9008).map(|port| world.journal().packet_bytes_to(SocketAddr::new(host, port))).sum();
-    // Each member tests each attacker, with two volleys to four addresses.
-    let tests = 1.0 + s(30).div_duration_f64(world.params().ping_interval());
-    let tested = tests * (world.len() * 2 * TRAIN_ROUNDS) as f64;
-    // Its monitors take turns, each with a ping, a volley and a few retries.
+    // Each member runs liveness checks on each attacker, with two probe trains to four addresses.
+    let checks = 1.0 + s(30).div_duration_f64(world.params().ping_interval());
+    let checked = checks * (world.len() * 2 * TRAIN_ROUNDS) as f64;
+    // The attacker's monitors take turns, each with a ping, a probe train and a few retries.
     let turns = s(30).div_duration_f64(world.params().ping_period);
     let monitored = turns * (1 + TRAIN_ROUNDS + 3) as f64;
-    let probes = (tested + monitored) * (attackers.len() * 4) as f64;
+    let probes = (checked + monitored) * (attackers.len() * 4) as f64;
     let limit = probes as u64 * ifrit_sim::wire::PROBE_LEN as u64;
     assert!((1..=limit).contains(&bytes), "{bytes} bytes; the limit is {limit}");
 }
@@ -71,11 +75,12 @@ fn false_alarmer() {
     let mut world = run_attack("false-alarmer", "every = \"100ms\"", s(30));
     assert!(stats(&world).sent > 3_000);
 
-    // Each member checks each other once per rest, and audits one.
-    let rests = 1.0 + s(30).div_duration_f64(world.params().alarm_cooldown(world.len(), true));
-    let checks = (world.len() * world.len()) as f64 * rests;
+    // Alarms make each member audit each other member once per cooldown. Each member also runs a
+    // periodic audit.
+    let cooldowns = 1.0 + s(30).div_duration_f64(world.params().alarm_cooldown(world.len(), true));
+    let audits = (world.len() * world.len()) as f64 * cooldowns;
     let answers = sum(&world, |counters| counters.answer_batches);
-    assert!((100..checks as u64).contains(&answers), "{answers} answers");
+    assert!((100..audits as u64).contains(&answers), "{answers} answers");
     assert_crash_detected(&mut world, 2);
 }
 

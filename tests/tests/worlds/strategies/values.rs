@@ -31,7 +31,7 @@ fn value_shadower() {
 #[test]
 fn value_staller() {
     let mut world = assert_values_spread("value-staller");
-    assert!(stats(&world).hidden > 0, "members should start comparisons");
+    assert!(stats(&world).hidden > 0, "members should start syncs");
     world.restart(MEMBERS - 1);
     let is_complete = |world: &World| world.member(MEMBERS - 1).view().has_all_values();
     assert!(world.run_until_condition(world.params().detection + s(2), is_complete).is_some());

@@ -19,7 +19,7 @@ fn ring(members: u8) -> World {
     world
 }
 
-/// Opens a relay stream to member 1, bypassing the local relay.
+/// Opens a broadcast stream to member 1, bypassing the local disseminator.
 fn open_broadcast_stream(end: &mut End) -> Option<StreamKey> {
     let key = end.transport.open_stream(&id(1))?;
     end.transport.stream(key).write(&[stream_type::BROADCAST]).ok()?;
@@ -73,20 +73,21 @@ fn broadcasts_traverse_ring_once_and_in_order() {
 }
 
 #[test]
-fn next_run_skips_own_broadcasts_that_were_sent_while_draining() {
+fn next_generation_skips_own_broadcasts_that_were_sent_while_draining() {
     let mut world = ring(3);
     publish(&mut world, 1, b"before");
     world.session(1).drain();
     publish(&mut world, 1, b"while draining");
-    publish(&mut world, 2, b"for the next run");
+    publish(&mut world, 2, b"for the next generation");
     world.run(Duration::from_secs(5));
 
     let now = world.at();
-    let relay = &world.end(1).app.parts.disseminator;
-    let mut next_run = Disseminator::new(relay.signer.clone(), relay.capacity()).broadcasts;
-    next_run.restore(now, &relay.delivered(), false);
+    let disseminator = &world.end(1).app.parts.disseminator;
+    let mut next_generation =
+        Disseminator::new(disseminator.signer.clone(), disseminator.capacity()).broadcasts;
+    next_generation.restore(now, &disseminator.delivered(), false);
 
-    let skipped = next_run.store.positions().map(|at| (at.series_id.author, at.next));
+    let skipped = next_generation.store.positions().map(|at| (at.series_id.author, at.next));
     assert_eq!(Vec::from_iter(skipped), [(id(1), 2)]);
 }
 
@@ -141,7 +142,7 @@ fn malformed_frames_do_not_disrupt_link_or_delivery() {
     let mut world = ring(4);
     publish(&mut world, 1, &0u64.to_be_bytes());
     run_until_delivered(&mut world, 1, 1);
-    // Member 2 sends malformed frames to member 1 on a relay stream.
+    // Member 2 sends malformed frames to member 1 on a broadcast stream.
     let end = world.end(2);
     let key = end.app.parts.disseminator.neighbours[&id(1)].local.stream;
     let key = key.or_else(|| open_broadcast_stream(end));

@@ -4,7 +4,7 @@
 use super::{net::*, *};
 use std::cell::Cell;
 
-fn run_of(author: u8, generation: u64) -> SeriesId {
+fn series_of(author: u8, generation: u64) -> SeriesId {
     SeriesId { author: id(author), generation, topic: [0; 8] }
 }
 
@@ -41,7 +41,7 @@ fn with_neighbours(neighbours: Range<u8>) -> BroadcastState {
 fn state_is_bounded_when_peer_never_reads_requests() {
     let mut state = with_neighbours(1..2);
     for n in 0..10_000u64 {
-        let series_id = run_of(10 + (n % 50) as u8, 1);
+        let series_id = series_of(10 + (n % 50) as u8, 1);
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
             state.receive(Mono(MS), id(1), range(series_id, numbers), &Known(u8::MAX));
         }
@@ -55,7 +55,7 @@ fn unfulfilled_offers_do_not_consume_author_quota() {
     let mut state = with_neighbours(1..2);
     for n in 0..10_000u64 {
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
-            state.receive(Mono(MS), id(1), range(run_of(10, 1), numbers), &Known(u8::MAX));
+            state.receive(Mono(MS), id(1), range(series_of(10, 1), numbers), &Known(u8::MAX));
             while state.next_pull(Mono(MS), &id(1)).is_some() {}
         }
     }
@@ -73,13 +73,13 @@ fn attackers_cannot_exhaust_request_capacity() {
             state.receive(
                 Mono(MS),
                 id(attacker),
-                range(run_of(attacker, generation), 0..1000),
+                range(series_of(attacker, generation), 0..1000),
                 &Known(u8::MAX),
             );
         }
     }
     for correct in 20..30 {
-        let series_id = run_of(40 + correct, 1);
+        let series_id = series_of(40 + correct, 1);
         state.receive(Mono(MS), id(correct), range(series_id, 0..3), &Known(u8::MAX));
         assert!(
             state.next_pull(Mono(MS), &id(correct)).is_some(),
@@ -88,10 +88,10 @@ fn attackers_cannot_exhaust_request_capacity() {
     }
 }
 
-/// The run's first 500 broadcasts are no longer available, as is typical for a late joiner.
+/// The series' first 500 broadcasts are no longer available, as is typical for a late joiner.
 #[test]
 fn gap_is_skipped_despite_false_offers() {
-    let series_id = run_of(7, 1);
+    let series_id = series_of(7, 1);
     let claims: [fn(u64) -> Range<u64>; 3] =
         [|next| next + 2..next + 2, |next| next + 1..next + 2, |next| next..600];
     for claim in claims {
@@ -117,19 +117,19 @@ fn gap_is_skipped_despite_false_offers() {
             );
             let known = net.shared.known;
             let state = &mut net.ends.get_mut(&1).expect("member should exist").state;
-            let next = state.store.next(series_id).expect("run should not have ended");
+            let next = state.store.next(series_id).expect("series should not have ended");
             state.receive(net.now, id(2), range(series_id, claim(next)), &known);
             // The attacker stays trusted by serving its own broadcasts.
             state.receive(
                 net.now,
                 id(2),
-                range(run_of(2, 1), attacker_sequence..attacker_sequence + 1),
+                range(series_of(2, 1), attacker_sequence..attacker_sequence + 1),
                 &known,
             );
             state.receive(
                 net.now,
                 id(2),
-                body(&signed_message(run_of(2, 1), attacker_sequence, b"own")),
+                body(&signed_message(series_of(2, 1), attacker_sequence, b"own")),
                 &known,
             );
             attacker_sequence += 1;
@@ -142,7 +142,7 @@ fn gap_is_skipped_despite_false_offers() {
 
 #[test]
 fn reconnecting_does_not_reset_upload_quota() {
-    let (mut state, series_id) = (with_neighbours(1..2), run_of(0, 1));
+    let (mut state, series_id) = (with_neighbours(1..2), series_of(0, 1));
     state.open(Mono(MS), series_id);
     for n in 0..60 {
         state.store.append(
@@ -196,7 +196,7 @@ impl Validator for CountingValidator {
 #[test]
 fn repeated_equivocation_costs_two_signature_checks() {
     let (mut state, series_id, validator) =
-        (with_neighbours(1..2), run_of(1, 1), CountingValidator(Cell::new(0)));
+        (with_neighbours(1..2), series_of(1, 1), CountingValidator(Cell::new(0)));
     state.receive(Mono(MS), id(1), range(series_id, 0..1), &validator);
     for n in 0..100 {
         state.receive(Mono(MS), id(1), body(&signed_message(series_id, 0, &[n])), &validator);
@@ -210,8 +210,8 @@ fn repeated_equivocation_costs_two_signature_checks() {
 }
 
 #[test]
-fn relay_is_not_penalised_when_author_leaves_view() {
-    let (mut state, series_id) = (with_neighbours(1..2), run_of(9, 1));
+fn forwarding_peer_is_not_penalised_when_author_leaves_view() {
+    let (mut state, series_id) = (with_neighbours(1..2), series_of(9, 1));
     state.receive(Mono(MS), id(1), range(series_id, 0..2), &Known(u8::MAX));
     // The lease on the author's note has expired locally since the request.
     state.receive(Mono(MS), id(1), body(&signed_message(series_id, 0, b"0")), &Known(9));
@@ -247,7 +247,7 @@ impl Validator for ClockedValidator {
 /// that then returns, or after the receiver has restarted.
 #[test]
 fn expired_broadcasts_cannot_be_replayed() {
-    let (series_id, mut now) = (run_of(9, 1), Mono(MS));
+    let (series_id, mut now) = (series_of(9, 1), Mono(MS));
     let replay = |state: &mut BroadcastState, now: Mono| {
         let validator = ClockedValidator { known: Known(u8::MAX), now };
         state.receive(now, id(1), range(series_id, 0..2), &validator);
@@ -269,7 +269,7 @@ fn expired_broadcasts_cannot_be_replayed() {
 
 #[test]
 fn briefly_unknown_author_is_not_pruned() {
-    let (series_id, mut now) = (run_of(9, 1), Mono(MS));
+    let (series_id, mut now) = (series_of(9, 1), Mono(MS));
     let mut state = with_neighbours(1..2);
     let validator = |known, now| ClockedValidator { known: Known(known), now };
     state.receive(now, id(1), range(series_id, 0..1), &validator(u8::MAX, now));
@@ -325,7 +325,7 @@ fn delivery_succeeds_with_ten_percent_byzantine_members() {
 
 #[test]
 fn unknown_tip_is_answered_with_announcement() {
-    let (mut state, series_id) = (with_neighbours(1..2), run_of(0, 1));
+    let (mut state, series_id) = (with_neighbours(1..2), series_of(0, 1));
     state.open(Mono(MS), series_id);
     state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(series_id, 0, b"0"));
     let tip = store::tip(state.store.get(series_id, 0).expect("message should be stored"));
@@ -342,17 +342,18 @@ fn unknown_tip_is_answered_with_announcement() {
 }
 
 #[test]
-fn late_body_does_not_reopen_evicted_run() {
+fn late_body_does_not_reopen_evicted_generation() {
     let mut state = with_neighbours(1..2);
     let mut receive = |frame| state.receive(Mono(MS), id(1), frame, &Known(u8::MAX));
-    // The relay withholds the second broadcast of run 1 until later runs have evicted that run.
-    for generation in 1..=BROADCAST_SERIES_MAX as u64 + 1 {
-        receive(range(run_of(9, generation), 0..if generation == 1 { 2 } else { 1 }));
-        receive(body(&signed_message(run_of(9, generation), 0, b"first")));
+    // The forwarding peer withholds the second broadcast of generation 1 until later generations
+    // have evicted that generation.
+    for generation in 1..=BROADCAST_GENERATIONS_MAX as u64 + 1 {
+        receive(range(series_of(9, generation), 0..if generation == 1 { 2 } else { 1 }));
+        receive(body(&signed_message(series_of(9, generation), 0, b"first")));
     }
-    receive(body(&signed_message(run_of(9, 1), 1, b"late")));
+    receive(body(&signed_message(series_of(9, 1), 1, b"late")));
     let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
-    assert_eq!(events.len(), BROADCAST_SERIES_MAX + 1, "{:?}", events.last());
+    assert_eq!(events.len(), BROADCAST_GENERATIONS_MAX + 1, "{:?}", events.last());
     assert!(events.iter().all(|event| matches!(event, BroadcastEvent::Delivered(_))));
 }
 
@@ -374,7 +375,7 @@ fn feed(
 
 #[test]
 fn short_offers_do_not_throttle_a_longer_one() {
-    let (mut state, series_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) = (with_neighbours(1..3), series_of(9, 1), Mono(MS));
     feed(&mut state, now, [(1, range(series_id, 0..1)), (2, range(series_id, 0..1000))]);
     for n in 0..2 {
         let next = body(&signed_message(series_id, n, b"drip"));
@@ -386,7 +387,7 @@ fn short_offers_do_not_throttle_a_longer_one() {
 
 #[test]
 fn expired_bodies_do_not_delay_another_offer() {
-    let (mut state, series_id) = (with_neighbours(1..3), run_of(9, 1));
+    let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
     let now = Mono(MS) + 10 * BROADCAST_RETENTION;
     let expired = body(&signed_message(series_id, 0, b"expired"));
     let offers =
@@ -398,7 +399,7 @@ fn expired_bodies_do_not_delay_another_offer() {
 
 #[test]
 fn late_offer_is_not_skipped_as_history() {
-    let (mut state, series_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) = (with_neighbours(1..3), series_of(9, 1), Mono(MS));
     let last = body(&signed_message(series_id, 99, b"last"));
     feed(&mut state, now, [(1, start(series_id, 99..100)), (1, last)]);
     let now = now + network().gossip_time();
@@ -411,7 +412,7 @@ fn late_offer_is_not_skipped_as_history() {
 
 #[test]
 fn full_buffer_does_not_block_another_author() {
-    let (mut state, series_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) = (with_neighbours(1..3), series_of(9, 1), Mono(MS));
     state.buffered_bytes = BROADCAST_WAITING_BYTES;
     for (from, n) in [(1, 7), (2, 5)] {
         let message = body(&signed_message(series_id, n, b"body"));
@@ -421,7 +422,7 @@ fn full_buffer_does_not_block_another_author() {
 }
 
 #[test]
-fn false_age_does_not_make_a_correct_relay_withhold() {
+fn false_age_does_not_make_a_correct_peer_withhold() {
     let mut net = Net::line(3);
     net.set_behaviour(1, Behaviour::Backdating);
     net.run(Duration::from_secs(1));
@@ -432,7 +433,7 @@ fn false_age_does_not_make_a_correct_relay_withhold() {
 }
 
 #[test]
-fn restarted_relay_does_not_pass_off_a_loss_as_history() {
+fn restarted_peer_does_not_pass_off_a_loss_as_history() {
     let mut net = Net::line(2);
     add_newcomer(&mut net, 9, &[]);
     net.publish(0, b"lost");

@@ -1,5 +1,5 @@
 //! Test harness that connects state machines over simulated links, with delays, link failures and
-//! Byzantine relays.
+//! Byzantine forwarding peers.
 
 use super::*;
 pub(super) use crate::node::tests::network::id;
@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 pub(super) const MS: u64 = 1_000_000;
 
 pub(super) fn network() -> NetworkParams {
-    let patience = Some(Duration::from_millis(1470)); // Δ = 0.8 s
+    let patience = Some(Duration::from_millis(1470)); // a gossip time of 0.8 s
     NetworkParams::new(NetworkId([9; 32]), &NetworkSpec { patience, ..NetworkSpec::default() })
         .expect("network parameters should be valid")
 }
@@ -151,7 +151,7 @@ impl Host for End {
         let SocketAddr::V4(from) = from else { unreachable!("all members use IPv4") };
         let mut reader = FrameReader::default();
         reader.fill().extend(bytes);
-        let frame = reader.next().ok().flatten().expect("datagram should contain one valid frame");
+        let frame = reader.next().ok().flatten().expect("packet should contain one valid frame");
         self.state.receive(now.mono, id(from.ip().octets()[3]), frame, &topology.validator(self.n));
     }
 
@@ -383,7 +383,7 @@ impl Net {
         self.received(n, author).into_iter().filter_map(Result::ok).collect()
     }
 
-    /// Asserts that every member delivered every run in order, without duplicates or unreported
+    /// Asserts that every member delivered every series in order, without duplicates or unreported
     /// gaps.
     pub(super) fn check(&self) {
         for (n, end) in &self.ends {

@@ -26,8 +26,8 @@ Examples:
   ifrit-sim replay member.trace --member web-3 --from 60s --until 70s --steps
   ifrit-sim replay member.trace --timeline --json | jq 'select(.event == \"down\")'")]
 pub(crate) struct Args {
-    /// Recordings by `ifrit agent --record`, whose timelines are merged, or one trace by `ifrit-sim run
-    /// --trace`. A scenario is run instead
+    /// Recordings from `ifrit agent --record`, whose timelines are merged, or one trace from `ifrit-sim run
+    /// --trace`. If the file is a scenario, it is run instead
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// For a scenario, run only this seed
@@ -141,7 +141,7 @@ fn print_member_result(
             "member": replayed.member.to_string(),
             "version": replayed.version,
             "records": replayed.records,
-            "events": replayed.events,
+            "inputs": replayed.inputs,
             "actions": replayed.actions,
             "ended": ended(replayed.ended),
         }),
@@ -168,7 +168,7 @@ fn describe(replayed: &Replayed) -> String {
         replayed.records,
         replayed.member,
         escaped(&replayed.version),
-        replayed.events,
+        replayed.inputs,
         replayed.actions,
     )
 }

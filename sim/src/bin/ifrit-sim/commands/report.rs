@@ -10,7 +10,8 @@ use std::{fs, path::PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Trace file written by `ifrit-sim run --trace`. A scenario is run with its first seed
+    /// Trace file written by `ifrit-sim run --trace`. If the file is a scenario, it is run with its
+    /// first seed
     trace: PathBuf,
     /// The HTML file to write
     #[arg(long, value_name = "OUT.html")]

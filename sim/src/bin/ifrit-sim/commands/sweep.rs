@@ -22,7 +22,7 @@ Examples:
   ifrit-sim sweep crash --members 20 --set network_params.patience=1s,2s,4s --set links.loss=0,0.2 --csv runs.csv
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl")]
 pub(crate) struct Args {
-    /// The scenario files
+    /// Scenario files, or names of bundled scenarios (see `list`)
     #[arg(required_unless_present = "generated")]
     files: Vec<PathBuf>,
     /// Generate a random scenario for each seed. Other commands accept it as `generated:SEED`
@@ -34,16 +34,18 @@ pub(crate) struct Args {
     /// Number of seeds, or a range such as `100..200` [default: each scenario's own seeds]
     #[arg(long, value_parser = seeds)]
     seeds: Option<Seeds>,
-    /// Replace a value of the scenarios by each of several. Every combination runs with every seed
+    /// Run the scenarios with each of several values for a key. Every combination of values runs
+    /// with every seed
     #[arg(long, value_name = "KEY=A,B,C")]
     set: Vec<Setting>,
-    /// Short for a first `--set members=A,B,C`
+    /// Short for `--set members=A,B,C`, placed before any other `--set`
     #[arg(long, value_name = "A,B,C", value_parser = |list: &str| format!("members={list}").parse::<Setting>())]
     members: Option<Setting>,
-    /// Write one row per run
+    /// Write a CSV file with one row per run
     #[arg(long, value_name = "OUT.csv")]
     csv: Option<PathBuf>,
-    /// Plot a metric against the first key with several values, with a line per combination of the others
+    /// Write an SVG plot of a metric against the first key that has several values. Each combination of the other
+    /// keys gets its own line
     #[arg(long, value_name = "OUT.svg")]
     plot: Option<PathBuf>,
     /// The metric to plot

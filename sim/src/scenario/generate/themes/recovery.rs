@@ -19,12 +19,12 @@ pub(super) fn cores(draft: &mut Draft) {
     history(draft, &[2, 3, 4, 5, 8, 12, 20], "idle_timeout = false");
 }
 
-/// Theme: the same in a large cluster.
+/// Theme: bare cores recover in a large cluster.
 pub(super) fn at_scale(draft: &mut Draft) {
     history(draft, &[50, 100], "idle_timeout = false");
 }
 
-/// Theme: the same on a transport that has only links.
+/// Theme: bare cores recover on a transport that has only links.
 pub(super) fn without_packets(draft: &mut Draft) {
     history(draft, &[2, 3, 5, 8], "idle_timeout = false\npackets = false");
 }

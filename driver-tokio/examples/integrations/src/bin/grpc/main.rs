@@ -31,7 +31,7 @@ async fn main() -> Result<()> {
         // The calls that go to a crashed server fail, until it is reported down.
         let crash = async {
             server.abort().await?;
-            wait_until("the server is down", async || !is_listed(&me, server.id()).await).await
+            wait_until("the server is down", async || !is_live(&me, server.id()).await).await
         };
         under_load(&format!("{name} crashes"), &client, crash).await?;
 
@@ -58,17 +58,17 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Starts a server, and waits until `observer` lists it.
+/// Starts a server, and waits until `observer` sees it as live.
 async fn start_server(cluster: &Cluster, name: &str, observer: &Client) -> Result<Client> {
     let (_, service) = tonic_health::server::health_reporter();
     let server = transport::serve(cluster.member(name).await?, service).start().await?;
 
     server.joined().await?;
-    wait_until("the server is listed", async || is_listed(observer, server.id()).await).await?;
+    wait_until("the server is live", async || is_live(observer, server.id()).await).await?;
     Ok(server)
 }
 
-async fn is_listed(observer: &Client, id: MemberId) -> bool {
+async fn is_live(observer: &Client, id: MemberId) -> bool {
     observer.peers().await.is_ok_and(|peers| peers.iter().any(|peer| peer.id == id))
 }
 

@@ -77,7 +77,7 @@ fn translate(topic: &TopicClient, change: Change) -> Option<discover::Change<Mem
         Change::Removed(member) | Change::Restarted(member) => {
             Some(discover::Change::Remove(member.id))
         }
-        // A server has its tag for a whole run, and Ifrit follows changes of address.
+        // A server keeps its tag until it restarts, and Ifrit follows changes of address.
         _ => None,
     }
 }

@@ -43,7 +43,7 @@ impl Cast {
     }
 }
 
-/// What one member has observed in one run.
+/// What one member has observed in one generation.
 #[derive(Default)]
 pub(super) struct Narrator {
     history: BTreeMap<MemberId, Vec<(Mono, Notification)>>,

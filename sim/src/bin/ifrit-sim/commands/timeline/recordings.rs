@@ -87,7 +87,7 @@ fn merge(readers: Vec<Reader<'_>>, recordings: &[Vec<u8>], mut printer: Printer)
             let (tx, rx) = mpsc::sync_channel(LINES_AHEAD);
             sources.push(rx.into_iter().peekable());
 
-            // The survey has the result already.
+            // The first pass has already returned the result of this replay.
             scope.spawn(move || {
                 recorder::replay_with(recording, Arc::new(RingVerifier), |step| {
                     reader.read(&step).into_iter().try_for_each(|line| tx.send(line).ok());
