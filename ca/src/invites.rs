@@ -334,7 +334,6 @@ pub(super) fn consume_invite(
 
     stored.check(now)?;
     stored.left -= 1;
-    ifrit_core::planted!(EndlessInvite => stored.left += 1);
 
     invites.insert(&invite[..], &stored.encode()[..]).map_err(CaError::from)?;
     Ok(stored.grant)

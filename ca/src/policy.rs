@@ -50,7 +50,6 @@ pub(super) fn identity(
         return Err(Refusal::Revoked);
     }
 
-    ifrit_core::planted!(TokenReused => return Ok(key_owner));
     match history.bound {
         None => Ok(key_owner),
         Some((id, bound_key)) if bound_key == *key && key_owner.is_none_or(|owner| owner == id) => {

@@ -202,12 +202,12 @@ extern crate alloc;
 #[cfg(feature = "std")]
 extern crate std;
 
-#[cfg(not(ifrit_bug))]
+#[cfg(not(ifrit_marks))]
 #[macro_use]
-mod planted;
-#[cfg(ifrit_bug)]
+mod marks;
+#[cfg(ifrit_marks)]
 #[macro_use]
-pub mod planted;
+pub mod marks;
 
 pub mod adapter;
 pub mod certificate;

@@ -63,15 +63,36 @@ fn every_invariant_is_documented() {
     }
 }
 
+/// Returns the entries of the table of planted bugs.
+fn planted_bugs() -> Vec<toml::Value> {
+    let table: toml::Table = read("tests/bugs/bugs.toml").parse().expect("table is valid TOML");
+    table["bug"].as_array().expect("table has entries").clone()
+}
+
+/// The bugs are only built by `.ci/long`, so a change that displaces one must be noticed here.
+#[test]
+fn every_planted_bug_still_applies() {
+    for bug in planted_bugs() {
+        let field = |key: &str| bug.get(key).and_then(toml::Value::as_str);
+        let file = field("file").expect("entry names a file");
+        let text = field("before").or_else(|| field("after")).expect("entry names a place");
+
+        let count = read(file).matches(text).count();
+        assert_eq!(count, 1, "update {} in tests/bugs/bugs.toml", bug["name"]);
+    }
+}
+
 /// Bugs and marks are matched by name, so one that is not listed would never be checked.
 #[test]
 fn every_planted_bug_and_mark_is_listed() {
     let listed = read("sim/tests/bugs/names.rs") + &read(".ci/bugs");
     let code = ["core/src", "node/src", "driver/src", "ca/src"].map(sources).concat();
-    let uses = ["  planted!(", "::planted!(", " mark!(", "::mark!("]
-        .iter()
-        .flat_map(|call| code.split(call).skip(1));
-    let names: Vec<&str> = uses.filter_map(|rest| rest.split([' ', ')']).next()).collect();
+    let bugs = planted_bugs();
+
+    let uses = [" mark!(", "::mark!("].iter().flat_map(|call| code.split(call).skip(1));
+    let mut names: Vec<&str> = uses.filter_map(|rest| rest.split(')').next()).collect();
+    names.extend(bugs.iter().filter_map(|bug| bug["name"].as_str()));
+
     assert!(names.len() > 100, "{names:?}");
     for name in names {
         assert!(listed.contains(&format!("{name}: ")), "{name} is not listed");

@@ -63,7 +63,6 @@ impl Heal {
         rng: &mut Rng,
         now: Mono,
     ) -> Vec<MemberId> {
-        planted!(NoHeal => self.next_round = now + period);
         if now < self.next_round {
             return Vec::new();
         }

@@ -160,7 +160,6 @@ impl Bootstrap {
     /// direct contacts (from the CA, the operator or a previous generation) count; referred
     /// contacts do not.
     fn has_enough_contacts(&self) -> bool {
-        planted!(OneContact => return !self.synced.is_empty());
         let synced = self.synced.len();
 
         // Ignore the member count if it is below the number of synced contacts, since it must be
@@ -245,7 +244,6 @@ impl Bootstrap {
         let gossip_time = exchange.members.slow_gossip_time();
         let timeout = if is_only { gossip_time * KEEP_GOSSIP_TIMES } else { gossip_time * 2 };
         let is_useless = exchange.links.unproductive_for(contact, now) > timeout;
-        planted!(StallerKept => let is_useless = false);
         if is_useless {
             return Some(ContactStep::Disconnect);
         }

@@ -141,7 +141,6 @@ impl Root {
     pub fn successor(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         let (root, rest) = Envelope::split(bundle)?;
         let (former, cross) = Envelope::split(rest)?;
-        planted!(AnySuccessor => return Self::from_bundle(bundle, verifier).ok());
 
         let is_other_issue =
             || Self::parse(former, verifier).is_ok_and(|root| root.key == self.key);

@@ -100,7 +100,6 @@ pub(crate) fn accusation(
         bundles.push(bundle(members, ix, certificate, needs_note(ix), &[accusation]));
     }
 
-    planted!(AccusationsFirst => bundles.reverse());
     Frame::Records(bundles).encode()
 }
 

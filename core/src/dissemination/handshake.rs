@@ -181,7 +181,6 @@ impl Handshakes {
         out: &mut Outbox,
         now: Mono,
     ) -> bool {
-        planted!(DownUntold => return false);
         let skippable_at = skippable_at(&peer, members);
         if skippable_at == 0 || !self.try_acquire_notice(&peer, members, now) {
             return false;

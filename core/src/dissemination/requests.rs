@@ -285,7 +285,6 @@ impl Requests {
     /// Retries a request with another peer that has the records (R7). The remaining fallbacks are
     /// kept, so that two stalling peers cannot hide the records of a third.
     fn retry_with_fallback(&mut self, pending: Pending, requester: Requester<'_>, now: Mono) {
-        planted!(StallHides => return);
         let Requester { members, out, rng } = requester;
 
         let mut fallbacks = pending.fallbacks;

@@ -187,7 +187,6 @@ impl ListExchange {
             self.closing.len() < CLOSING_MAX && Self::send_proof(member, members, out, now);
 
         let delay = if has_proof { CLOSING_GOSSIP_TIMES } else { 0 };
-        planted!(ProofDiscarded => let delay = 0);
         if delay > 0 {
             self.closing.insert(member, now + members.gossip_time() * delay);
         } else {

@@ -193,7 +193,6 @@ impl Sync {
         // A sync counts as unproductive only if no peer has delivered a new record since it
         // started.
         let brought_nothing = peer.new_records_before == Some(new_records);
-        planted!(NewsCharged => let brought_nothing = true);
         peer.unproductive = if brought_nothing { peer.unproductive.saturating_add(1) } else { 0 };
         peer.new_records_before = Some(new_records);
 

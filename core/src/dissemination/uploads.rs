@@ -74,7 +74,6 @@ impl Uploads<'_> {
         let steps = u64::from(members.params().rings) * skipped as u64;
         self.links.charge(peer, steps * RING_STEP_WORK, now);
 
-        planted!(SupplyAll => return self.out.quota().supply(peer, now));
         let is_newcomer =
             self.joined.is_some_and(|joined| members.is_newcomer(&peer, joined, self.now));
         if is_newcomer || members.suppliers(&peer).contains(&self.my_ix) {

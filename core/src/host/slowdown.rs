@@ -30,7 +30,6 @@ impl Slowdown {
     /// Records a wait that ends at `now`. A wait of up to `hop`, the time for one hop of gossip, is
     /// normal and does not count.
     pub(crate) fn on_wait(&mut self, wait: Duration, hop: Duration, now: Mono) {
-        planted!(LateFires => return);
         if wait > hop {
             mark!(R25Late);
             let excess = (wait - hop).min(hop * SLOWDOWN_HOPS * STEP_MAX);

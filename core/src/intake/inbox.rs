@@ -120,7 +120,6 @@ fn unsolicited_filter<'a>(
         .filter(is_current);
 
     move |bundle| {
-        planted!(StrangersRefused => return bundle.id == from);
         let depends_on_bundle = |accusation: &Accusation| {
             bundle.id == accusation.accuser
                 || members.is_closer(accusation.ring, &me, &bundle.id, &accusation.accuser)

@@ -106,7 +106,6 @@ impl Validator<'_> {
         if let Some(stored) = stored {
             // A renewed certificate keeps the key (R18).
             let has_other_key = stored.key() != certificate.key();
-            planted!(AnyKey => let has_other_key = false);
             if has_other_key {
                 return Err(Rejection::Unacceptable);
             }
@@ -189,7 +188,6 @@ impl Validator<'_> {
         let Some(stored) = self.members.by_id(&bundle.id).map(|peer| &peer.note) else {
             return Ok(note);
         };
-        planted!(FirstOfEpoch if is_lower_twin(&note, stored) => return Err(Rejection::Duplicate));
 
         match note.epoch().cmp(&stored.epoch()) {
             Ordering::Less if *from == bundle.id => Err(Rejection::OwnerIsBehind),
@@ -224,7 +222,6 @@ impl Validator<'_> {
 
         let limit = self.members.params().note_limit();
         let now = self.now.mono;
-        planted!(GarbageSpends => self.notes.spend(id, limit, now));
 
         // A crash must be reported regardless of the member's earlier note rate (R21).
         let is_exempt = self.members.is_last_will(&note) && self.notes.is_will_exempt(&id, now);
@@ -327,7 +324,6 @@ impl Validator<'_> {
             AccusationCheck::RingDisabled
             | AccusationCheck::NotAccusable
             | AccusationCheck::Blocked => {
-                planted!(RefusalBlamed if check == AccusationCheck::Blocked => return Err(BLAME));
                 return Err(Rejection::Unacceptable);
             }
         }
@@ -430,12 +426,4 @@ pub(crate) fn revocations(
         Ok(None) => Err(Rejection::Unacceptable),
         Err(_) => Err(Rejection::Misbehaviour(Misbehaviour::BadSignature)),
     }
-}
-
-#[cfg(ifrit_bug)]
-const BLAME: Rejection = Rejection::Misbehaviour(Misbehaviour::Malformed);
-
-#[cfg(ifrit_bug)]
-fn is_lower_twin(note: &Note, stored: &Note) -> bool {
-    note.epoch() == stored.epoch() && note.hash() < stored.hash()
 }

@@ -35,7 +35,6 @@ pub(crate) struct Precedence(u64, Reverse<Hash>);
 
 impl Precedence {
     pub(crate) fn of(note: &Note) -> Self {
-        planted!(TwinsUnordered => return Self(note.epoch(), Reverse([0; 32])));
         Self(note.epoch(), Reverse(*note.hash()))
     }
 }
@@ -172,7 +171,6 @@ impl NoteLimiter {
     ) -> Result<(), NotQueued> {
         let owner = bundle.id;
         let link = from;
-        planted!(GarbageSpends => let link = owner);
         let key = Key { owner, link };
 
         match self.notes.get(&key) {

@@ -138,7 +138,6 @@ impl Trust {
                 || list.has_unsupported_root(&trust.root, &*trust.verifier)
         });
 
-        planted!(ForgedList => root = root.or_else(|| Some(self.root.clone())));
         if root.is_some() || is_valid { Ok(root) } else { Err(BadSignature) }
     }
 
@@ -224,7 +223,6 @@ impl BadSignatures {
 }
 
 fn key(record: &[u8]) -> Hash {
-    planted!(FailedBody => return hash(HASH_FAILED, &[&record[..record.len().saturating_sub(64)]]));
     hash(HASH_FAILED, &[record])
 }
 

@@ -196,8 +196,6 @@ impl Dialer {
         let Ok(addrs) = self.addrs_to_dial(&member, members, now) else { return };
 
         let peer = self.peers.get_or_insert_with(member, Peer::default);
-        planted!(Redials => peer.next = now);
-        planted!(Redials => peer.has_answered = true);
         if peer.round.is_some() || peer.next > now {
             return;
         }
@@ -405,7 +403,6 @@ impl Dialer {
     /// Handles a member that has come up, restarted or moved. A round that began earlier may wait
     /// for seconds before it retransmits, so it is replaced as soon as another round may start.
     pub(crate) fn on_returned(&mut self, member: MemberId, params: &Params) {
-        planted!(OldGenerationLinkKept => return);
         if self.peers.get(&member).is_some_and(|peer| peer.replaced >= ROUND_REPLACEMENTS_MAX) {
             return;
         }
@@ -508,7 +505,6 @@ impl Peer {
 
     /// Resets the backoff, while still allowing maintenance at most one attempt per 5 s.
     fn reset_backoff(&mut self) {
-        planted!(WaitsStay => return);
         if let Some(attempted) = self.dialed.max(self.probed) {
             self.backoff = Duration::ZERO;
             self.next = self.next.min(attempted + DIAL_BACKOFF_MIN);

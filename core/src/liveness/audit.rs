@@ -109,7 +109,6 @@ impl Audit {
     /// An audit restarts only once. A note does not prove when it was signed, so attackers could
     /// withhold a member's notes and release them one by one after its crash.
     pub(super) fn on_newer_note(&mut self, now: Mono) {
-        planted!(NotesExcuse => self.has_restarted = false);
         let has_missed_answers = !matches!(self.stage, Stage::Starting(_) | Stage::FirstProbe(_));
         if has_missed_answers && !self.has_restarted {
             self.has_restarted = true;
@@ -151,7 +150,6 @@ impl Audit {
             Stage::LivenessCheck(schedule) => match schedule.poll(params, now)? {
                 Step::Send => open_direct_routes(note, ctx),
                 Step::Failed => {
-                    planted!(NoIndirectProbes => return Some(Failed::Indirect));
                     self.stage = Stage::Queued(now);
                     return Some(Failed::LivenessCheck);
                 }

@@ -43,7 +43,6 @@ impl Lap {
         }
 
         self.next = now + params.stretch(params.audit_period(ctx.has_packets));
-        planted!(NoAudits => return None);
 
         let successors = ctx.members.successors(0, &self.position).map(|ix| ctx.members.id(ix));
         let is_live =

@@ -174,7 +174,6 @@ impl Shared {
     /// Adds a member to the next alarm (R16). The alarm waits for a quarter of the gossip time, so
     /// that it also names other members that crashed at the same time.
     fn raise_alarm(&mut self, member: MemberId, ctx: &Context<'_>) {
-        planted!(NoAlarms => return);
         if ctx.is_auditing {
             let due = ctx.now.mono + ctx.members.slow_gossip_time() / 4;
             let alarm = self.alarm.get_or_insert_with(|| Alarm { due, members: BTreeSet::new() });
@@ -196,7 +195,6 @@ impl Shared {
     /// The note of such a member is a recent sign of life, so the member is reported up without a
     /// check. Otherwise, every join would cost every observer a probe.
     fn has_just_started(&self, ix: Ix, ctx: &Context<'_>) -> bool {
-        planted!(UpUnchecked => return true);
         let peer = ctx.members.peer(ix);
         let params = ctx.members.params();
         let wall = ctx.now.wall;
@@ -326,7 +324,6 @@ impl Liveness {
     /// Returns `true` if any member has neither passed nor failed its first check, and is not
     /// skippable. Such a member may only be pausing.
     pub(crate) fn has_unchecked(&self, members: &Membership) -> bool {
-        planted!(PausedOmitted => return false);
         let is_unchecked = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
         let unchecked = self.not_live().iter().filter(is_unchecked);
         unchecked.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))

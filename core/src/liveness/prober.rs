@@ -254,10 +254,6 @@ impl Prober {
     /// probe is verified (R10).
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Matched> {
         let check = self.check.as_mut()?;
-        planted!(AnyNonce => return Some(Matched { round: 0, probe: SentProbe {
-            challenge: super::packet::Challenge { nonce: *nonce, generation: check.generation },
-            route: Route::Link,
-        } }));
 
         let at = check.outstanding.iter().position(|sent| sent.probe.has_nonce(nonce))?;
         Some(check.outstanding.swap_remove(at))

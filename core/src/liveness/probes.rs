@@ -79,7 +79,6 @@ impl Probes {
         challenge: &Challenge,
         ctx: &mut Context<'_>,
     ) {
-        planted!(NoRelaying => return);
         let Some(requester) = requester(from, observer, ctx.members) else { return };
         let Some(ix) = ctx.members.ix_by_prefix(target) else { return };
         let target = ctx.members.id(ix);

@@ -131,10 +131,7 @@ impl Schedule {
             None => tick,
             // Both trains have been sent, and the last round awaits its answer.
             Some(TRAIN_ROUNDS) => *last + params.max_round_trip * params.slowdown,
-            Some(counterpart) => {
-                planted!(OneTrain => return tick);
-                tick.max(self.sent[counterpart] + pause)
-            }
+            Some(counterpart) => tick.max(self.sent[counterpart] + pause),
         }
     }
 }

@@ -305,8 +305,6 @@ impl Subject {
     /// deferred. If it were dropped, an attacker could suppress a true alarm by sending a false
     /// alarm first.
     pub(super) fn on_alarm(&mut self, cooldown: Duration, now: Mono) {
-        planted!(AlarmsDropped if self.prober.is_cooling_down(now) => return);
-        planted!(NoAlarmCooldown => let cooldown = Duration::ZERO);
         if self.audit_at.is_none() {
             self.audit_at = Some(self.prober.reserve_alarm(cooldown, now));
         }
@@ -550,7 +548,6 @@ impl Subject {
             }
             Answered::LivenessCheck(matched) => {
                 let may_be_lossy = self.may_be_lossy();
-                planted!(OneAnswerReturns => let may_be_lossy = false);
                 if self.prober.on_answer(matched, may_be_lossy) {
                     mark!(R11Passed);
                     self.on_alive(ix, shared, ctx);

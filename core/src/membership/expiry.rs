@@ -14,8 +14,6 @@ impl Membership {
     /// are accepted; otherwise the owner could use the date to choose which members reject the note
     /// (R2).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
-        planted!(DatesDecide if note.issued() > wall + self.params().max_clock_skew => return true);
-
         let is_expired = self.lease_end(note) < wall;
         if is_expired {
             mark!(R20OutOfLease);
@@ -25,7 +23,6 @@ impl Membership {
 
     /// Returns the wall-clock time at which a note's lease expires.
     fn lease_end(&self, note: &Note) -> Wall {
-        planted!(PastLease => return note.issued() + self.params().lease * 1000);
         note.issued() + self.params().lease
     }
 

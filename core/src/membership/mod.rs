@@ -148,11 +148,6 @@ impl Membership {
         }
     }
 
-    #[cfg(ifrit_bug)]
-    pub(crate) fn set_gossip_time(&mut self, gossip_time: Duration) {
-        self.timing.set_gossip_time(gossip_time);
-    }
-
     /// Returns the number of members with a valid lease.
     pub(crate) fn len(&self) -> usize {
         self.records.roster().len()
@@ -419,7 +414,6 @@ impl Membership {
         // Any note restarts the ages of the accusations that skip its owner (R5). To that end, the
         // owner first counts as present, even if it is leaving.
         let has_left = false;
-        planted!(AgesStand => let has_left = is_leaving);
         self.records.set_left(ix, has_left, since);
         let (accusations, mut ctx) = self.accusations(now);
         let former = accusations.on_present(ix, was_skippable, &mut ctx);
@@ -454,7 +448,6 @@ impl Membership {
 
     /// Returns `true` if the member is revoked, in which case all its records are ignored (R18).
     pub(crate) fn ignores(&self, id: &MemberId) -> bool {
-        planted!(RevokedHeard => return false);
         self.is_revoked(id)
     }
 
@@ -509,7 +502,6 @@ impl Membership {
         let peer = self.records.peer(ix);
         let mut parts: Vec<&[u8]> =
             alloc::vec![&peer.certificate.id.0, &peer.certificate.hash, peer.note.hash()];
-        planted!(EmptyLeaf => return crypto::hash(HASH_LEAF, &parts));
 
         parts.extend(self.synced_accusations(ix).map(|accusation| &accusation.hash()[..]));
         crypto::hash(HASH_LEAF, &parts)

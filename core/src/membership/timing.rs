@@ -30,12 +30,6 @@ impl Timing {
         has_changed
     }
 
-    #[cfg(ifrit_bug)]
-    pub(super) fn set_gossip_time(&mut self, gossip_time: core::time::Duration) {
-        self.params.gossip_time = gossip_time;
-        self.params.rebuttal_timeout = gossip_time * 2;
-    }
-
     /// Applies the CA's change, which peers may not have seen yet. For two rebuttal timeouts, this
     /// member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long
     /// as the longer patience allows.

@@ -28,7 +28,6 @@ impl Backoff {
     }
 
     pub(super) fn raise(&mut self, by: Duration, params: &Params, now: Mono) {
-        planted!(NoBackoff => return);
         self.delay = (self.delay(params, now) + by).min(params.patience);
         self.raised = now;
     }

@@ -298,7 +298,6 @@ impl Monitor {
     /// Returns the delay that signs of overload put between the first miss and an accusation, at most the
     /// patience (R1).
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
-        planted!(NoBackoff => return Duration::ZERO);
         if !self.is_silent(accused) {
             return Duration::ZERO;
         }

@@ -118,7 +118,6 @@ impl Survey {
 /// skippable and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the
 /// first enabled rings that have none.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
-    planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
     let mask = members.peer(ix).note.mask();
     if !suspicion.is_timed_out() || !mask.enabled(ring) {

@@ -14,7 +14,6 @@ impl Protocol {
         self.host.report_stall(self.timers.deadline(), self.now, now, &mut self.out);
 
         if ClockVote::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
-            planted!(ClockExpires => self.membership.expire(self.local.ix(), Now { mono: now.mono + now.wall.since(self.now.wall), ..now }));
             let (clock, mut voters) = self.clock_vote();
             clock.on_jump(&mut voters, now.mono);
             self.timers.invalidate();

@@ -181,7 +181,6 @@ impl Protocol {
     /// preset (R5).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
-        planted!(OwnGossipTime => self.membership.set_gossip_time(round_trip * 4));
 
         if self.monitor.is_slow(&peer, round_trip, self.membership.params()) {
             let rtt_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);

@@ -65,7 +65,6 @@ impl Protocol {
             self.send_datagram(peer, Kind::Ping, 0);
         }
 
-        planted!(DeadLinkKept => return);
         self.disconnect_all(due.failed, DisconnectReason::Unresponsive);
     }
 
@@ -98,7 +97,6 @@ impl Protocol {
     /// generation.
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();
-        planted!(OldGenerationLinkKept => return);
         if self.links.generation(&member).is_some_and(|generation| generation < note.generation()) {
             self.disconnect(member, DisconnectReason::Outdated);
         }

@@ -143,7 +143,6 @@ impl Protocol {
         // The first set of values is signed only after the join. Its sequence number will be at
         // least the generation, so earlier answers name that number (R31).
         let first = if self.values.has_local() { self.local.note().generation() } else { 0 };
-        planted!(UnsignedOmitted => let first = 0);
         let values = || self.values.number(&self.me).max(first);
 
         let has_answered = self.probes.answer(

@@ -478,7 +478,6 @@ impl Protocol {
 
         let mut processed = None;
         while let Some(ix) = self.membership.due(now.mono) {
-            planted!(FireFirst => processed = Some(ix));
             if processed == Some(ix) {
                 self.membership.on_timeout(ix, now.mono);
                 continue;

@@ -60,7 +60,6 @@ impl Protocol {
             self.send_datagram(member, kind, token);
         } else if self.has_packets {
             mark!(R1Unlinked);
-            planted!(NoLinkNoMiss => self.monitor.on_response(&member, self.now, self.membership.params()));
             self.probe_directly(member);
         } else {
             self.demand_link(member, now);

@@ -41,7 +41,6 @@ impl Epochs {
     /// Resumes from the stored ceiling.
     pub(super) fn new(ceiling: u64, now: Mono) -> Self {
         let current = ceiling.saturating_sub(1 + Cause::WILLS);
-        planted!(EpochRepeats => let current = 0);
         Self {
             current,
             generation: 0,
@@ -75,7 +74,6 @@ impl Epochs {
     /// application should be notified.
     pub(super) fn on_foreign(&mut self, epoch: u64, gossip_time: Duration) -> bool {
         let is_new = epoch > self.highest() || (epoch == self.current && !self.has_twin);
-        planted!(NoJump => return is_new);
 
         self.has_twin |= epoch == self.current;
         self.foreign = self.foreign.max(epoch);
@@ -151,7 +149,6 @@ impl Epochs {
 /// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards,
 /// the first epoch after the previous note's wills is used instead.
 fn clock_epoch(wall: Wall) -> u64 {
-    planted!(EpochRepeats => return wall.0 & !0xff_ffff);
     wall.0
 }
 

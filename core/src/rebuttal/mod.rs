@@ -255,7 +255,6 @@ impl LocalNote {
 
         // The shared quota is stored under this member's own id.
         let quota_key = if is_neighbour { peer } else { self.me };
-        planted!(RenewalsShared => let quota_key = self.me);
         let (count, until) = self.renewals.entry(quota_key).or_insert((0, now + RENEW_FOR_PEER));
         if *count >= RENEWAL_BURST {
             mark!(R4ShownOften);
@@ -320,7 +319,6 @@ impl LocalNote {
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
         let spacing = limit.period;
-        planted!(SlowAnswer => let spacing = spacing * 8);
         let earliest = self.last_signed.map_or(now, |last| last + spacing);
         if self.must_rebut(members) {
             return Some(earliest.max(self.notes.ready_at(1, limit)));
@@ -374,7 +372,6 @@ impl LocalNote {
 
     /// Returns the accusations that the next note rebuts.
     fn rebutted(&self, members: &Membership) -> Vec<Arc<Accusation>> {
-        planted!(UnanswerableDisables => return self.accusations.values().cloned().collect());
         let needs_rebuttal = |stored: &&Arc<Accusation>| self.needs_rebuttal(stored, members);
         self.accusations.values().filter(needs_rebuttal).cloned().collect()
     }

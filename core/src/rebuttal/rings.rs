@@ -60,7 +60,6 @@ impl DisabledRings {
 
     /// Disables the ring of a rebutted accusation. At the limit, re-enables the oldest one first.
     pub(super) fn disable(&mut self, ring: u8, members: &Membership, now: Mono) {
-        planted!(NoDisabling => return);
         if !self.is_enabled(ring) || limit(members) == 0 {
             return;
         }
@@ -83,9 +82,7 @@ impl DisabledRings {
 
 /// Returns the maximum number of disabled rings.
 fn limit(members: &Membership) -> usize {
-    let max = usize::from(members.params().tolerance);
-    planted!(ExtraRing => return max + 1);
-    max
+    usize::from(members.params().tolerance)
 }
 
 #[cfg(test)]

@@ -42,7 +42,6 @@ impl Mask {
     /// above `k` is set, and at most `(k - 1) / 2` rings are disabled.
     pub fn is_legal(&self, k: u8) -> bool {
         let t = u32::from(k.saturating_sub(1) / 2);
-        planted!(ExtraRing => let t = t + 1);
 
         (k..=254).all(|ring| !self.enabled(ring))
             && !self.enabled(255)

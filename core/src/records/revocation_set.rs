@@ -91,7 +91,6 @@ impl RevocationSet {
 
     /// Returns `true` if [`RevocationSet::insert`] would keep `list`.
     pub fn needs(&self, list: &Revocations, now: Wall, max_clock_skew: Duration) -> bool {
-        planted!(OlderList => return true);
         self.all().all(|stored| stored.hash() != list.hash())
             && self.is_needed(list, true, now, max_clock_skew)
     }
@@ -114,9 +113,6 @@ impl RevocationSet {
     }
 
     fn add(&mut self, new: Stored, now: Wall, max_clock_skew: Duration) {
-        planted!(OlderList => self.lists.clear());
-        planted!(OmissionReadmits => self.lists.retain(|old| old.list.version() > new.list.version()));
-
         // The comparison is reversed, because the newest list comes first.
         let position = |stored: &Stored| new.list.version().cmp(&stored.list.version());
         let Err(at) = self.lists.binary_search_by(position) else { return };

@@ -261,7 +261,6 @@ impl ValueSet {
         stored: Option<&Self>,
     ) -> Option<Self> {
         let pairs = if is_whole { pairs.to_vec() } else { merge(stored, pairs, head.floor())? };
-        planted!(MixedValues => return Some(Self { head, pairs }));
 
         let is_valid = pairs.len() <= VALUES_MAX + VALUES_REMOVED_MAX
             && head.array(PAIRS_AT) == hash(HASH_VALUES, &[&pairs])

@@ -550,7 +550,6 @@ impl Values {
         let id = set.head().owner();
         let number = set.head().version().number;
         if id == ctx.me {
-            planted!(OldGenerationKept => return false);
             // An earlier generation or another process with this member's key signed the set, so it
             // must be superseded (R32).
             self.local.on_foreign(number);

@@ -361,7 +361,6 @@ impl CertificateChecker {
         }
         let time = self.verification_time(certificate)?;
 
-        ifrit_core::planted!(UnsignedLeaf => return Ok(certificate.id));
         let leaf = EndEntityCert::try_from(leaf).map_err(invalid_certificate)?;
         leaf.verify_for_usage(
             &[webpki::ring::ECDSA_P256_SHA256],
@@ -438,7 +437,6 @@ impl ServerCertVerifier for CertificateChecker {
         let id = self.check(leaf, chain, KeyUsage::server_auth())?;
 
         let name = name.to_str();
-        ifrit_core::planted!(AnyServer => return Ok(ServerCertVerified::assertion()));
         if name != ANY_MEMBER && MemberId::from_base32(&name) != Ok(id) {
             return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
         }

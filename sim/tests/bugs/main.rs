@@ -1,13 +1,12 @@
 //! Tests the checks themselves: every planted bug must be caught, and a sweep must reach every
 //! mark.
 //!
-//! Only built with `--cfg ifrit_bug`, which `.ci/bug-rustc` sets:
-//! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/bug-rustc cargo test -p ifrit-sim --test bugs -- --nocapture`.
+//! `bash .ci/run bugs` builds this in a copy of the source that contains the bugs of `tests/bugs/bugs.toml`.
 //! Debug assertions are disabled, so the bugs must be caught by invariants and expectations.
 //! `scripts` covers the bugs that no scenario triggers by chance. If the listed scenarios miss a
 //! bug, the first test tries 32 generated seeds (or `EXPLORE=N`), because any change to the core
 //! alters the random runs.
-#![cfg(ifrit_bug)]
+#![cfg(ifrit_marks)]
 
 mod audits;
 mod first_hand;

@@ -177,5 +177,5 @@ pub(crate) fn plant(bug: Option<Bug>) {
 
 /// Returns `true` if `mark` was reached since the last call.
 pub(crate) fn take_mark(mark: Mark) -> bool {
-    ifrit_core::planted::take_mark(&format!("{mark:?}"))
+    ifrit_core::marks::take_mark(&format!("{mark:?}"))
 }

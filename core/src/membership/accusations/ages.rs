@@ -16,7 +16,6 @@ use alloc::vec::Vec;
 /// * A note from a skipped member may be delayed at every hop to the accused, and so may a
 ///   newer note on the way back.
 pub(super) fn earliest_start(accused: Ix, slot: &Slot, ctx: &Context<'_>) -> Mono {
-    planted!(AgesAtOnce => return Mono(0));
     let note_since = |ix| ctx.records.peer(ix).note_since;
 
     let after_accused = note_since(accused) + ctx.params.gossip_time;
@@ -86,7 +85,6 @@ impl Accusations {
     /// Pauses all ages, because a member that has not joined may miss a rebuttal.
     pub(in crate::membership) fn pause_ages(&mut self, now: Mono) {
         self.paused_since = Some(now);
-        planted!(AgesBeforeJoin => self.paused_since = None);
     }
 
     /// Resumes all ages, excluding the time spent paused.

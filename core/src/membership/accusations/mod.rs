@@ -269,7 +269,6 @@ impl Accusations {
 
     /// Removes the accusations against a member because a newer note rebuts them.
     fn end_suspicion(&mut self, ix: Ix) -> Option<Suspicion> {
-        planted!(TimerSurvives => return None);
         self.drop_suspicion(ix)
     }
 
@@ -479,7 +478,6 @@ fn reason_to_discard(
         return (new.hash() >= stored.hash()).then_some(AccusationCheck::Duplicate);
     }
 
-    planted!(LastAccuser => return None);
     let is_closer =
         records.rings().is_closer(new.ring, &new.accused, &new.accuser, &stored.accuser);
     (!is_closer).then_some(AccusationCheck::Farther)
@@ -491,7 +489,6 @@ fn reason_to_discard(
 /// again. The push is repeated only after a timeout, which takes seconds: the timeout stops the
 /// monitors, and peers may have rejected the first push.
 fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
-    planted!(PushAll => suspicion.pushed_valid = false);
     if suspicion.pushed_valid {
         return;
     }
@@ -501,7 +498,7 @@ fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
     let Some(slot) = suspicion.slots.iter_mut().find(needs_push) else { return };
 
     mark!(R2Valid);
-    if cfg!(ifrit_bug) && skips::between(&slot.accusation, ctx.records).next().is_some() {
+    if cfg!(ifrit_marks) && skips::between(&slot.accusation, ctx.records).next().is_some() {
         mark!(R2OverOut);
     }
 

@@ -40,9 +40,6 @@ impl Accusations {
     /// because an accusation is stored only while its accuser is known and its epoch is current.
     pub(super) fn is_slot_valid(&self, accused: Ix, slot: &Slot, records: &Records) -> bool {
         debug_assert_eq!(slot.accusation.epoch, records.peer(accused).note.epoch());
-        planted!(AccuserMatters if self.may_be_skipped(slot.accuser, records) => return false);
-        planted!(SkipAccused => return is_ring_enabled(accused, slot.ring, records)
-            && self.may_become_valid(slot.ring, slot.accuser, accused, records));
 
         is_ring_enabled(accused, slot.ring, records)
             && skipped_by(accused, slot, records).all(|ix| self.is_skippable(ix, records))
@@ -66,7 +63,6 @@ impl Accusations {
 
 /// Returns `true` if the member's newest note accepts accusations on `ring`.
 pub(super) fn is_ring_enabled(accused: Ix, ring: u8, records: &Records) -> bool {
-    planted!(IgnoredMask => return true);
     records.peer(accused).note.mask().enabled(ring)
 }
 
@@ -77,10 +73,7 @@ pub(in crate::membership) fn between(
 ) -> impl Iterator<Item = Ix> {
     let accuser = &accusation.accuser;
     let accused = &accusation.accused;
-    records.rings().between(records.roster(), accusation.ring, accuser, accused).take_while(|_| {
-        planted!(NonPredecessor => return false);
-        true
-    })
+    records.rings().between(records.roster(), accusation.ring, accuser, accused)
 }
 
 /// Returns the members that a stored accusation skips.
@@ -92,8 +85,7 @@ pub(super) fn skipped_by(accused: Ix, slot: &Slot, records: &Records) -> impl It
 /// which takes one binary search instead of two.
 fn skipped(ring: u8, accuser: Ix, accused: Ix, records: &Records) -> impl Iterator<Item = Ix> {
     debug_assert!(!records.has_newcomers(), "newcomers must be added to the rings first");
-    records.predecessors(ring, &records.peer(accused).certificate.id).take_while(move |ix| {
-        planted!(NonPredecessor => return false);
-        *ix != accuser
-    })
+    records
+        .predecessors(ring, &records.peer(accused).certificate.id)
+        .take_while(move |ix| *ix != accuser)
 }

@@ -20,7 +20,6 @@ impl Accusations {
     /// members of a lower rank.
     pub(super) fn lacks_support(&self, ix: Ix, suspicion: &Suspicion, records: &Records) -> bool {
         let Some(rank) = suspicion.rank else { return false };
-        planted!(Circle => return !suspicion.is_valid());
 
         // A member that has left has no rank, and `None` is lower than any rank.
         let rank_of = |other| self.suspicion(other).and_then(|suspicion| suspicion.rank);

@@ -118,14 +118,12 @@ impl IncomingRequests {
         io: &mut Io<'_>,
     ) -> Result<Owner, Reset> {
         let max = Purpose::of(&flow).max();
-        ifrit_core::planted!(OversizedRequest => let max = usize::MAX);
         if len > max || !io.view.admits(&from) {
             io.counters.requests_refused += 1;
             return Err(Reset::Refused);
         }
 
         let open = self.peers.get(&from).map_or(0, |peer| peer.count);
-        ifrit_core::planted!(UnlimitedRequests => let open = 0);
         if open >= REQUESTS_FROM_PEER {
             io.counters.requests_refused += 1;
             return Err(Reset::Busy);
