@@ -282,7 +282,9 @@ impl Links {
     /// Returns `true` if there is no capacity for a link to `member` (R1). Ring neighbours are
     /// always accepted; other peers share [`NON_NEIGHBOUR_LINKS_MAX`] links.
     pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &IdSet) -> bool {
+        // A link that replaces another needs no capacity.
         !neighbours.contains(member)
+            && !self.contains(member)
             && self.len() > NON_NEIGHBOUR_LINKS_MAX
             && self.non_neighbours(neighbours) > NON_NEIGHBOUR_LINKS_MAX
     }

@@ -417,3 +417,18 @@ fn mutated_frames_cause_no_panic_or_growth() {
     }
     assert!(accepted > sent / 4, "{accepted} of {sent}");
 }
+
+/// Otherwise the member could evict the peer's own link, and so close the connection that it has just accepted.
+#[test]
+fn crowded_member_accepts_a_link_that_replaces_another() {
+    let mut victim = Victim::with_members(0);
+    for n in 1..=300 {
+        victim.link(&victim.peer(n));
+    }
+    let (first, links) = (victim.peer(1), victim.links());
+    assert!(victim.has_link(&first) && links < 300);
+
+    victim.link(&first);
+    assert!(victim.has_link(&first));
+    assert_eq!(victim.links(), links);
+}
