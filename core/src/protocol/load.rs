@@ -42,7 +42,8 @@ impl ResourceUsage {
     pub const MAX: Self = Self {
         // Links to former neighbours are kept for a while.
         non_neighbours: 2 * NON_NEIGHBOUR_LINKS_MAX,
-        inbox: QUEUE_PER_LINK + FRAME_MAX / BUNDLE_MIN,
+        // A bundle with both a note and accusations is queued as two entries.
+        inbox: QUEUE_PER_LINK + 2 * FRAME_MAX / BUNDLE_MIN,
         inbox_bytes: INBOX_BYTES_MAX + FRAME_MAX,
         wants: WANTS_WAITING,
         lane: LANE_QUEUE_MAX + FRAME_MAX,
