@@ -132,7 +132,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             "shortest ping timeout; after a missed ping, the monitor sends probes",
         ),
         time(
-            "ping_timeout_max_ms",
+            "max_round_trip_ms",
             params.max_round_trip,
             "max round-trip time, and the longest ping timeout except for distant members",
         ),
