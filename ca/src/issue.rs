@@ -493,6 +493,13 @@ impl Ca {
                 // The record remembers only the latest such start. The member may hold a certificate with any earlier
                 // one, which a backdated certificate might not supersede.
                 not_before = now;
+
+                // The previous certificate is not backdated either, and may be from the same second.
+                let previous_start = previous.as_ref().map(|previous| previous.not_before);
+                if let Some(start) = previous_start.filter(|start| self.can_supersede(*start, now))
+                {
+                    not_before = now.max(start + Duration::from_secs(1));
+                }
             }
             Some(start) => {
                 // A later start supersedes the postdated certificate for good, so the record can forget it.

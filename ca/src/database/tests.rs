@@ -356,6 +356,27 @@ fn r18_short_lived_certificate_is_renewed_after_the_lifetime_is_raised() {
 }
 
 #[test]
+fn r18_new_roles_supersede_while_a_postdated_certificate_is_outstanding() {
+    let (_dir, ca) = temp_ca();
+    let key = generate_key();
+    let first = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
+    let renew = |now| {
+        let renewed = ca.renew(&first, &generate_csr(&key), "10.0.0.9", now);
+        parse(&ca, &renewed.expect("renewal succeeds").certificate)
+    };
+    renew(NOW + MEMBER_VALIDITY / 2);
+
+    // The clock is corrected, and the roles then change within one second.
+    let mut previous = renew(NOW + HOUR);
+    for role in ["a", "b", "c", "d"] {
+        ca.change_roles(&previous.id, &[role.into()], &[], NOW + HOUR).expect("member is known");
+        let next = renew(NOW + HOUR);
+        assert!(next.grant().has_role(role) && next.not_before > previous.not_before);
+        previous = next;
+    }
+}
+
+#[test]
 fn r18_renewal_keeps_id_and_key() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
