@@ -152,6 +152,10 @@ impl HttpApi {
         let too_many =
             || error_response(429, ErrorCode::TooMany, "too many requests: try again later");
 
+        if !self.ca.may_serve(now.mono) {
+            return unavailable();
+        }
+
         let request = match self.authenticate(now, method, path, body) {
             Ok(request) => request,
             Err(response) => {
@@ -546,6 +550,10 @@ fn targets_of(
     contact.addrs().iter().map(move |addr| ProbeTarget { member, key, addr: *addr })
 }
 
+fn unavailable() -> Response {
+    error_response(503, ErrorCode::Unavailable, "the CA is currently unable to issue certificates")
+}
+
 /// Returns the response for a refusal. If the refusal depends on the CA's clock, the response states the CA's time,
 /// so that the member can tell whether a wrong clock is the cause.
 fn refuse(refusal: Refusal, now: Wall) -> Response {
@@ -567,11 +575,7 @@ fn refuse(refusal: Refusal, now: Wall) -> Response {
         Refusal::Ca(error) => {
             // Do not expose internal errors to clients.
             tracing::error!(%error, "failed to issue a certificate");
-            return error_response(
-                503,
-                ErrorCode::Unavailable,
-                "the CA is currently unable to issue certificates",
-            );
+            return unavailable();
         }
     };
 

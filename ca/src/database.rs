@@ -62,9 +62,9 @@ const FORMAT: u8 = 3;
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 /// Interval between verifications of the open database. Each reads the whole file.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between attempts to open a damaged database. Each attempt reads the whole file, and any request, even
-/// an unauthenticated one, would trigger an attempt.
-const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
+/// Minimum interval between requests that may open a failed database again. Each attempt reads and verifies the whole
+/// file, and anybody can send a request.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the root's expiry
 /// already shortens new certificates.
 const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
@@ -118,8 +118,8 @@ struct Health {
     /// Whether the current fault has been logged.
     is_logged: bool,
     verified_at: Mono,
-    /// When the last attempt to reopen the database found it damaged, and how.
-    damage: Option<(Mono, String)>,
+    /// Earliest time at which a request may open a failed database again.
+    next_reopen: Mono,
     /// Earliest time of the next warning about the root's end.
     next_root_warning: Mono,
 }
@@ -281,6 +281,11 @@ impl Ca {
     /// Returns `true` if the database can be read, and has had no fault in the last 30 s of [ticks](Ca::tick). Also
     /// verifies its file once a minute, and logs the beginning of a fault.
     pub fn is_healthy(&self) -> bool {
+        let now = self.health().now;
+        if !self.may_serve(now) {
+            return false;
+        }
+
         let result = self.verify_if_due().and_then(|()| self.issued());
 
         let mut health = self.health();
@@ -327,7 +332,7 @@ impl Ca {
 
         // The file may have been changed by a commit that seemed to fail, by another process or by
         // a restore, so the signer is loaded again too.
-        let reopened = self.reopen()?;
+        let reopened = Self::open_on(Arc::clone(&self.host), &self.dir)?;
         let storage = reopened.storage()?;
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
         *self.uptime() = Uptime::default();
@@ -339,20 +344,19 @@ impl Ca {
         Ok(current.insert(storage).clone())
     }
 
-    /// Opens the file again, unless it has just been found damaged.
-    fn reopen(&self) -> Result<Self, CaError> {
-        let now = self.health().now;
-        if let Some((found_at, reason)) = &self.health().damage
-            && now.since(*found_at) < REOPEN_INTERVAL
-        {
-            return Err(CaError::Corrupt { path: self.path.clone(), reason: reason.clone() });
+    /// Returns `true` if the database is open, or if a request may make the next attempt to open it.
+    pub(super) fn may_serve(&self, now: Mono) -> bool {
+        let is_open = self.storage.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+        if is_open {
+            return true;
         }
 
-        let result = Self::open_on(Arc::clone(&self.host), &self.dir);
-        if let Err(CaError::Corrupt { reason, .. }) = &result {
-            self.health().damage = Some((now, reason.clone()));
+        let mut health = self.health();
+        let is_due = health.next_reopen <= now;
+        if is_due {
+            health.next_reopen = now + REOPEN_INTERVAL;
         }
-        result
+        is_due
     }
 
     /// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose

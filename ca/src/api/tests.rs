@@ -49,6 +49,28 @@ fn invite_is_exchanged_for_certificate() {
     assert_eq!(response["now_ms"], NOW.wall.0);
 }
 
+/// Otherwise each request, even an unauthenticated one, would read and verify the whole file.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "this test damages a real file")]
+fn requests_reopen_a_failed_database_only_once_a_second() {
+    let (dir, service) = service();
+    let path = dir.path().join(crate::DATABASE_FILE);
+    let invite = invite(&service, 2);
+    let enrol_at = |seconds| {
+        let now = Now { mono: NOW.mono + Duration::from_secs(seconds), ..NOW };
+        service.handle(now, SOURCE, "POST", ENROL_PATH, &body(&invite, "")).status
+    };
+
+    for start in [0, 10] {
+        let intact = std::fs::read(&path).expect("database file exists");
+        std::fs::write(&path, b"damaged").expect("file is written");
+        assert_eq!([enrol_at(start), enrol_at(start)], [503, 503]);
+
+        std::fs::write(&path, intact).expect("file is written");
+        assert_eq!([enrol_at(start), enrol_at(start + 1)], [503, 200]);
+    }
+}
+
 #[test]
 fn rejections_have_expected_status_and_code() {
     let (_dir, service) = service();

@@ -250,22 +250,3 @@ fn damage_that_the_cache_hides_is_found_within_a_minute() {
     assert!(!ca.is_healthy());
     assert!(matches!(ca.invite("ca.example:1", 1, HOUR, minutes(2)), Err(CaError::Corrupt { .. })));
 }
-
-/// Otherwise each request, even an unauthenticated one, would read and verify the whole file.
-#[test]
-fn damaged_database_is_reopened_only_every_few_seconds() {
-    let (dir, ca) = temp_ca();
-    let path = dir.path().join(DATABASE_FILE);
-    let intact = fs::read(&path).expect("database file exists");
-
-    for seconds in [0, 10] {
-        fs::write(&path, b"damaged").expect("file is written");
-        assert!(matches!(ca.issued(), Err(CaError::Corrupt { .. })));
-
-        fs::write(&path, &intact).expect("file is written");
-        assert!(matches!(ca.issued(), Err(CaError::Corrupt { .. })));
-
-        run_until(&ca, NOW + Duration::from_secs(seconds + 10));
-        assert!(ca.issued().is_ok());
-    }
-}
