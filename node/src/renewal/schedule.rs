@@ -248,6 +248,12 @@ impl CaSchedule {
         self.identity.certificate.not_before > now + self.max_clock_skew()
     }
 
+    /// Returns `true` if the certificate's root was replaced at a time that is still in the future. The CA's clock was
+    /// then ahead, so the certificate's remaining lifetime is unknown.
+    fn is_overlap_unknown(&self, now: Wall) -> bool {
+        self.identity.certificate.is_issued_by_former() && self.identity.root.not_before > now
+    }
+
     fn max_clock_skew(&self) -> Duration {
         self.identity.root.params.max_clock_skew()
     }
@@ -463,10 +469,9 @@ impl CaSchedule {
     pub(crate) fn on_renewal_failed(&mut self, now: Now, reason: &str) {
         ifrit_core::mark!(RenewalRetried);
 
-        // A short-lived certificate needs several attempts before it expires. Its lifetime is unknown while the
-        // rotation that shortens it is dated in the future.
+        // A short-lived certificate needs several attempts before it expires.
         let mut interval = failed_interval(self.live);
-        if !self.is_invalid(now.wall) && self.lifetime_start() <= now.wall + self.max_clock_skew() {
+        if !self.is_invalid(now.wall) && !self.is_overlap_unknown(now.wall) {
             interval =
                 interval.min(self.lifetime() / ATTEMPTS_PER_LIFETIME).max(CHECK_INTERVAL_MIN);
         }
@@ -520,18 +525,15 @@ impl CaSchedule {
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most
     /// certificates are already past half of it, and would all be renewed at once.
     fn renewal(&self, now: Wall) -> Wall {
-        let Identity { certificate, root, .. } = &self.identity;
-        let is_rotated = certificate.is_issued_by_former();
-        // The overlap is unknown if the CA's clock was ahead at the rotation.
-        let is_overlap_unknown = is_rotated && root.not_before > now;
         if self.role_change.needs_renewal
             || self.is_orphaned
             || self.is_postdated(now)
-            || is_overlap_unknown
+            || self.is_overlap_unknown(now)
         {
             return Wall(0); // at once
         }
 
+        let is_rotated = self.identity.certificate.is_issued_by_former();
         // The jitter is in thousandths.
         let lifetime = self.lifetime();
         let jitter = lifetime / 1000 * (self.jitter as u32);

@@ -166,8 +166,8 @@ fn r18_retries_are_steady_after_a_rotation_that_is_dated_past_the_certificate() 
     let mut schedule = schedule_for(identity, 1);
     schedule.update_identity(next.root(), &Certificate::parse(&der, next.root()).unwrap());
 
-    let attempts = failed_renewals(schedule, Duration::ZERO, Duration::from_secs(60));
-    assert!(attempts.len() <= 10, "{} attempts in a minute", attempts.len());
+    let attempts = failed_renewals(schedule, Duration::ZERO, DAY);
+    assert!(attempts.windows(2).all(|pair| pair[1] - pair[0] >= FAILED_INTERVAL / 2));
 }
 
 #[test]
