@@ -27,8 +27,7 @@ const VOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between votes while the local clock is found wrong, so that the problem ends soon after its cause.
 const WRONG_VOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for which a vote's verdict stands. A member that has lost its voters cannot learn that
-/// their clocks were wrong, and not its own, so the verdict must expire. This allows for one
-/// inconclusive vote.
+/// their clocks were wrong, and not its own, so the verdict must expire.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(25);
 /// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
 /// respond, or there are too few voters.
@@ -238,6 +237,9 @@ impl ClockVote {
         let report = if self.is_wrong() { None } else { ahead };
         if has_quorum {
             self.wrong_until = is_wrong.then(|| now + VERDICT_LIFETIME);
+        } else if self.is_wrong() && self.voters > 0 {
+            // There are still peers to ask, so the next vote can decide.
+            self.wrong_until = Some(now + VERDICT_LIFETIME);
         }
 
         self.next = now + if self.is_wrong() { WRONG_VOTE_INTERVAL } else { VOTE_INTERVAL };
@@ -322,6 +324,24 @@ mod tests {
         for undecided in [&[-HOUR, 0, HOUR][..], &[-HOUR, -HOUR, HOUR, HOUR], &[0, 0, HOUR, HOUR]] {
             assert_eq!(majority_offset(&mut undecided.to_vec(), MAX_CLOCK_SKEW), None);
         }
+    }
+
+    #[test]
+    fn r20_verdict_expires_only_without_voters() {
+        let mut vote = voting(3, 3, &[HOUR; 3]);
+        vote.tally(MAX_CLOCK_SKEW, Mono(1));
+        assert!(vote.is_wrong());
+
+        // A vote that nobody answers takes longer than the verdict's lifetime.
+        let later = Mono(1) + VERDICT_LIFETIME * 2;
+        vote.offsets.clear();
+        (vote.until, vote.attempts) = (Some(later), ATTEMPTS);
+        vote.tally(MAX_CLOCK_SKEW, later);
+        vote.tally(MAX_CLOCK_SKEW, later + WRONG_VOTE_INTERVAL);
+        assert!(vote.is_wrong());
+
+        vote.tally(MAX_CLOCK_SKEW, later + VERDICT_LIFETIME);
+        assert!(!vote.is_wrong());
     }
 
     #[test]
