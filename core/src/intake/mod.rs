@@ -82,6 +82,31 @@ pub(crate) struct Validator<'a> {
 impl Validator<'_> {
     // ---- certificates ----
 
+    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
+    /// the kind of misbehaviour, or `None` if the certificate has expired (R18).
+    pub(crate) fn link_certificate(
+        &mut self,
+        member: &MemberId,
+        der: &[u8],
+    ) -> Result<Arc<Certificate>, Option<Misbehaviour>> {
+        let stored = self.members.by_id(member).map(|peer| &peer.certificate);
+        let certificate = match stored.filter(|stored| stored.der() == der) {
+            Some(stored) => Arc::clone(stored),
+            None => {
+                let certificate = Certificate::parse(der, self.trust.root())
+                    .map_err(|_| Some(Misbehaviour::ForeignCertificate))?;
+                if certificate.id != *member || !self.trust.verify_certificate(&certificate) {
+                    return Err(Some(Misbehaviour::BadSignature));
+                }
+                self.trust.intern_certificate(certificate)
+            }
+        };
+
+        let is_current =
+            certificate.is_current(self.now.wall, self.members.params().max_clock_skew);
+        if is_current { Ok(certificate) } else { Err(None) }
+    }
+
     /// Returns the effective certificate for `id` after receiving `der`: the stored one, or a new
     /// one with a valid signature.
     pub(crate) fn certificate(

@@ -18,7 +18,7 @@ impl Protocol {
             self.monitor.on_dial_possible(now.mono);
         }
 
-        let certificate = match self.check_certificate(&member, der, now) {
+        let certificate = match self.validator(now).link_certificate(&member, der) {
             Ok(certificate) => certificate,
             Err(Some(kind)) => {
                 self.blame(member, kind);
@@ -105,31 +105,6 @@ impl Protocol {
         } else if is_dialed && (was_skippable || self.bootstrap.is_known(&member)) {
             self.reconcile().start_sync(member);
         }
-    }
-
-    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
-    /// the kind of misbehaviour, or `None` if the certificate has expired (R18).
-    fn check_certificate(
-        &mut self,
-        member: &MemberId,
-        der: &[u8],
-        now: Now,
-    ) -> Result<Arc<Certificate>, Option<Misbehaviour>> {
-        let stored = self.membership.by_id(member).map(|peer| &peer.certificate);
-        let certificate = match stored.filter(|stored| stored.der() == der) {
-            Some(stored) => Arc::clone(stored),
-            None => {
-                let certificate = Certificate::parse(der, self.trust.root())
-                    .map_err(|_| Some(Misbehaviour::ForeignCertificate))?;
-                if certificate.id != *member || !self.trust.verify_certificate(&certificate) {
-                    return Err(Some(Misbehaviour::BadSignature));
-                }
-                self.trust.intern_certificate(certificate)
-            }
-        };
-
-        let is_current = certificate.is_current(now.wall, self.membership.params().max_clock_skew);
-        if is_current { Ok(certificate) } else { Err(None) }
     }
 
     /// Returns the non-neighbour whose link is the best to close in favour of a new one (R9).

@@ -121,7 +121,7 @@ impl Protocol {
             self.host.outcomes_mut().on_action(Unreported::Packet, now.mono);
         }
 
-        self.expect_values(member, answer.values);
+        self.values.expect(member, answer.values, &self.membership, now.mono);
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
         }
@@ -208,7 +208,10 @@ impl Protocol {
     /// Notifies the application. Before the join, it learns nothing about the state of other
     /// members.
     pub(super) fn publish(&mut self, notifications: Vec<Notification>) {
-        self.invalidate_values(&notifications);
+        for notification in &notifications {
+            self.values.on_notification(notification, &self.me, &self.membership, self.now.mono);
+        }
+
         for notification in notifications {
             let is_about_records = matches!(
                 notification,

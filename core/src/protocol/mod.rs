@@ -611,7 +611,7 @@ impl Protocol {
     /// Notifies the application of the changes since the last turn.
     fn report(&mut self) {
         self.review_members();
-        self.report_values();
+        self.values.report(&mut self.out);
         self.host.report_overdue(&mut self.out, self.now.mono);
     }
 }

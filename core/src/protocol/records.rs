@@ -16,7 +16,7 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 
 impl Protocol {
-    fn validator(&mut self, now: Now) -> Validator<'_> {
+    pub(super) fn validator(&mut self, now: Now) -> Validator<'_> {
         self.intake.validator(&self.membership, &self.links, &mut self.trust, now)
     }
 

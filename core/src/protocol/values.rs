@@ -11,7 +11,6 @@ use crate::{
     values::{Received, Values, ValuesContext},
     wire::{AdvertisedSet, Datagram},
 };
-use core::time::Duration;
 
 impl Protocol {
     /// Returns the values component together with the context it needs from other components.
@@ -89,12 +88,6 @@ impl Protocol {
         }
     }
 
-    /// Waits for the set that a member has named in a note or an answer (R31).
-    pub(super) fn expect_values(&mut self, owner: MemberId, number: u64) {
-        let deadline = self.now.mono + self.membership.params().slow_detection();
-        self.values.expect(owner, number, deadline);
-    }
-
     /// Verifies and stores a received set, and announces it in turn (R30).
     fn on_value_set(&mut self, from: MemberId, received: Received, was_pushed: bool, now: Mono) {
         let owner = received.set.head().owner();
@@ -156,38 +149,5 @@ impl Protocol {
         }
         let (values, context) = self.values(self.now.mono);
         values.next(&context)
-    }
-
-    /// Removes the values of members whose notes were removed, and hides the outdated values of
-    /// members that have returned (R33).
-    pub(super) fn invalidate_values(&mut self, notifications: &[Notification]) {
-        for notification in notifications {
-            if let Notification::Expired { member } | Notification::Revoked { member } =
-                notification
-            {
-                self.values.remove(member);
-            } else if let Notification::Up { member, .. } | Notification::Restarted { member } =
-                notification
-                && let Some(peer) = self.membership.by_id(member).filter(|_| *member != self.me)
-            {
-                // A member that was not live gets `Up` first, so nothing is carried over.
-                let is_restart = matches!(notification, Notification::Restarted { .. });
-                let grace =
-                    if is_restart { self.membership.params().patience } else { Duration::ZERO };
-                self.values.on_returned(&peer.note, self.now.mono + grace);
-                self.expect_values(peer.note.id(), peer.note.values());
-            } else if let Some((member, false)) = notification.liveness() {
-                self.values.on_gone(&member);
-            }
-        }
-    }
-
-    pub(super) fn report_values(&mut self) {
-        for (member, number) in self.values.take_equivocations() {
-            self.out.notify(Notification::ValuesEquivocation { member, number });
-        }
-        for member in self.values.take_changed() {
-            self.out.notify(Notification::ValuesChanged { member });
-        }
     }
 }

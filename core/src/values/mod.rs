@@ -24,7 +24,7 @@ mod stored;
 use crate::{
     MemberId, Mono, Rng,
     api::{
-        action::Misbehaviour,
+        action::{Misbehaviour, Notification},
         input::{Lane, Refused, SetValue},
     },
     codes::HASH_VALUES_DIGEST,
@@ -83,10 +83,10 @@ pub(crate) struct Values {
     confirmed: BTreeSet<MemberId>,
     /// For members that have returned with newer values, the lowest set that may be shown (R33).
     required: BTreeMap<MemberId, Required>,
-    /// Members whose values changed since the last [`Values::take_changed`].
+    /// Members whose values changed since the last [`Values::report`].
     changed: BTreeSet<MemberId>,
     /// Members that signed two sets with the same sequence number since the last
-    /// [`Values::take_equivocations`], mapped to that number.
+    /// [`Values::report`], mapped to that number.
     equivocations: BTreeMap<MemberId, u64>,
 }
 
@@ -665,16 +665,17 @@ impl Values {
     // ---- completeness ----
 
     /// Waits for the set that a live member has named in a note or an answer (R31). It is overdue
-    /// at `deadline`.
-    pub(crate) fn expect(&mut self, owner: MemberId, number: u64, deadline: Mono) {
+    /// after the detection bound.
+    pub(crate) fn expect(&mut self, owner: MemberId, number: u64, members: &Membership, now: Mono) {
         if number > self.number(&owner) {
+            let deadline = now + members.params().slow_detection();
             self.completeness.expect(owner, number);
             self.overdue.expect(owner, number, deadline);
         }
     }
 
     /// Stops waiting for the set of a member that is no longer live.
-    pub(crate) fn on_gone(&mut self, owner: &MemberId) {
+    fn on_gone(&mut self, owner: &MemberId) {
         self.completeness.on_set(owner, u64::MAX);
     }
 
@@ -699,8 +700,33 @@ impl Values {
 
     // ---- maintenance and queries ----
 
+    /// Follows a change of a member's state: drops the values of a member that was removed, and hides the outdated
+    /// values of a member that has returned (R33).
+    pub(crate) fn on_notification(
+        &mut self,
+        notification: &Notification,
+        me: &MemberId,
+        members: &Membership,
+        now: Mono,
+    ) {
+        if let Notification::Expired { member } | Notification::Revoked { member } = notification {
+            self.remove(member);
+        } else if let Notification::Up { member, .. } | Notification::Restarted { member } =
+            notification
+            && let Some(peer) = members.by_id(member).filter(|_| member != me)
+        {
+            // A member that was not live gets `Up` first, so nothing is carried over.
+            let is_restart = matches!(notification, Notification::Restarted { .. });
+            let grace = if is_restart { members.params().patience } else { Duration::ZERO };
+            self.on_returned(&peer.note, now + grace);
+            self.expect(*member, peer.note.values(), members, now);
+        } else if let Some((member, false)) = notification.liveness() {
+            self.on_gone(&member);
+        }
+    }
+
     /// Drops the values of a removed member (R33).
-    pub(crate) fn remove(&mut self, id: &MemberId) {
+    fn remove(&mut self, id: &MemberId) {
         self.required.remove(id);
         self.on_gone(id);
         self.overdue.on_set(id, u64::MAX);
@@ -714,7 +740,7 @@ impl Values {
     ///
     /// [`Values::carried_over`] returns that set with the deadline `until`, which later notes do
     /// not extend.
-    pub(crate) fn on_returned(&mut self, note: &Note, until: Mono) {
+    fn on_returned(&mut self, note: &Note, until: Mono) {
         let id = note.id();
         let number = note.values().max(note.generation());
         let stored = self.store.get(&id).map(|set| set.head().version().number);
@@ -747,15 +773,14 @@ impl Values {
         self.differing.retain(|(other, _)| other != peer);
     }
 
-    /// Returns the members whose values changed since the last call.
-    pub(crate) fn take_changed(&mut self) -> BTreeSet<MemberId> {
-        core::mem::take(&mut self.changed)
-    }
-
-    /// Returns the members that equivocated since the last call, each with the reused sequence
-    /// number.
-    pub(crate) fn take_equivocations(&mut self) -> BTreeMap<MemberId, u64> {
-        core::mem::take(&mut self.equivocations)
+    /// Notifies the application of the equivocations and changes since the last call.
+    pub(crate) fn report(&mut self, out: &mut Outbox) {
+        for (member, number) in core::mem::take(&mut self.equivocations) {
+            out.notify(Notification::ValuesEquivocation { member, number });
+        }
+        for member in core::mem::take(&mut self.changed) {
+            out.notify(Notification::ValuesChanged { member });
+        }
     }
 
     /// Iterates over a member's keys and values, sorted by key. A set from before the member's
