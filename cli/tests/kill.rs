@@ -101,7 +101,7 @@ fn r19_killed_agent_restarts_with_same_id_and_new_epoch() {
         let used = others.iter().map(|other| other.epoch_of(&world, &id)).max().unwrap();
         assert!(
             used < ceiling,
-            "kill {n}: epoch {used} was used, but the next run starts at {ceiling}"
+            "kill {n}: epoch {used} was used, but the next generation starts at {ceiling}"
         );
         assert!(seen.last().is_none_or(|last| *last <= used), "kill {n}: the epoch decreased");
         seen.insert(used);

@@ -37,7 +37,7 @@ impl Invariant for AuditBound {
             self.overdue.update(snapshot, still_live, |_, _| true, is_overdue)
         {
             let detail = format!(
-                "member {observer} still lists member {subject} more than {bound:?} after it crashed"
+                "member {observer} still sees member {subject} as live more than {bound:?} after it crashed"
             );
             findings.pair(observer, subject, detail);
         }
@@ -66,7 +66,7 @@ impl Invariant for AuditBound {
         let age = snapshot.world.clocks(observation.observer).wall.since(generation);
         if !is_answered && age > JUST_STARTED * snapshot.truth.slowdown {
             let detail = format!(
-                "member {} lists member {subject} {:.1?} after it crashed",
+                "member {} reports member {subject} up {:.1?} after it crashed",
                 observation.observer,
                 observation.at.since(crashed)
             );

@@ -55,7 +55,7 @@ impl Invariant for CrashDetected {
         for (observer, subject) in self.overdue.update(snapshot, still_live, can_learn, is_overdue)
         {
             let detail = format!(
-                "member {observer} still lists member {subject} more than {:?} after it departed",
+                "member {observer} still sees member {subject} as live more than {:?} after it departed",
                 bound(subject)
             );
             findings.pair(observer, subject, detail);

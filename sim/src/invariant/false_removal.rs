@@ -52,10 +52,10 @@ impl Invariant for FalseRemoval {
         let positions: Vec<_> = attackers.iter().map(describe).collect();
         let predecessors = match &positions[..] {
             [] => "no Byzantine predecessors".into(),
-            positions => format!("Byzantine predecessors: {}; t = {t}", positions.join(", ")),
+            positions => format!("Byzantine predecessors: {}; tolerance {t}", positions.join(", ")),
         };
 
-        let excuse = if is_excused { "; round trips exceed the ping timeout" } else { "" };
+        let excuse = if is_excused { "; round trips exceed the max round-trip time" } else { "" };
         let detail = format!(
             "member {observer} falsely reports member {subject} down; {predecessors}{excuse}"
         );

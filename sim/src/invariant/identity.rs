@@ -93,7 +93,7 @@ impl Invariant for NoLockout {
                 findings.pair(
                     member,
                     other,
-                    format!("member {member} does not list member {other}{problems}"),
+                    format!("member {member} does not see member {other} as live{problems}"),
                 );
             }
         }
@@ -131,7 +131,7 @@ impl Invariant for StaysRevoked {
                 findings.pair(
                     observer,
                     member,
-                    format!("member {observer} lists revoked member {member} again"),
+                    format!("member {observer} reports revoked member {member} up again"),
                 );
             }
             _ => {}
@@ -149,7 +149,7 @@ impl Invariant for StaysRevoked {
                     findings.pair(
                         observer,
                         member,
-                        format!("member {observer} lists revoked member {member}"),
+                        format!("member {observer} sees revoked member {member} as live"),
                     );
                 }
             }
@@ -177,7 +177,7 @@ impl Invariant for Acknowledged {
             if view.root().der() != root.der() {
                 findings.violation(
                     Some(observer),
-                    format!("member {observer} has another root than the CA"),
+                    format!("member {observer} has a root that differs from the CA's"),
                 );
             } else if snapshot.truth.ledger.patience_ms.is_some_and(|owed| owed != patience_ms) {
                 let detail = format!("member {observer} has an earlier patience, {patience_ms} ms");
@@ -234,7 +234,7 @@ impl Invariant for OneHolder {
                 if let Some(name) = names.replace(name) {
                     findings.violation(
                         Some(observer),
-                        format!("member {observer} lists two members named {name}"),
+                        format!("member {observer} sees two live members named {name}"),
                     );
                 }
             }

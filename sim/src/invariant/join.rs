@@ -177,9 +177,9 @@ impl Synced {
         let missing: Vec<_> = self.live.iter().filter(is_missing).copied().collect();
         let revived: Vec<_> = self.down.iter().filter(is_revived).copied().collect();
         let (fault, members) = if missing.is_empty() {
-            ("lists the crashed", revived)
+            ("has reported up the crashed", revived)
         } else {
-            ("does not list", missing)
+            ("has not reported up", missing)
         };
 
         let first = *members.first()?;

@@ -22,7 +22,7 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
 
     let StoredRecords { observer, member: owner, .. } = stored;
     let detail = format!(
-        "member {observer} stores a note from {owner} that enables rings {enabled:?} and out-of-range rings {beyond:?} (k = {k})"
+        "member {observer} stores a note from {owner} that enables rings {enabled:?} and out-of-range rings {beyond:?} (of {k} rings)"
     );
     Some(Finding::new(snapshot.world.find(owner), detail))
 }

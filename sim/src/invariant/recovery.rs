@@ -86,7 +86,7 @@ impl Recovery {
 
             let failure = match to {
                 Some(to) if is_on_up => {
-                    format!("member {from} failed to greet member {to} when that was reported up")
+                    format!("member {from} failed to greet member {to} just after reporting it up")
                 }
                 Some(to) => format!("member {from} failed to greet member {to}"),
                 None => format!("member {from} failed to exchange broadcasts"),
@@ -150,7 +150,7 @@ impl Recovery {
             return (!view.is_ready()).then(|| "is not ready".into());
         }
         if !snapshot.views.live(observer, member) {
-            return Some(format!("does not list member {member}"));
+            return Some(format!("does not see member {member} as live"));
         }
 
         let published = snapshot.truth.facts[member].published.filter(|_| checks_values)?;

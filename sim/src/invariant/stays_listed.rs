@@ -40,7 +40,7 @@ impl Invariant for StaysListed {
 
         for (observer, subject) in self.overdue.update(snapshot, missing, counts, is_overdue) {
             let detail = format!(
-                "member {observer} has not listed member {subject} for more than {bound:?}"
+                "member {observer} has not seen member {subject} as live for more than {bound:?}"
             );
             findings.pair(observer, subject, detail);
         }

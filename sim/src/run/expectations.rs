@@ -294,8 +294,8 @@ fn ignorance(
     let is_live = view.state_of(&id).is_some_and(State::is_live);
     let fault = match its_own {
         _ if id == view.me() && !(view.joined() && view.has_all_values()) => "is not ready",
-        None if is_live => "still lists it",
-        Some(_) if !is_live => "does not list it",
+        None if is_live => "still sees it as live",
+        Some(_) if !is_live => "does not see it as live",
         Some(own) if !view.values(&id).eq(own.values(&id)) => "lacks its values",
         _ => return None,
     };

@@ -122,7 +122,7 @@ impl<'a> Witnesses<'a> {
             }
 
             let detail = if snapshot.views.live(observer, member) {
-                format!("member {observer} lists member {member} again")
+                format!("member {observer} reports member {member} up again")
             } else {
                 format!("member {observer} removes member {member}, which is running")
             };
@@ -144,7 +144,9 @@ impl<'a> Witnesses<'a> {
 
         let waited = numbers::seconds(waited.as_secs_f64());
         let detail = if snapshot.views.live(observer, member) {
-            format!("member {observer} still lists member {member}, {waited} after its crash")
+            format!(
+                "member {observer} still sees member {member} as live, {waited} after its crash"
+            )
         } else {
             format!("member {observer} is the slowest to detect the crash of member {member}")
         };
@@ -269,8 +271,7 @@ fn extreme_view(snapshot: &WorldSnapshot<'_>, observer: usize, is_large: bool) -
 /// Says how `observer` is wrong about `member`.
 fn describe(snapshot: &WorldSnapshot<'_>, observer: usize, member: usize) -> String {
     let fact = &snapshot.truth.facts[member];
-    let listing =
-        if snapshot.views.live(observer, member) { "still lists" } else { "does not list" };
+    let verb = if snapshot.views.live(observer, member) { "still sees" } else { "does not see" };
     let ago = |at: &Mono| numbers::seconds(snapshot.now().since(*at).as_secs_f64());
     let state = match fact {
         MemberFacts { revoked: Some(_), .. } => "has been revoked".into(),
@@ -279,5 +280,5 @@ fn describe(snapshot: &WorldSnapshot<'_>, observer: usize, member: usize) -> Str
         _ if !snapshot.truth.connected(observer, member) => "is beyond a partition".into(),
         _ => "is running".to_owned(),
     };
-    format!("{listing} member {member}, which {state}")
+    format!("{verb} member {member} as live, although it {state}")
 }

@@ -45,7 +45,7 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
 
     Ok(vec![
         format!("{attacker} lied that {victim} had crashed"),
-        format!("{victim} proved it was alive, and nobody removed it"),
+        format!("{victim} proved to be alive, and stayed in every view"),
     ])
 }
 

@@ -628,8 +628,9 @@ impl<'a> Runner<'a> {
             let member = crash.member;
             let observers = numbers::member_list(&crash.observers);
             let ago = numbers::seconds(now.since(crash.at).as_secs_f64());
-            let detail =
-                format!("member {member} crashed {ago} ago, and is still listed by {observers}");
+            let detail = format!(
+                "member {member} crashed {ago} ago, and is still seen as live by {observers}"
+            );
 
             let finding = Finding::pair(crash.observers[0], member, detail);
             let violation = Violation::new(UNDETECTED, now.since(self.origin), finding);

@@ -86,7 +86,7 @@ async fn check_queries(client: &Client, member: MemberId, has_value: bool) -> Re
     if readiness != Readiness::Ready {
         Err("`readiness` says that the sender is not ready".into())
     } else if peers.iter().all(|peer| peer.id != member) {
-        Err("`peers` does not list it".into())
+        Err("`peers` does not return it".into())
     } else if has_value && values.iter().all(|value| value.member != member) {
         Err("`find` does not return its value".into())
     } else {
