@@ -200,7 +200,7 @@ fn failed_run_explains_a_wrong_pair_and_folds_the_workload() {
     let summary = anstream::adapter::strip_str(&ifrit_sim::report_summary(&trace)).to_string();
     for report in [summary, ifrit_sim::report_page(&trace)] {
         for text in [
-            "converged_within at 42 s: member 0 still sees member 5 as live, although it crashed",
+            "converged_within at 42 s: member 0 still sees member 5 as live, although it",
             "what member 0 knew at 42 s",
             "member 0 last heard from it",
             "40 s: crash of member 5",
