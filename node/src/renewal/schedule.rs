@@ -53,6 +53,9 @@ const ISOLATED_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of responses after which such a member backs off. By then the CA has had time to notice that
 /// the cluster has stopped, so the member is cut off from a running one.
 const ISOLATED_RESPONSES_MAX: u32 = 20;
+/// Number of responses after which the member checks in often again. The CA can only tell that the cluster has
+/// stopped while requests arrive every few seconds, and the cluster may have stopped since.
+const ISOLATED_CYCLE: u32 = ISOLATED_RESPONSES_MAX + 4;
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Initial check-in interval of a member that needs contacts. Doubles up to
@@ -135,7 +138,7 @@ pub(crate) struct CaSchedule {
     draw_at: Mono,
     is_first_check_in: bool,
     joining_interval: Duration,
-    /// Number of responses to check-ins, up to [`ISOLATED_RESPONSES_MAX`].
+    /// Number of responses to check-ins, modulo [`ISOLATED_CYCLE`].
     responses: u32,
     in_flight: Option<CaRequestKind>,
     /// The address sent with the last check-in.
@@ -215,13 +218,19 @@ impl CaSchedule {
     /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just returned.
     pub(crate) fn on_reached(&mut self, now: Now) {
         let has_returned = std::mem::take(&mut self.has_failed);
-        self.responses = (self.responses + 1).min(ISOLATED_RESPONSES_MAX);
+        self.responses = (self.responses + 1) % ISOLATED_CYCLE;
 
         if has_returned {
             self.retry_at = None;
         }
         // The clock may have jumped, so that a renewal is due, or no longer is.
         self.renewal_check_at = now.mono;
+    }
+
+    /// Handles a CA that has just been restored, and cannot tell yet whether the cluster has stopped. Its responses
+    /// so far are no reason to back off.
+    pub(crate) fn on_undecided(&mut self) {
+        self.responses = 0;
     }
 
     /// Handles a check-in without a response, and schedules another. Returns `true` if the previous one has

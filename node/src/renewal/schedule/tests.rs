@@ -299,6 +299,10 @@ fn isolated_member_checks_in_often_until_the_ca_has_had_time_to_decide() {
     }
     next_gap(true);
     assert!(next_gap(true) >= JOINING_INTERVAL_MIN / 2);
+
+    // The cluster may stop later, so the frequent check-ins return.
+    let gaps = Vec::from_iter((0..ISOLATED_CYCLE).map(|_| next_gap(true)));
+    assert!(gaps[4..16].iter().all(|gap| *gap <= ISOLATED_INTERVAL * 3 / 2), "{gaps:?}");
 }
 
 #[test]
