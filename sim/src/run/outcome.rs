@@ -228,7 +228,7 @@ pub struct TrafficStats {
     pub bytes_per_member_per_s: Rates,
     /// The mean send rate, by kind of traffic. Kinds without traffic are omitted.
     ///
-    /// The kinds are those of [`ifrit_core::view::TrafficStats`], plus `transport` for headers, handshakes,
+    /// The kinds are those of [`ifrit_core::view::Traffic`], plus `transport` for headers, handshakes,
     /// acknowledgements and retransmissions. They include bytes that a closed link or a saturated uplink has
     /// discarded, so their sum may exceed the mean rate.
     pub by_kind: BTreeMap<String, f64>,
