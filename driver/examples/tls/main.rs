@@ -89,9 +89,8 @@ struct Host {
 impl Host {
     fn start(dir: &Path, listen: SocketAddr, seeds: Vec<SocketAddr>) -> Result<Self, Error> {
         let poll = Poll::new()?;
-        let mut udp = UdpSocket::bind(listen)?;
+        let (mut udp, mut listener) = bind(listen)?;
         let addr = udp.local_addr()?;
-        let mut listener = TcpListener::bind(addr)?;
         poll.registry().register(&mut udp, ANY, Interest::READABLE)?;
         poll.registry().register(&mut listener, ANY, Interest::READABLE)?;
 
@@ -337,5 +336,19 @@ impl Host {
             }
         };
         Ok(self.store.save(&save)?)
+    }
+}
+
+/// Binds the same port for UDP and TCP.
+fn bind(listen: SocketAddr) -> Result<(UdpSocket, TcpListener), Error> {
+    // For port 0, the system chooses a port that is free for UDP, but may be in use for TCP.
+    let mut retries = if listen.port() == 0 { 16 } else { 0 };
+    loop {
+        let udp = UdpSocket::bind(listen)?;
+        match TcpListener::bind(udp.local_addr()?) {
+            Ok(listener) => return Ok((udp, listener)),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && retries > 0 => retries -= 1,
+            Err(error) => return Err(error.into()),
+        }
     }
 }
