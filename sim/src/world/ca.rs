@@ -91,7 +91,8 @@ pub struct SimulatedCa {
     /// The fingerprint with which workloads are configured.
     first_fingerprint: Hash,
     shared_invite: Option<String>,
-    invites: BTreeMap<usize, String>,
+    /// Each member's own invite, and the time at which that invite expires.
+    invites: BTreeMap<usize, (String, Wall)>,
 }
 
 impl SimulatedCa {
@@ -294,8 +295,13 @@ impl SimulatedCa {
         let grant = grant.cloned().unwrap_or_else(named);
         let invite =
             self.command(|ca, now| ca.invite_with(CA_NAME, 1, INVITE_LIFETIME, &grant, now))?;
-        self.invites.insert(member, invite.to_string());
+        self.invites.insert(member, (invite.to_string(), self.shared.ca_wall() + INVITE_LIFETIME));
         Ok(())
+    }
+
+    /// Returns `true` if the member has an invite of its own, which has expired by the CA's clock.
+    pub(crate) fn has_expired_invite(&self, member: usize) -> bool {
+        self.invites.get(&member).is_some_and(|(_, expires)| *expires < self.shared.ca_wall())
     }
 
     /// Gives a member that is about to start its invite or token, and lets the CA probe it.
@@ -310,7 +316,7 @@ impl SimulatedCa {
         let invite = match self.setup.admission {
             AdmissionMethod::InviteOnce if is_enrolled => None,
             AdmissionMethod::Invite | AdmissionMethod::InviteOnce => {
-                self.invites.get(&machine.member)
+                self.invites.get(&machine.member).map(|(invite, _)| invite)
             }
             AdmissionMethod::Ephemeral => self.shared_invite.as_ref(),
             AdmissionMethod::Token | AdmissionMethod::EphemeralToken => {

@@ -246,6 +246,9 @@ impl Runner<'_> {
             }
             CaAction::Skew(by_ms) => {
                 self.ca().skew(*by_ms);
+                if *by_ms == 0 {
+                    self.replace_expired_invites();
+                }
                 true
             }
             CaAction::Rotate { overlap } => self.rotate(*overlap),
@@ -338,6 +341,24 @@ impl Runner<'_> {
             members.push(member);
         }
         members
+    }
+
+    /// Replaces the unused invites that have expired, as happens when a clock that was behind is corrected.
+    fn replace_expired_invites(&mut self) {
+        let now = self.state.world.now();
+        for member in 0..self.next_newcomer {
+            let has_enrolled = self.ledger().members[member].id().is_some();
+            if has_enrolled || !self.ca().has_expired_invite(member) {
+                continue;
+            }
+
+            // The CA refuses a second invite if the first has yielded a certificate that can still be renewed.
+            let is_replaced = self.attempt(|ca| ca.admit(member, None)).is_some();
+            if is_replaced && self.ledger().members[member].is_wanted {
+                self.crash(member, now);
+                self.start(member, now);
+            }
+        }
     }
 
     pub(super) fn revoke(&mut self, member: usize, now: Mono) -> bool {
