@@ -375,7 +375,7 @@ impl<'a> History<'a> {
                 self.wait_for_calm();
             }
             // Two lifetimes pass.
-            _ => self.now_ms += self.scale.periods.map_or(0, |(_, lifetime)| lifetime * 1_250),
+            _ => self.now_ms += self.scale.periods.map_or(0, |(_, lifetime)| lifetime * 2_000),
         }
     }
 }
