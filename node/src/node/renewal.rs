@@ -148,9 +148,6 @@ impl Node {
         self.ca.return_lists(lost.map(|list| list.signed().bytes().to_vec()), now.mono);
 
         if let Some(contacts) = outcome.contacts {
-            if contacts.others.is_none() {
-                self.ca.on_undecided();
-            }
             self.on_contacts(now, contacts);
         }
     }

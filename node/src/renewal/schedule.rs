@@ -48,14 +48,9 @@ const DRAW_INTERVAL: Duration = Duration::from_secs(5);
 /// Expected number of members per draw. If all members that count as live can reach the CA, a
 /// draw has no check-in with a probability of at most e⁻⁴.
 const DRAWN: u64 = 4;
-/// Check-in interval of a member that has not joined and has no link.
+/// Check-in interval of a member that has not joined and has no link. There is no backoff, because the cluster may
+/// stop at any time, and the CA can notice that only while requests arrive every few seconds.
 const ISOLATED_INTERVAL: Duration = Duration::from_secs(2);
-/// Number of responses after which such a member backs off. By then the CA has had time to notice that
-/// the cluster has stopped, so the member is cut off from a running one.
-const ISOLATED_RESPONSES_MAX: u32 = 20;
-/// Number of responses after which the member checks in often again. The CA can only tell that the cluster has
-/// stopped while requests arrive every few seconds, and the cluster may have stopped since.
-const ISOLATED_CYCLE: u32 = ISOLATED_RESPONSES_MAX + 4;
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Initial check-in interval of a member that needs contacts. Doubles up to
@@ -138,8 +133,6 @@ pub(crate) struct CaSchedule {
     draw_at: Mono,
     is_first_check_in: bool,
     joining_interval: Duration,
-    /// Number of responses to check-ins, modulo [`ISOLATED_CYCLE`].
-    responses: u32,
     in_flight: Option<CaRequestKind>,
     /// The address sent with the last check-in.
     addr: Option<Contact>,
@@ -178,7 +171,6 @@ impl CaSchedule {
             draw_at,
             is_first_check_in: true,
             joining_interval: JOINING_INTERVAL_MIN / 2, // doubled before each use
-            responses: 0,
             in_flight: None,
             addr: None,
             reached: None,
@@ -218,19 +210,11 @@ impl CaSchedule {
     /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just returned.
     pub(crate) fn on_reached(&mut self, now: Now) {
         let has_returned = std::mem::take(&mut self.has_failed);
-        self.responses = (self.responses + 1) % ISOLATED_CYCLE;
-
         if has_returned {
             self.retry_at = None;
         }
         // The clock may have jumped, so that a renewal is due, or no longer is.
         self.renewal_check_at = now.mono;
-    }
-
-    /// Handles a CA that has just been restored, and cannot tell yet whether the cluster has stopped. Its responses
-    /// so far are no reason to back off.
-    pub(crate) fn on_undecided(&mut self) {
-        self.responses = 0;
     }
 
     /// Handles a check-in without a response, and schedules another. Returns `true` if the previous one has
@@ -584,7 +568,7 @@ impl CaSchedule {
         }
 
         let is_isolated = !status.has_joined && status.joins_within.is_none();
-        if is_isolated && self.responses < ISOLATED_RESPONSES_MAX {
+        if is_isolated {
             return jittered(ISOLATED_INTERVAL, &mut self.rng);
         }
 

@@ -279,30 +279,18 @@ fn join_in_progress_postpones_only_the_first_check_in() {
 }
 
 #[test]
-fn isolated_member_checks_in_often_until_the_ca_has_had_time_to_decide() {
+fn isolated_member_keeps_checking_in_often() {
     let status = MemberStatus { has_joined: false, is_settled: false, ..settled(1) };
-    let (mut schedule, mut now) = (schedule(DAY * 90, 1), Duration::ZERO);
-    let mut next_gap = |is_answered: bool| {
-        let previous = now;
-        (now, _) = next_request(&mut schedule, now, status.clone());
-        if is_answered {
-            schedule.on_reached(at(now));
-        }
-        now - previous
-    };
+    let mut schedule = schedule(DAY * 90, 1);
 
-    // An outage of the CA does not count.
-    for is_answered in [false, true] {
-        for _ in 0..ISOLATED_RESPONSES_MAX {
-            assert!(next_gap(is_answered) <= ISOLATED_INTERVAL * 3 / 2);
-        }
+    let mut previous = Duration::ZERO;
+    while previous < HOUR {
+        let (now, _) = next_request(&mut schedule, previous, status.clone());
+        assert!(now - previous <= ISOLATED_INTERVAL * 3 / 2, "after {previous:?}");
+
+        schedule.on_reached(at(now));
+        previous = now;
     }
-    next_gap(true);
-    assert!(next_gap(true) >= JOINING_INTERVAL_MIN / 2);
-
-    // The cluster may stop later, so the frequent check-ins return.
-    let gaps = Vec::from_iter((0..ISOLATED_CYCLE).map(|_| next_gap(true)));
-    assert!(gaps[4..16].iter().all(|gap| *gap <= ISOLATED_INTERVAL * 3 / 2), "{gaps:?}");
 }
 
 #[test]
