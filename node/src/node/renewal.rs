@@ -127,7 +127,7 @@ impl Node {
 
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
         self.resolve(ProblemKind::CaRefused);
-        if let Some(unreachable) = self.ca.on_probed(&outcome) {
+        if let Some(unreachable) = self.ca.on_probed(&outcome, now.mono) {
             self.report(unreachable);
         } else if outcome.is_reachable == Some(true) {
             self.resolve(ProblemKind::AddressUnreachable);

@@ -488,19 +488,22 @@ impl CaSchedule {
     }
 
     /// Records whether the CA can reach this member. Returns the event to report if it cannot.
-    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Problem> {
-        let addr = self.addr.as_ref()?;
+    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome, now: Mono) -> Option<Problem> {
+        let addr = self.addr.clone()?;
         let is_reachable = outcome.is_reachable?;
         self.probed = Some(Reachability { contact: addr.clone(), is_reachable });
 
         if is_reachable {
-            self.reached = Some(addr.clone());
+            self.reached = Some(addr);
             return None;
         }
+
+        // Only another check-in can end the problem.
+        self.repeat_check_in(now, self.live);
         Some(Problem::AddressUnreachable {
             addrs: addr.addrs().to_vec(),
             source: outcome.source,
-            was_reachable: self.reached.as_ref() == Some(addr),
+            was_reachable: self.reached == Some(addr),
         })
     }
 

@@ -322,3 +322,27 @@ fn r18_renewal_is_repeated_until_the_new_roles_supersede_the_old_ones() {
     assert!(!renew(Duration::ZERO, ROOT_BEGIN), "the CA's clock is behind");
     assert!(renew(FAILED_INTERVAL * 2, ISSUED));
 }
+
+#[test]
+fn unreachable_member_checks_in_again_within_30_s() {
+    let addr = std::net::SocketAddr::from(([10, 0, 0, 1], 7946));
+    let status = MemberStatus { addr: Some(addr.into()), ..settled(200) };
+    let outcome = CheckInOutcome {
+        revocations: Vec::new(),
+        roots: Vec::new(),
+        held: Vec::new(),
+        contacts: None,
+        source: None,
+        is_reachable: Some(false),
+    };
+
+    let mut schedule = schedule(DAY * 90, 1);
+    let (mut previous, _) = next_request(&mut schedule, Duration::ZERO, status.clone());
+    for _ in 0..10 {
+        assert!(schedule.on_probed(&outcome, at(previous).mono).is_some());
+
+        let (now, _) = next_request(&mut schedule, previous, status.clone());
+        assert!(now - previous <= Duration::from_secs(30));
+        previous = now;
+    }
+}
