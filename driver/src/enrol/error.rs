@@ -95,6 +95,9 @@ pub enum EnrolError {
         "the certificate cannot be renewed (its grace period has ended, or this CA does not know it): start again with a new invite"
     )]
     NotRenewable,
+    /// The certificate cannot be renewed, and the CA has refused the invite too, with this error.
+    #[error("the certificate cannot be renewed, and the invite does not help: {0}")]
+    NeedsInvite(Box<Self>),
     /// The CA has an internal problem, such as a full disk.
     #[error("the CA is currently unable to issue certificates: check its log")]
     Unavailable,
@@ -177,6 +180,7 @@ impl EnrolError {
                 | Self::ExhaustedInvite
                 | Self::WithdrawnInvite
                 | Self::NotRenewable
+                | Self::NeedsInvite(_)
                 | Self::Revoked
                 | Self::OtherWorkload
                 | Self::Refused(_)
@@ -188,5 +192,20 @@ impl EnrolError {
     /// enrolments do not.
     pub(super) fn may_be_unrenewable(&self) -> bool {
         matches!(self, Self::NotRenewable | Self::RateLimited)
+    }
+
+    /// Returns the error to report if this one occurred with an invite, after a renewal had failed with `renewal`.
+    ///
+    /// An unusable invite is not a permanent error here. It is often left over from the first start, and the next
+    /// renewal may succeed, for example once the clocks are correct.
+    pub(super) fn after_renewal(self, renewal: Self) -> Self {
+        if !matches!(self, Self::UnknownInvite | Self::ExhaustedInvite | Self::WithdrawnInvite) {
+            return self;
+        }
+
+        match renewal {
+            Self::NotRenewable => Self::NeedsInvite(Box::new(self)),
+            other => other,
+        }
     }
 }

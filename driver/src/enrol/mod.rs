@@ -111,7 +111,8 @@ fn renew_or_enrol(
     let enrolment = match (renewal, admission) {
         (Err(error), Some(Admission::Invite(invite))) if error.may_be_unrenewable() => {
             let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
-            request_enrolment(host, &invite, &identity.signer, Some(der), None, now)?
+            request_enrolment(host, &invite, &identity.signer, Some(der), None, now)
+                .map_err(|failure| failure.after_renewal(error))?
         }
         (result, _) => result?,
     };

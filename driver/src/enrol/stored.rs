@@ -56,7 +56,7 @@ pub fn obtain_identity(
         Ok(identity)
     });
     let invite = match invite.map(str::parse::<Invite>).transpose() {
-        Err(error) if files.certificate.is_some() && stored.is_ok() => {
+        Err(error) if (files.certificate.is_some() && stored.is_ok()) || files.can_renew(store) => {
             tracing::warn!(%error, "the invite is invalid; using the stored identity");
             None
         }
@@ -279,6 +279,10 @@ impl Files {
         Some((self.root.as_ref()?, self.certificate.as_deref()?, self.key.as_ref()?))
     }
 
+    fn can_renew(&self, store: &Store) -> bool {
+        self.renewal().is_some() && store.ca().is_some()
+    }
+
     fn identity(&self, store: &Store) -> Result<Identity, IdentityError> {
         match self.renewal() {
             Some((root, der, key)) => Identity::new(&root.bundle(), der, key.clone()),
@@ -297,8 +301,7 @@ fn replace_unusable(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    let can_renew = files.renewal().is_some() && store.ca().is_some();
-    if invite.is_none() && !can_renew {
+    if invite.is_none() && !files.can_renew(store) {
         return Err(StoreError::from(problem).into());
     }
 
@@ -366,8 +369,11 @@ fn replace(
 
     let key = load_or_generate_key(store)?;
     let addr = Contact::new(addrs.iter().copied());
-    let mut enrolment =
-        request_enrolment(store.host(), invite, &key, files.certificate.as_deref(), addr, now)?;
+    let previous = files.certificate.as_deref();
+    let mut enrolment = match request_enrolment(store.host(), invite, &key, previous, addr, now) {
+        Err(error) if files.renewal().is_some() => return Err(error.after_renewal(refusal)),
+        result => result?,
+    };
 
     add_invite_members(&mut enrolment.contacts.addrs, invite, addrs);
     Ok(save(store, &invite.ca, enrolment))

@@ -49,7 +49,9 @@ pub(super) fn transient_message(error: &StartError) -> String {
                 "{error} Or is this machine's clock wrong? The agent will keep retrying"
             );
         }
-        StartError::Enrol(EnrolError::ExpiredInvite | EnrolError::NotRenewable) => {
+        StartError::Enrol(
+            EnrolError::ExpiredInvite | EnrolError::NotRenewable | EnrolError::NeedsInvite(_),
+        ) => {
             return format!(
                 "{error}. The agent reads an invite only when it starts; until it is restarted, it will keep retrying \
                  in case the clocks are wrong"
