@@ -27,7 +27,7 @@ static NOW: LazyLock<Wall> = LazyLock::new(|| Wall(wall().0 / 1000 * 1000));
 const HOUR: Duration = Duration::from_secs(3600);
 
 struct TestCa {
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
     server: Server,
 }
 
@@ -38,7 +38,7 @@ impl TestCa {
             .network(NetworkSpec::default())
             .start_blocking()
             .expect("failed to start CA");
-        Self { _dir: dir, server }
+        Self { dir, server }
     }
 
     fn addr(&self) -> &str {
@@ -335,5 +335,34 @@ fn r18_rotated_foreign_ca_is_not_accepted_as_successor() {
 
     impostor.server.ca().rotate(HOUR, *NOW).expect("failed to rotate root");
     let error = renew(impostor.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
+    assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
+}
+
+#[test]
+fn r18_old_invite_does_not_restore_trust_in_a_replaced_key() {
+    let host = TestCa::start();
+    let invite = host.invite(2);
+    let stolen = tempfile::tempdir().expect("failed to create temp dir");
+    fs::copy(host.dir.path().join(ca::DATABASE_FILE), stolen.path().join(ca::DATABASE_FILE))
+        .expect("failed to copy database");
+
+    // After two rotations, the member cannot tell that the invite's root is an earlier one.
+    let ca = host.server.ca();
+    ca.rotate(HOUR, Wall(NOW.0 - 86_400_000)).expect("failed to rotate root");
+    let current = ca.rotate(HOUR, *NOW).expect("failed to rotate root").root;
+    let (dir, mut store) = empty_store();
+    enrol(&invite.to_string(), &mut store, &[], *NOW).expect("failed to enrol");
+
+    drop(host);
+    let thief = ca::builder(stolen.path()).start_blocking().expect("failed to start CA");
+    let intercepted = Invite { ca: thief.address().into(), ..invite };
+    let identity =
+        enrol(&intercepted.to_string(), &mut store, &[], *NOW).expect("stored identity is valid");
+    assert_eq!(identity.root.fingerprint, current.fingerprint);
+
+    fs::remove_file(dir.path().join(ifrit_driver::store::CERTIFICATE_FILE))
+        .expect("failed to remove certificate");
+    let error =
+        enrol(&intercepted.to_string(), &mut store, &[], *NOW).expect_err("thief is rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
 }

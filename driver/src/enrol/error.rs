@@ -31,8 +31,9 @@ pub enum EnrolError {
     Proxy,
     /// The CA at this address has a different root.
     #[error(
-        "the root of the CA at {ca} does not match the invite or fingerprint: that is another CA, one that was restored \
-         from a backup with an older key, or a server that intercepts the connection"
+        "the root of the CA at {ca} does not match the invite or fingerprint (or root.pem, once the member has enrolled): \
+         that is another CA, one that was restored from a backup with an older key, or a server that intercepts the \
+         connection"
     )]
     WrongFingerprint {
         /// The CA's address.

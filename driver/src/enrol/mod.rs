@@ -96,9 +96,11 @@ fn renew_or_enrol(
     admission: Option<&Admission>,
     now: Wall,
 ) -> Result<Identity, EnrolError> {
+    // The configured root may have been rotated out because its key leaked.
+    let fingerprint = identity.root.fingerprint;
+
     if let Some(Admission::Token(token)) = admission {
-        // The configured root may have been rotated out because its key leaked.
-        let token = PlatformToken { fingerprint: identity.root.fingerprint, ..token.clone() };
+        let token = PlatformToken { fingerprint, ..token.clone() };
         let previous = Some(identity.certificate.der());
         let jwt = read_token(host, &token)?;
         let enrolment =
@@ -110,7 +112,7 @@ fn renew_or_enrol(
     let renewal = request_renewal(host, ca, &identity.root, der, &identity.signer, now);
     let enrolment = match (renewal, admission) {
         (Err(error), Some(Admission::Invite(invite))) if error.may_be_unrenewable() => {
-            let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
+            let invite = Invite { ca: ca.to_owned(), fingerprint, ..invite.clone() };
             request_enrolment(host, &invite, &identity.signer, Some(der), None, now)
                 .map_err(|failure| failure.after_renewal(error))?
         }

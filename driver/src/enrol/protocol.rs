@@ -19,7 +19,7 @@ pub const CHECK_IN_PATH: &str = "/v1/call";
 pub const RETURN_PATH: &str = "/v1/revocations";
 
 /// Number of root rotations, besides the last one, across which the CA proves its descent. A member
-/// that has missed more needs an invite.
+/// that has missed more must discard its stored root, and needs a new invite.
 pub const LINEAGE_MAX: usize = 16;
 
 /// A revocation list that the CA no longer has.

@@ -33,6 +33,8 @@ use std::net::SocketAddr;
 /// | a revoked member | [`EnrolError::Revoked`] |
 /// | a member of a network other than the invite's | [`EnrolError::OtherNetwork`] |
 ///
+/// A member that has enrolled trusts only its stored root and that root's successors, whatever root the invite names.
+///
 /// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed
 /// certificate is used without being saved. `addrs` are the addresses at which peers will reach
 /// this member; the CA hands out the first to members that enrol later.
@@ -133,8 +135,7 @@ pub fn obtain_identity_with_token(
     }
 
     // The configured root may have been rotated out because its key leaked.
-    let fingerprint =
-        stored.as_ref().map_or(token.fingerprint, |identity| identity.root.fingerprint);
+    let fingerprint = files.root.as_ref().map_or(token.fingerprint, |root| root.fingerprint);
     let token = &PlatformToken { fingerprint, ..token.clone() };
     let admission = Some(Admission::Token(token.clone()));
 
@@ -366,6 +367,11 @@ fn replace(
     if refusal.is_temporary() && !refusal.may_be_unrenewable() {
         return Err(refusal);
     }
+
+    // The invite's root may have been rotated out because its key leaked.
+    let stored_root = files.root.as_ref().filter(|root| root.params.id.prefix() == invite.network);
+    let fingerprint = stored_root.map_or(invite.fingerprint, |root| root.fingerprint);
+    let invite = &Invite { fingerprint, ..invite.clone() };
 
     let key = load_or_generate_key(store)?;
     let addr = Contact::new(addrs.iter().copied());
