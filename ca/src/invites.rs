@@ -217,12 +217,11 @@ impl Ca {
         table.get(&invite[..])?.map(|stored| InviteRecord::decode(stored.value())).transpose()
     }
 
-    /// Returns the grant of an invite for a key that has already consumed a use, unless the invite has
-    /// expired or was withdrawn.
-    pub(super) fn reuse_invite(&self, invite: &Hash, now: Wall) -> Result<Grant, Refusal> {
+    /// Checks an invite for a key that has already consumed a use. Fails if the invite has expired or was withdrawn.
+    pub(super) fn check_reusable(&self, invite: &Hash, now: Wall) -> Result<(), Refusal> {
         let stored = self.stored_invite(invite)?.ok_or(Refusal::UnknownInvite)?;
         match stored.check(now) {
-            Ok(()) | Err(Refusal::UsedUpInvite) => Ok(stored.grant),
+            Ok(()) | Err(Refusal::UsedUpInvite) => Ok(()),
             Err(refusal) => Err(refusal),
         }
     }

@@ -111,8 +111,11 @@ impl Ca {
                 grant
             }
             // If the CA's clock was behind, the first certificate may have arrived expired. The key has already
-            // consumed a use of the invite, so its retry does not consume another.
-            None if is_retry => self.reuse_invite(invite, now)?,
+            // consumed a use of the invite, so its retry consumes none, and keeps the roles granted since.
+            None if is_retry => {
+                self.check_reusable(invite, now)?;
+                last.expect("a retry has a record").grant
+            }
             None => consume_invite(&write, invite, now)?,
         };
 

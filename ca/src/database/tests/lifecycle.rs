@@ -693,3 +693,17 @@ fn r18_revocation_outlasts_a_certificate_from_the_future_that_a_restore_has_lost
     assert!(restored.revoke_unknown(&later.id, "", NOW)?.until(&later.id) >= Some(later.not_after));
     Ok(())
 }
+
+#[test]
+fn ephemeral_member_keeps_a_granted_role_if_it_enrols_again() -> Result<(), Refusal> {
+    let (_dir, ca) = temp_ca();
+    let key = generate_key();
+    let invite = ca.invite_with("ca:1", 9, DAY, &Grant::default().ephemeral(), NOW)?;
+    let id = parse(&ca, &enrol(&ca, &invite, &key, NOW)?.certificate).id;
+    ca.change_roles(&id, &["web".into()], &[], NOW)?;
+
+    let again = parse(&ca, &enrol(&ca, &invite, &key, NOW + HOUR * 2)?.certificate);
+    assert_eq!(again.id, id);
+    assert!(again.grant().has_role("web"));
+    Ok(())
+}
