@@ -185,9 +185,9 @@ pub enum Refusal {
     /// The key belongs to another member than the token's workload.
     #[error("this key belongs to another workload")]
     OtherWorkload,
-    /// The workload may not take over this name.
+    /// The applicant may not take over this name.
     #[error(
-        "the name {0} belongs to an invite, another rule or namespace, or a workload whose token is no older"
+        "the name {0} belongs to an invite or its member, another rule or namespace, or a workload whose token is no older"
     )]
     NameTaken(String),
     /// An internal CA error occurred.

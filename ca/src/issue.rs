@@ -119,12 +119,9 @@ impl Ca {
             None => consume_invite(&write, invite, now)?,
         };
 
-        // A restore reopens the invites that were used after the backup, and the name in such an invite may be
-        // taken. The applicant is then told that the invite is used up.
-        self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
-            CaError::NameOfMember { .. } | CaError::NameOfInvite { .. } => Refusal::UsedUpInvite,
-            error => error.into(),
-        })?;
+        // The invite's name may be taken, if a restore has reopened the invite, or if a clock that was ahead made
+        // the name's holder seem expired.
+        self.check_name(&write, &grant, id, now)?;
 
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;

@@ -177,7 +177,7 @@ fn invite_that_a_restore_reopened_does_not_duplicate_a_name() {
     let enrol = |ca: &Ca, key| ca.enrol(&invite.secret, &generate_csr(key), None, "", NOW);
     let first = parse(&ca, &enrol(&ca, &key).expect("invite is open").certificate);
     renew(&restored, &(key.clone(), first), NOW).expect("member is recognised");
-    assert!(matches!(enrol(&restored, &generate_key()), Err(Refusal::UsedUpInvite)));
+    assert!(matches!(enrol(&restored, &generate_key()), Err(Refusal::NameTaken(_))));
 }
 
 #[test]
