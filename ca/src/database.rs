@@ -20,7 +20,7 @@ use ifrit_core::{
 };
 use ifrit_driver::{
     host::{self, FileKind, Host},
-    store::ROOT_FILE,
+    store::{ROOT_FILE, load_root_on},
 };
 use ifrit_node::{
     internals::{ROOT_VALIDITY, backdated, format_duration},
@@ -218,8 +218,8 @@ impl Ca {
     ///
     /// # Errors
     /// Returns [`CaError::Missing`], [`CaError::Busy`], or a database error. Returns [`CaError::Corrupt`] if
-    /// the file is damaged, and [`CaError::Newer`] or [`CaError::Older`] if its format is unsupported. It is then
-    /// left unchanged.
+    /// the file is damaged, and [`CaError::Newer`] or [`CaError::Older`] if its format is unsupported. Returns
+    /// [`CaError::WrongKey`] if it has replaced a database with a later key. In these cases, nothing is changed.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
         Self::open_on(host::system(), dir)
     }
@@ -234,6 +234,7 @@ impl Ca {
         let bytes = storage::read_all(&*file).map_err(CaError::io(&path))?;
         let authority = read_authority(dir, &storage::verify(&bytes, &path)?)?;
         drop(bytes);
+        check_root_file(&*host, dir, authority.root())?;
 
         let ca = Self::from_parts(host, dir, Storage::new(file)?, authority);
         // A previous process may have exited before writing the root file.
@@ -254,7 +255,10 @@ impl Ca {
             reason = "a backup may belong to any user, which a `Host` refuses"
         )]
         let bytes = std::fs::read(&path).map_err(CaError::io(&path))?;
-        Ok(read_authority(dir, &storage::verify(&bytes, &path)?)?.root().clone())
+        let root = read_authority(dir, &storage::verify(&bytes, &path)?)?.root().clone();
+
+        check_root_file(&host::System, dir, &root)?;
+        Ok(root)
     }
 
     fn from_parts(host: Arc<dyn Host>, dir: &Path, storage: Storage, authority: Authority) -> Self {
@@ -561,6 +565,16 @@ fn find(host: &dyn Host, dir: &Path) -> Result<PathBuf, CaError> {
         }
         Err(_) => Err(CaError::Missing(dir.into())),
     }
+}
+
+/// Fails if the root file shows that `dir` has held another network, or a later key than `root`'s. Members would
+/// refuse such a CA.
+fn check_root_file(host: &dyn Host, dir: &Path, root: &Root) -> Result<(), CaError> {
+    // The file is only a copy, and is written again if it is missing or damaged.
+    let Ok(last) = load_root_on(host, dir) else { return Ok(()) };
+
+    let is_successor = last.params.id == root.params.id && last.serial < root.serial;
+    if last.key == root.key || is_successor { Ok(()) } else { Err(CaError::WrongKey(dir.into())) }
 }
 
 fn check_format(dir: &Path, db: &Database) -> Result<(), CaError> {

@@ -2,7 +2,7 @@
 
 use super::{DATABASE_FILE, OVERLAP_MIN, tokens::TokenError};
 use ifrit_core::{MemberId, certificate::GrantError};
-use ifrit_driver::host::Untrusted;
+use ifrit_driver::{host::Untrusted, store::ROOT_FILE};
 use ifrit_node::pki::{AuthorityError, CsrError};
 use std::{
     io,
@@ -59,6 +59,11 @@ pub enum CaError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The database has been replaced by that of another network, or by a backup from before a rotation.
+    #[error("the database in {} belongs to another network than {ROOT_FILE}, or has an earlier key, so members would refuse \
+             this CA: restore a backup that has the latest key, or remove {ROOT_FILE} to use this database anyway; nothing \
+             was changed", .0.display())]
+    WrongKey(PathBuf),
     /// A database record is invalid.
     #[error("the CA database is corrupt ({0}): restore {DATABASE_FILE} from a backup")]
     Damaged(&'static str),

@@ -57,6 +57,12 @@ pub fn load_root(path: &Path) -> Result<Root, IdentityError> {
     Ok(Root::from_bundle(&load_certificates(&System, path)?, &RingVerifier)?)
 }
 
+/// Loads [`ROOT_FILE`] from a directory on any host. Shared with the CA, and exempt from semver.
+#[doc(hidden)]
+pub fn load_root_on(host: &dyn Host, dir: &Path) -> Result<Root, IdentityError> {
+    IdentityFiles::new(host, dir).root()
+}
+
 /// Writes the key to `dir`, which is created with mode 0700 if missing.
 ///
 /// # Errors

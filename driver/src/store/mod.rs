@@ -28,7 +28,7 @@ mod wills;
 pub use self::{
     identity::{
         CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_identity, load_root,
-        save_identity, save_key,
+        load_root_on, save_identity, save_key,
     },
     wills::{exit_cause, publish_will},
 };

@@ -250,3 +250,25 @@ fn damage_that_the_cache_hides_is_found_within_a_minute() {
     assert!(!ca.is_healthy());
     assert!(matches!(ca.invite("ca.example:1", 1, HOUR, minutes(2)), Err(CaError::Corrupt { .. })));
 }
+
+#[test]
+fn database_with_another_key_is_refused_until_the_right_one_returns() {
+    let (dir, ca) = temp_ca();
+    let path = dir.path().join(DATABASE_FILE);
+    let before_rotation = fs::read(&path).expect("file is readable");
+    let root = ca.rotate(HOUR, NOW).expect("rotation succeeds").root;
+    let current = fs::read(&path).expect("file is readable");
+
+    let (other_dir, _other) = temp_ca();
+    let foreign = fs::read(other_dir.path().join(DATABASE_FILE)).expect("file is readable");
+
+    for wrong in [before_rotation, foreign] {
+        fs::write(&path, wrong).expect("file is writable");
+        let error = ca.issued().expect_err("the key is wrong");
+        assert!(error.to_string().contains("latest key"), "{error}");
+
+        fs::write(&path, &current).expect("file is writable");
+        ca.issued().expect("the database is opened again");
+        assert_eq!(ca.root(), root);
+    }
+}

@@ -240,6 +240,7 @@ fn is_bad_input(error: &CaError) -> bool {
         CaError::Missing(_)
             | CaError::Exists(_)
             | CaError::Corrupt { .. }
+            | CaError::WrongKey(_)
             | CaError::Newer { .. }
             | CaError::Older { .. }
             | CaError::Authority(_)
