@@ -348,10 +348,10 @@ impl Ca {
         Ok(current.insert(storage).clone())
     }
 
-    /// Returns `true` if the database is open, or if a request may make the next attempt to open it.
+    /// Returns `true` if the database works, or if a request may make the next attempt to open it.
     pub(super) fn may_serve(&self, now: Mono) -> bool {
-        let is_open = self.storage.lock().unwrap_or_else(PoisonError::into_inner).is_some();
-        if is_open {
+        let storage = self.storage.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if storage.is_some_and(|storage| !storage.has_failed()) {
             return true;
         }
 

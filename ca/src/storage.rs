@@ -76,7 +76,11 @@ impl Storage {
         if !is_in_place().unwrap_or(false) {
             self.abandon();
         }
-        !self.state.has_failed.load(Ordering::Relaxed)
+        !self.has_failed()
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.state.has_failed.load(Ordering::Relaxed)
     }
 
     /// Stops all I/O on the file, and releases it.

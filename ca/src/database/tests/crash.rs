@@ -272,3 +272,15 @@ fn database_with_another_key_is_refused_until_the_right_one_returns() {
         assert_eq!(ca.root(), root);
     }
 }
+
+#[test]
+fn reopening_is_paced_if_the_database_fails_again_each_time() {
+    let (_dir, ca) = temp_ca();
+    ca.abandon_storage();
+    assert!(ca.may_serve(Mono(0)));
+    ca.issued().expect("the database is opened again");
+
+    ca.abandon_storage();
+    assert!(!ca.may_serve(Mono(0)));
+    assert!(ca.may_serve(Mono(0) + REOPEN_INTERVAL));
+}
