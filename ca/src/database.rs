@@ -407,6 +407,9 @@ impl Ca {
         if let Some(step_ms) = self.step_guard().on_tick(now, skew, ephemeral_lifetime(skew)) {
             let step = format_duration(Duration::from_millis(step_ms.unsigned_abs()));
             ifrit_core::mark!(CaClockStep);
+            // The last warning about the root was based on another time.
+            self.health().next_root_warning = now.mono;
+
             let direction = if step_ms > 0 { "forward" } else { "back" };
             tracing::warn!(
                 "this machine's clock has jumped {direction} by {step}; unless that has corrected it, members are \
@@ -426,28 +429,47 @@ impl Ca {
         }
     }
 
-    /// Warns once a day if the root ends soon, or has ended.
+    /// Logs the root's warning, if it has one, once a day.
     fn warn_about_root(&self, now: Now) -> Result<(), CaError> {
         if now.mono < self.health().next_root_warning {
             return Ok(());
         }
 
-        let left = self.root().not_after.since(now.wall);
-        let is_near =
-            left < self.duration("lifetime", MEMBER_VALIDITY)?.clamp(ROOT_WARNING, MEMBER_VALIDITY);
-        if is_near {
+        if let Some(warning) = self.root_warning(now.wall)? {
             self.health().next_root_warning = now.mono + ROOT_WARNING_INTERVAL;
-            let when = if left.is_zero() {
-                "has expired".into()
-            } else {
-                format!("expires in {}", format_duration(left))
-            };
-            tracing::warn!(
-                "the network's root {when} by this machine's clock, and no certificate outlasts it: replace it with \
-                 `ifrit ca rotate --overlap 30d`"
-            );
+            tracing::warn!("{warning}");
         }
         Ok(())
+    }
+
+    /// Returns a warning if the root ends soon, has ended, or has replaced a key at a time in the future.
+    fn root_warning(&self, now: Wall) -> Result<Option<String>, CaError> {
+        let root = self.root();
+        if let Some(former) = root.former().filter(|former| former.until > now)
+            && self.is_in_future(root.not_before, now)
+        {
+            return Ok(Some(format!(
+                "the network's root is dated in the future, and the previous key is accepted for another {}: if this \
+                 machine's clock is correct and that is too long, repeat `ifrit ca rotate --overlap`",
+                format_duration(former.until.since(now))
+            )));
+        }
+
+        let left = root.not_after.since(now);
+        let lifetime = self.duration("lifetime", MEMBER_VALIDITY)?;
+        if left >= lifetime.clamp(ROOT_WARNING, MEMBER_VALIDITY) {
+            return Ok(None);
+        }
+
+        let when = if left.is_zero() {
+            "has expired".into()
+        } else {
+            format!("expires in {}", format_duration(left))
+        };
+        Ok(Some(format!(
+            "the network's root {when} by this machine's clock, and no certificate outlasts it: replace it with \
+             `ifrit ca rotate --overlap 30d`"
+        )))
     }
 
     /// Returns the time up to which records that have ended may be deleted, if any.

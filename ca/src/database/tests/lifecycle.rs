@@ -707,3 +707,19 @@ fn ephemeral_member_keeps_a_granted_role_if_it_enrols_again() -> Result<(), Refu
     assert!(again.grant().has_role("web"));
     Ok(())
 }
+
+#[test]
+fn operator_is_warned_about_the_dates_of_the_root() -> Result<(), CaError> {
+    let (_dir, ca) = temp_ca();
+    let warning = |now| ca.root_warning(now).map(Option::unwrap_or_default);
+    assert_eq!(warning(NOW)?, "");
+    assert!(warning(NOW + (ROOT_VALIDITY - DAY * 30))?.contains("expires in"));
+    assert!(warning(NOW + ROOT_VALIDITY + DAY)?.contains("has expired"));
+
+    ca.rotate(HOUR, NOW + DAY * 400)?;
+    assert!(warning(NOW)?.contains("the previous key is accepted"));
+
+    ca.rotate(HOUR, NOW)?;
+    assert_eq!(warning(NOW)?, "");
+    Ok(())
+}
