@@ -445,3 +445,21 @@ fn rule_is_revoked_after_a_step_of_the_clock() -> TestResult {
     assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
     Ok(())
 }
+
+#[test]
+fn recovered_certificate_binds_no_second_key_to_a_workload() -> TestResult {
+    let site = Site::new();
+    let mut restored = site.backup();
+    let key = generate_key();
+    let lost = site.enrol(&site.token("a"), &key)?;
+
+    restored.service.ca().tick(restored.now);
+    restored.wait(1);
+    restored.enrol(&restored.token("a"), &generate_key())?;
+
+    let csr = generate_csr(&key);
+    let check_in =
+        restored.service.ca().check_in(lost.der(), &csr, None, Duration::ZERO, restored.now.wall);
+    assert!(matches!(check_in, Err(Refusal::OtherKey)), "{check_in:?}");
+    Ok(())
+}
