@@ -91,9 +91,10 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
         None => (format!("member {}", members.concat()), json!(members.concat())),
     };
 
+    // An invite may seem expired only because the clock is ahead.
     if args.uninvite
         && let Some(row) = &mut invite
-        && row.state == InviteState::Open
+        && row.state != InviteState::Withdrawn
     {
         call(&args.dir, &Request::Uninvite { id: row.id.clone() })?;
         row.state = InviteState::Withdrawn;
