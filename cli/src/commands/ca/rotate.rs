@@ -103,10 +103,10 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     let patience = paint(BOLD, format_ms(patience_ms.into()));
     let text = match until_ms {
         Some(until_ms) => format!(
-            "The network has a new root, {}, and a patience of {patience}.\nExisting certificates are valid until {}; \
-             agents renew them in time.\nBack up {dir} now: older backups contain the old key.\n{}",
+            "The network has a new root, {}, and a patience of {patience}.\n{}\n\
+             Back up {dir} now: older backups contain the old key.\n{}",
             paint(BOLD, hex(&fingerprint)),
-            paint(BOLD, timestamp(until_ms)),
+            describe_overlap(until_ms),
             paint(
                 DIM,
                 format!(
@@ -127,6 +127,21 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         "notified": args.notify.is_some(),
     });
     out.print(&json, text)
+}
+
+/// Explains what happens to the certificates from the old key.
+fn describe_overlap(until_ms: u64) -> String {
+    let until = paint(BOLD, timestamp(until_ms));
+    if until_ms > ifrit_ca::wall().0 {
+        return format!(
+            "Existing certificates are valid until {until}; agents renew them in time."
+        );
+    }
+
+    format!(
+        "Existing certificates expired with the old root, at {until}. Agents can renew them within the grace period, \
+         which `ifrit ca serve --grace` extends. Ephemeral members need an open invite or a token."
+    )
 }
 
 /// Explains how the new root reaches the agents.
