@@ -11,7 +11,10 @@ use ifrit_driver::{
 };
 use ifrit_node::{NodeError, pki::IdentityError};
 use ifrit_tokio::error::StartError;
-use std::mem::{Discriminant, discriminant};
+use std::{
+    io::ErrorKind,
+    mem::{Discriminant, discriminant},
+};
 
 pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyhow::Error {
     let dir = settings.dir().display();
@@ -108,8 +111,15 @@ fn is_bad_input(error: &StartError) -> bool {
         | StartError::Node(NodeError::Config(
             ConfigError::Revoked(_) | ConfigError::NoEpochLeft(_),
         ))
-        | StartError::RecordExists(_)
-        | StartError::Record { .. } => true,
+        | StartError::RecordExists(_) => true,
+        StartError::Record { source, .. } => matches!(
+            source.kind(),
+            ErrorKind::NotFound
+                | ErrorKind::NotADirectory
+                | ErrorKind::IsADirectory
+                | ErrorKind::InvalidFilename
+                | ErrorKind::PermissionDenied
+        ),
         StartError::Enrol(error) => error.is_permanent(),
         _ => false,
     }
