@@ -17,8 +17,10 @@ use crate::{
     links::{KEEP_GOSSIP_TIMES, Links},
     membership::Membership,
     monitor::join_burst::BURST_GOSSIP_TIMES_MAX,
+    params::Params,
 };
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// The state of the record exchange with contacts.
 #[derive(Debug)]
@@ -121,8 +123,24 @@ impl Bootstrap {
         self.first_linked.filter(|_| self.referred.is_any_synced())
     }
 
-    pub(crate) fn begin_probing(&mut self, until: Mono) {
-        self.phase = Phase::Probing { until };
+    /// Returns the interval between the steps of a join, or of its confirmation.
+    pub(crate) fn poll_interval(&self, links: &Links, members: &Membership) -> Duration {
+        let gossip_time = members.params().stretch(members.gossip_time());
+
+        if self.has_joined() {
+            gossip_time / 4
+        } else if links.is_empty() {
+            // A new link triggers a wake-up anyway, and members that wait for a busy seed must not
+            // take CPU time from members that are joining.
+            gossip_time / 2
+        } else {
+            gossip_time / 16
+        }
+    }
+
+    /// Gives the members of the view one probe train to answer, from the start of the last check.
+    pub(crate) fn begin_probing(&mut self, last_start: Mono, params: &Params) {
+        self.phase = Phase::Probing { until: last_start + params.stretch(params.train_duration()) };
     }
 
     /// Completes the join. Returns `true` if it is confirmed.

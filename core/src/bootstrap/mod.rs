@@ -21,15 +21,16 @@ use crate::{
         shared::{Restored, ViewSnapshot},
     },
     monitor::join_burst::JoinBurst,
-    types::id::IdPrefix,
+    wire::Summary,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::time::Duration;
 use heal::Heal;
 use referred::Referred;
 use seeds::{Backoff, Seeds};
 
 /// Time to wait for an unresponsive contact, in gossip times: one for each message of a dial.
-pub(crate) const DIAL_GOSSIP_TIMES: u32 = 4;
+const DIAL_GOSSIP_TIMES: u32 = 4;
 
 /// This member's contacts and join state.
 #[derive(Debug)]
@@ -235,8 +236,27 @@ impl Bootstrap {
         self.synced.clear();
     }
 
-    pub(crate) fn finish_rejoin(&mut self) {
-        self.is_confirmed |= self.is_only_member();
+    /// Completes a rejoin that has lasted for `elapsed`, if the view is up to date. Returns `true` in that case.
+    ///
+    /// Once the contacts have had time to respond, any peer's view is accepted. As in a join, the result is then
+    /// unconfirmed.
+    pub(crate) fn poll_rejoin(
+        &mut self,
+        elapsed: Duration,
+        has_view_of: impl Fn(&MemberId) -> bool,
+        links: &Links,
+        members: &Membership,
+    ) -> bool {
+        if self.is_only_member() {
+            self.is_confirmed = true;
+            return true;
+        }
+
+        let may_join =
+            self.is_confirmed || elapsed >= members.slow_gossip_time() * DIAL_GOSSIP_TIMES;
+        let is_present =
+            |peer: &&MemberId| members.ix(peer).is_some_and(|ix| !members.is_skippable(ix));
+        may_join && links.peers().filter(is_present).any(has_view_of)
     }
 
     pub(crate) fn joined(&self) -> Option<Mono> {
@@ -288,19 +308,19 @@ impl Bootstrap {
     }
 
     /// Handles a contact's referral to other members.
-    pub(crate) fn on_referral(&mut self, from: MemberId, named: impl Iterator<Item = IdPrefix>) {
+    pub(crate) fn on_referral(&mut self, from: MemberId, named: &[Summary]) {
         if !self.has_joined() && self.is_contact(&from) {
-            for prefix in named {
-                self.referred.add(from, prefix);
+            for summary in named.iter().filter(|summary| summary.id != self.me.prefix()) {
+                self.referred.add(from, summary.id);
             }
         }
     }
 
-    /// Handles the announcement of an unknown member, because a burst of them delays the join.
-    /// Announcements are unsigned, so they do not delay a member that has restarted with a
-    /// confirmed view.
-    pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
-        if !self.is_confirmed {
+    /// Handles an announcement, because a burst of unknown members delays the join. Announcements
+    /// are unsigned, so they do not delay a member that has restarted with a confirmed view.
+    pub(crate) fn on_announce(&mut self, summaries: &[Summary], members: &Membership, now: Mono) {
+        let is_unknown = |summary: &Summary| members.ix_by_prefix(&summary.id).is_none();
+        if !self.has_joined() && !self.is_confirmed && summaries.iter().any(is_unknown) {
             self.burst.on_new_member(now, members.slow_gossip_time());
         }
     }
@@ -420,6 +440,25 @@ impl Bootstrap {
         for member in self.referred.waiting(members) {
             dialer.maintain(member, members, out, now);
         }
+    }
+
+    /// Handles a new link. Returns `true` if the view must be synced with the peer at once.
+    pub(crate) fn on_link_up(
+        &mut self,
+        peer: &MemberId,
+        is_dialed: bool,
+        members: &Membership,
+        now: Mono,
+    ) -> bool {
+        // The join syncs with its contacts in turn.
+        if !self.has_joined() {
+            self.wake(now);
+            return false;
+        }
+
+        // A skippable peer may be on the other side of a partition, and a saved contact may confirm the join.
+        let is_skippable = members.ix(peer).is_some_and(|ix| members.is_skippable(ix));
+        is_dialed && (is_skippable || self.is_known(peer))
     }
 
     /// Handles a closed link or a failed dial.

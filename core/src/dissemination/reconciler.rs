@@ -64,6 +64,23 @@ impl Reconciler {
         self.syncs
     }
 
+    /// Returns whether a ring neighbour's last digest equals the local one, or `None` if that is not known.
+    pub(crate) fn agrees_with(&self, peer: &MemberId, monitor: &Monitor) -> Option<bool> {
+        let theirs = self.sync.digest(peer)?;
+        monitor.is_neighbour(peer).then(|| theirs == self.digest.into())
+    }
+
+    /// Returns `true` if the peer's view either equals the local view, or has been synced completely.
+    pub(crate) fn has_view_of(&self, peer: &MemberId, monitor: &Monitor) -> bool {
+        self.agrees_with(peer, monitor) == Some(true)
+            || (self.sync.is_complete(peer) && self.requests.is_idle(peer))
+    }
+
+    /// Returns `true` if a request or a sync entitles the peer to send records.
+    pub(crate) fn expects_records_from(&self, peer: &MemberId) -> bool {
+        self.requests.has_in_flight(peer) || self.sync.is_running(peer)
+    }
+
     pub(crate) fn on_new_records(&mut self, count: u64) {
         self.new_records += count;
     }

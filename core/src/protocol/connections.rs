@@ -76,8 +76,6 @@ impl Protocol {
         // The driver may replace a link without closing the old one first, so drop any state kept
         // for it.
         self.remove_link(&member);
-        let was_skippable =
-            self.membership.ix(&member).is_some_and(|ix| self.membership.is_skippable(ix));
 
         self.links.open(member, certificate, is_dialed, self.membership.params(), now);
         self.out.link_up(member);
@@ -99,10 +97,8 @@ impl Protocol {
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
         }
 
-        // The join syncs with its contacts in turn.
-        if !self.bootstrap.has_joined() {
-            self.bootstrap.wake(now.mono);
-        } else if is_dialed && (was_skippable || self.bootstrap.is_known(&member)) {
+        let needs_sync = self.bootstrap.on_link_up(&member, is_dialed, &self.membership, now.mono);
+        if needs_sync {
             self.reconcile().start_sync(member);
         }
     }

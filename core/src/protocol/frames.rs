@@ -31,7 +31,7 @@ impl Protocol {
             Ok(Frame::Hello(hello)) => self.on_hello(from, hello, now.mono),
             Ok(Frame::Records(bundles)) => self.on_records(from, bundles, now.mono),
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
-            Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
+            Ok(Frame::Redirect(summaries)) => self.on_redirect(from, lane, &summaries),
             Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
             Ok(Frame::SyncRequest(request)) => self.on_sync_request(from, &request, now.mono),
             Ok(Frame::SyncResponse(response)) => {
@@ -231,26 +231,19 @@ impl Protocol {
     // ---- announcements and requests ----
 
     fn on_announce(&mut self, from: MemberId, summaries: &[Summary], now: Mono) {
-        let has_joined = self.bootstrap.has_joined();
-        if has_joined && !self.monitor.is_neighbour(&from) {
+        if self.bootstrap.has_joined() && !self.monitor.is_neighbour(&from) {
             self.dissemination.refer(from, &self.membership, &mut self.out, now);
             return;
         }
 
-        let is_unknown = |summary: &Summary| self.membership.ix_by_prefix(&summary.id).is_none();
-        if !has_joined && summaries.iter().any(is_unknown) {
-            self.bootstrap.on_unknown_announced(&self.membership, now);
-        }
-
+        self.bootstrap.on_announce(summaries, &self.membership, now);
         self.reconcile().request_differing(from, summaries);
     }
 
-    fn on_referral(&mut self, from: MemberId, lane: Lane, summaries: &[Summary]) {
+    fn on_redirect(&mut self, from: MemberId, lane: Lane, summaries: &[Summary]) {
         // On the `Sync` lane, the frame is not a referral but a list of the peer's records.
         if lane != Lane::Sync {
-            let me = self.me.prefix();
-            let others = summaries.iter().map(|summary| summary.id).filter(|id| *id != me);
-            self.bootstrap.on_referral(from, others);
+            self.bootstrap.on_referral(from, summaries);
         }
         self.reconcile().request_differing(from, summaries);
     }

@@ -2,25 +2,24 @@
 
 use super::Protocol;
 use crate::{
-    Mono,
+    Mono, Rng,
     api::action::{DisconnectReason, Notification},
-    bootstrap::{ContactStep, Exchange, Phase},
+    bootstrap::{Bootstrap, ContactStep, Exchange, Phase},
 };
 
-/// Borrows the record exchange state that `Bootstrap` needs.
-macro_rules! exchange {
-    ($member:ident) => {
-        &Exchange {
-            members: &$member.membership,
-            links: &$member.links,
-            sync: $member.dissemination.reconciler().sync(),
-            requests: $member.dissemination.reconciler().requests(),
-            inboxes: $member.intake.inboxes(),
-        }
-    };
-}
-
 impl Protocol {
+    /// Borrows the component that joins, together with the state of other components that it needs.
+    fn joining(&mut self) -> (&mut Bootstrap, Exchange<'_>, &mut Rng) {
+        let exchange = Exchange {
+            members: &self.membership,
+            links: &self.links,
+            sync: self.dissemination.reconciler().sync(),
+            requests: self.dissemination.reconciler().requests(),
+            inboxes: self.intake.inboxes(),
+        };
+        (&mut self.bootstrap, exchange, &mut self.rng)
+    }
+
     pub(super) fn poll_bootstrap(&mut self, now: Mono) {
         if self.bootstrap.next().is_none_or(|at| at > now) {
             return;
@@ -47,7 +46,8 @@ impl Protocol {
     /// Advances the join. Returns the time of the next poll.
     fn join(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
-        if self.bootstrap.poll_sync(exchange!(self), now) {
+        let (bootstrap, exchange, _) = self.joining();
+        if bootstrap.poll_sync(&exchange, now) {
             self.begin_probing(now);
         }
 
@@ -63,7 +63,9 @@ impl Protocol {
         if self.bootstrap.is_probing_saved_view() {
             self.probe_saved_view(now);
         }
-        for member in self.bootstrap.find_more(exchange!(self), now) {
+
+        let (bootstrap, exchange, _) = self.joining();
+        for member in bootstrap.find_more(&exchange, now) {
             self.links.on_useful(&member, now);
         }
 
@@ -71,26 +73,18 @@ impl Protocol {
         bootstrap.dial_contacts(dialer, membership, out, now);
         bootstrap.dial_referred(dialer, membership, out, now);
 
-        // Poll less often without links: a new link triggers a wake-up anyway, and members waiting
-        // for a busy seed must not take CPU time from members that are joining.
-        let polls_per_gossip_time = if self.links.is_empty() { 2 } else { 16 };
-        Some(
-            now + self.membership.params().stretch(self.membership.gossip_time())
-                / polls_per_gossip_time,
-        )
+        Some(now + bootstrap.poll_interval(&self.links, membership))
     }
 
     /// Starts a liveness check of the members in the synced view (R13).
     fn begin_probing(&mut self, now: Mono) {
         // Enter the phase first, because a newcomer reviews no members while it is syncing.
-        self.bootstrap.begin_probing(now);
+        self.bootstrap.begin_probing(now, self.membership.params());
         self.review_members();
         self.poll_liveness();
 
         // The real deadline is known only now that the checks are queued.
-        let params = self.membership.params();
-        let train = params.stretch(params.train_duration());
-        self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + train);
+        self.bootstrap.begin_probing(self.liveness.backlog_ends(now), self.membership.params());
     }
 
     fn on_joined(&mut self, now: Mono) {
@@ -122,15 +116,15 @@ impl Protocol {
             return None;
         }
 
-        let has_more = self.bootstrap.sample_more(exchange!(self), &mut self.rng, now);
+        let (bootstrap, exchange, rng) = self.joining();
+        let has_more = bootstrap.sample_more(&exchange, rng, now);
         if has_more {
             let Self { bootstrap, dialer, membership, out, .. } = self;
             bootstrap.dial_contacts(dialer, membership, out, now);
         }
 
         let should_retry = has_more || self.bootstrap.waits_for_contacts(&self.links);
-        should_retry
-            .then(|| now + self.membership.params().stretch(self.membership.gossip_time()) / 4)
+        should_retry.then(|| now + self.bootstrap.poll_interval(&self.links, &self.membership))
     }
 
     fn sync_with_contacts(&mut self, now: Mono) {
@@ -139,7 +133,8 @@ impl Protocol {
                 continue;
             }
 
-            match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
+            let (bootstrap, exchange, _) = self.joining();
+            match bootstrap.poll_contact(&contact, &exchange, now) {
                 Some(ContactStep::Sync) => self.reconcile().start_sync(contact),
                 Some(ContactStep::Disconnect) if !self.messages.has_pending(&contact) => {
                     self.disconnect(contact, DisconnectReason::Idle)

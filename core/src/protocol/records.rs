@@ -30,8 +30,7 @@ impl Protocol {
         let sender = Sender {
             id: from,
             is_neighbour: self.monitor.is_neighbour(&from),
-            is_solicited: self.dissemination.reconciler().requests().has_in_flight(&from)
-                || self.dissemination.reconciler().sync().is_running(&from),
+            is_solicited: self.dissemination.reconciler().expects_records_from(&from),
         };
         let received = bundles.len();
         let network = self.trust.network();

@@ -10,7 +10,7 @@ pub use crate::local::Readiness;
 use crate::{
     MemberId, Mono, Wall,
     certificate::{Certificate, Grant, Root},
-    crypto::{Hash, PublicKey, ShortHash},
+    crypto::{Hash, PublicKey},
     liveness::Verdict,
     membership::{
         Ix, Slot,
@@ -486,11 +486,7 @@ impl View<'_> {
     /// Views differ briefly while records spread. Returns `None` before the first ping or pong, and
     /// for non-neighbours, whose last ping may be old.
     pub fn agrees_with(&self, id: &MemberId) -> Option<bool> {
-        let theirs = self.0.dissemination.reconciler().sync().digest(id)?;
-        if !self.0.monitor.is_neighbour(id) {
-            return None;
-        }
-        Some(theirs == ShortHash::from(self.digest()))
+        self.0.dissemination.reconciler().agrees_with(id, &self.0.monitor)
     }
 
     /// Returns the monitored members and their ping statistics, ordered by id.
