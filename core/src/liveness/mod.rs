@@ -399,8 +399,11 @@ impl Liveness {
 
     /// Returns the time of the next periodic audit, if any other member is live.
     pub(crate) fn next_audit(&self, members: &Membership) -> Option<Mono> {
-        let has_live_peers = members.len() > 1 + self.not_live().len();
-        has_live_peers.then(|| self.lap.next())
+        self.has_live_peers(members).then(|| self.lap.next())
+    }
+
+    pub(crate) fn has_live_peers(&self, members: &Membership) -> bool {
+        members.len() > 1 + self.not_live().len()
     }
 
     /// Sends the alarm that is due to all ring neighbours (R16).

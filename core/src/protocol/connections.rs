@@ -92,10 +92,7 @@ impl Protocol {
             now.mono,
         );
         self.serve_waiters(member);
-        if self.values.number(&self.me) > 0 {
-            // The last change may have been pushed before this link existed (R30).
-            self.values.announce(&self.me, alloc::vec![member], &mut self.out);
-        }
+        self.values.on_link_up(&self.me, member, &mut self.out);
 
         let needs_sync = self.bootstrap.on_link_up(&member, is_dialed, &self.membership, now.mono);
         if needs_sync {

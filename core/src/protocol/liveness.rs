@@ -140,10 +140,8 @@ impl Protocol {
     }
 
     pub(super) fn answer_probes(&mut self, now: Mono) {
-        // The first set of values is signed only after the join. Its sequence number will be at
-        // least the generation, so earlier answers name that number (R31).
-        let first = if self.values.has_local() { self.local.note().generation() } else { 0 };
-        let values = || self.values.number(&self.me).max(first);
+        let generation = self.local.note().generation();
+        let values = || self.values.number_in_answers(&self.me, generation);
 
         let has_answered = self.probes.answer(
             &self.me,
@@ -223,13 +221,9 @@ impl Protocol {
                 self.out.notify(notification.clone());
             }
 
-            // Missing values are not reported while their owner is not live.
-            if let Notification::Up { member, .. } = notification
-                && self.values.is_overdue(&member)
-            {
-                self.out.notify(Notification::ValuesMissing { member });
+            if let Notification::Up { member, .. } = notification {
+                self.values.on_reported_up(member, &mut self.out);
             }
-
             self.update_link(&notification);
         }
     }

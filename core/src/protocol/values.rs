@@ -1,14 +1,12 @@
-//! Routes value frames to [`values`](crate::values), and signs and verifies value sets.
+//! Routes value frames to [`values`](crate::values).
 //!
 //! A member exchanges values only after joining, because it has no neighbours until then.
 
 use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
-    api::action::{Misbehaviour, Notification},
-    limits::VALUES_PUSH_MAX,
     records::values::Change,
-    values::{Received, Values, ValuesContext},
+    values::{Update, Values, ValuesContext},
     wire::{AdvertisedSet, Datagram},
 };
 
@@ -47,10 +45,12 @@ impl Protocol {
             return;
         }
 
-        let network = *self.trust.network();
-        let (values, mut context) = self.values(now);
-        match values.on_change(from, change, pushed_on, &network, &mut context) {
-            Ok(Some(received)) => self.on_value_set(from, received, pushed_on.is_some(), now),
+        let Self { me, values, membership: members, monitor, out, rng, trust, .. } = self;
+        let mut context =
+            ValuesContext { me: *me, members, neighbours: monitor.neighbours(), out, rng, now };
+
+        match values.on_change(from, change, pushed_on, trust, &mut context) {
+            Ok(Some(update)) => self.announce_values(&update, Some(from)),
             Ok(None) => {}
             Err(kind) => self.on_misbehaviour(from, kind, now),
         }
@@ -74,71 +74,29 @@ impl Protocol {
         let (values, mut context) = self.values(now.mono);
         values.poll(&mut context);
 
-        // A member that is alone has no evidence of what others have published.
-        if !self.values.is_complete() && self.view().live() > 1 {
-            let may_grow = || self.liveness.has_unchecked(&self.membership);
-            let timeout = self.membership.params().slow_detection();
-            self.values.poll_complete(may_grow, timeout, now.mono);
-        }
-
-        while let Some(member) = self.values.poll_overdue(now.mono) {
-            if !self.liveness.not_live().contains(&member) {
-                self.out.notify(Notification::ValuesMissing { member });
-            }
-        }
+        self.values.poll_missing(&self.liveness, &self.membership, &mut self.out, now.mono);
     }
 
-    /// Verifies and stores a received set, and announces it in turn (R30).
-    fn on_value_set(&mut self, from: MemberId, received: Received, was_pushed: bool, now: Mono) {
-        let owner = received.set.head().owner();
-        let Some(key) = self.membership.by_id(&owner).map(|peer| peer.certificate.key()) else {
-            return;
-        };
-        if !self.trust.verify(&key, received.set.head().signed()) {
-            self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
-            return;
-        }
-
-        let hash = *received.set.head().hash();
-        let (values, mut context) = self.values(now);
-        let is_accepted = values.accept(received.set, &mut context);
-        if !is_accepted || received.is_backlog {
-            return;
-        }
-
-        let mut to = self.push().targets(&hash, Some(from));
-        if was_pushed {
-            // The owner has pushed this change to its own ring neighbours (R30).
-            let covered = self.membership.ring_neighbours(&owner);
-            to.retain(|peer| *peer != owner && !covered.contains(peer));
-        }
-        self.values.announce(&owner, to, &mut self.out);
+    /// Announces a set to the peers that gossip selects for it.
+    fn announce_values(&mut self, update: &Update, from: Option<MemberId>) {
+        let to = self.push().targets(update.hash(), from);
+        self.values.announce_update(update, to, &self.membership, &mut self.out);
     }
 
     /// Signs the local changes if they are due, and pushes or announces them (R30).
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.local.note().epoch();
         let Self { me, values, membership: members, monitor, out, rng, trust, local, .. } = self;
-        let context =
+        let mut context =
             ValuesContext { me: *me, members, neighbours: monitor.neighbours(), out, rng, now };
 
-        let base = values.number(me);
-        let Some((hash, size)) = values.publish(epoch, trust.network(), local.signer(), &context)
-        else {
+        let Some(signed) = values.publish(epoch, trust.network(), local.signer(), &context) else {
             return;
         };
         self.counters.signed += 1;
 
-        // A recipient of a push does not announce the change to the owner's other ring neighbours.
-        // The change is therefore pushed only if all of them have a link.
-        if size <= VALUES_PUSH_MAX
-            && self.monitor.neighbours().iter().all(|id| self.out.is_connected(id))
-        {
-            let (values, mut context) = self.values(now);
-            values.push(base, &mut context);
-        } else {
-            let to = self.push().targets(&hash, None);
-            self.values.announce(&self.me, to, &mut self.out);
+        if let Some(update) = values.push(&signed, &mut context) {
+            self.announce_values(&update, None);
         }
     }
 

@@ -29,11 +29,13 @@ use crate::{
     },
     codes::HASH_VALUES_DIGEST,
     crypto::{Hash, ShortHash, Signer, hash},
+    intake::trust::Trust,
     limits::{
-        BULK, SYNC_MAX, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX,
+        BULK, SYNC_MAX, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_PUSH_MAX,
         VALUES_REMOVED_MAX, VALUES_SYNC_BURST, VALUES_SYNC_RATE,
     },
     links::Outbox,
+    liveness::Liveness,
     membership::Membership,
     merkle::{
         Prefix,
@@ -157,10 +159,35 @@ impl ValuesContext<'_> {
 
 /// A received set whose signature has not been verified yet.
 #[derive(Debug)]
-pub(crate) struct Received {
-    pub(crate) set: ValueSet,
+struct Received {
+    set: ValueSet,
     /// Whether the peer is supplying a backlog, which other peers already have.
-    pub(crate) is_backlog: bool,
+    is_backlog: bool,
+}
+
+/// A local set that has just been signed.
+#[derive(Debug)]
+pub(crate) struct SignedChange {
+    hash: Hash,
+    /// The sequence number of the previous set.
+    base: u64,
+    /// The size of the change, in bytes.
+    size: usize,
+}
+
+/// A newly stored set that must be announced.
+#[derive(Debug)]
+pub(crate) struct Update {
+    owner: MemberId,
+    hash: Hash,
+    /// Whether the owner has pushed the change to its own ring neighbours.
+    was_pushed: bool,
+}
+
+impl Update {
+    pub(crate) fn hash(&self) -> &Hash {
+        &self.hash
+    }
 }
 
 impl Values {
@@ -198,14 +225,14 @@ impl Values {
 
     /// Signs a new set if the values have changed and the rate limit allows it (R32). Its sequence
     /// number is at least `epoch`, which no earlier generation has reached, and exceeds that of any
-    /// set stored by peers. Returns the hash of the set and the size of the change.
+    /// set stored by peers. [`Values::push`] must follow.
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
         network: &NetworkParams,
         signer: &mut dyn Signer,
         ctx: &ValuesContext<'_>,
-    ) -> Option<(Hash, usize)> {
+    ) -> Option<SignedChange> {
         let ValuesContext { me, now, .. } = *ctx;
         let limit = publish_limit(ctx.members);
         if self.local.expire(now) {
@@ -251,7 +278,7 @@ impl Values {
         self.put(set, cost, limit, ctx);
         self.signed_at = Some(now);
         self.confirmed.clear();
-        Some((hash, size))
+        Some(SignedChange { hash, base: last, size })
     }
 
     /// Returns the last signed pairs, with the withdrawn values emptied. Their keys stay, because
@@ -283,6 +310,14 @@ impl Values {
         self.local.iter().next().is_some()
     }
 
+    /// Returns the sequence number of the local set that answers to probes name (R31).
+    pub(crate) fn number_in_answers(&self, me: &MemberId, generation: u64) -> u64 {
+        // The first set is signed only after the join. Its sequence number will be at least the
+        // generation, so earlier answers name that number.
+        let first = if self.has_local() { generation } else { 0 };
+        self.number(me).max(first)
+    }
+
     /// Returns `true` if a local change is unsigned, or has fewer than `neighbours` confirmations.
     /// One suffices if it was signed before `since`, because it has then had time to spread.
     pub(crate) fn is_unconfirmed(&self, neighbours: usize, since: Mono) -> bool {
@@ -305,19 +340,47 @@ impl Values {
 
     // ---- announcements and requests ----
 
-    /// Pushes the change since this member's set number `base` to all ring neighbours (R30).
-    pub(crate) fn push(&self, base: u64, ctx: &mut ValuesContext<'_>) {
-        let Some(set) = self.store.get(&ctx.me) else { return };
+    /// Pushes a small local change to all ring neighbours (R30). Returns any other change, which must be announced.
+    pub(crate) fn push(
+        &self,
+        change: &SignedChange,
+        ctx: &mut ValuesContext<'_>,
+    ) -> Option<Update> {
+        let SignedChange { hash, base, size } = *change;
+
+        // A recipient of a push does not announce the change to the owner's other ring neighbours.
+        // The change is therefore pushed only if all of them have a link.
+        if size > VALUES_PUSH_MAX || ctx.neighbours.iter().any(|id| !ctx.out.is_connected(id)) {
+            return Some(Update { owner: ctx.me, hash, was_pushed: false });
+        }
+
+        let set = self.store.get(&ctx.me)?;
         let frame = Frame::ValuesPush(base, set.change_since(base)).encode();
         for peer in ctx.neighbours.iter() {
             if ctx.out.queued(peer, Lane::Sync) < VALUES_LANE_MAX {
                 ctx.out.send(*peer, Lane::Sync, frame.clone());
             }
         }
+        None
+    }
+
+    /// Announces an update to the given peers, except those that its owner's push has covered (R30).
+    pub(crate) fn announce_update(
+        &self,
+        update: &Update,
+        mut to: Vec<MemberId>,
+        members: &Membership,
+        out: &mut Outbox,
+    ) {
+        if update.was_pushed {
+            let covered = members.ring_neighbours(&update.owner);
+            to.retain(|peer| *peer != update.owner && !covered.contains(peer));
+        }
+        self.announce(&update.owner, to, out);
     }
 
     /// Announces the current version of a set to the given peers.
-    pub(crate) fn announce(&self, id: &MemberId, to: Vec<MemberId>, out: &mut Outbox) {
+    fn announce(&self, id: &MemberId, to: Vec<MemberId>, out: &mut Outbox) {
         let advertised = AdvertisedSet { id: id.prefix(), version: self.store.version(id) };
         let frame = Frame::ValuesAnnounce(alloc::vec![advertised]).encode();
         for peer in to {
@@ -467,13 +530,36 @@ impl Values {
     // ---- incoming sets ----
 
     /// Handles a response, or a change that its owner has pushed on top of the set `pushed_on`.
-    /// Returns the set if its signature must be verified.
+    /// Verifies and stores the new set, and returns the update to announce, if any (R30).
+    pub(crate) fn on_change(
+        &mut self,
+        from: MemberId,
+        change: &Change<'_>,
+        pushed_on: Option<u64>,
+        trust: &mut Trust,
+        ctx: &mut ValuesContext<'_>,
+    ) -> Result<Option<Update>, Misbehaviour> {
+        let received = self.assemble(from, change, pushed_on, trust.network(), ctx)?;
+        let Some(Received { set, is_backlog }) = received else { return Ok(None) };
+
+        let owner = set.head().owner();
+        let Some(peer) = ctx.members.by_id(&owner) else { return Ok(None) };
+        if !trust.verify(&peer.certificate.key(), set.head().signed()) {
+            return Err(Misbehaviour::BadSignature);
+        }
+
+        let update = Update { owner, hash: *set.head().hash(), was_pushed: pushed_on.is_some() };
+        let is_accepted = self.accept(set, ctx);
+        Ok((is_accepted && !is_backlog).then_some(update))
+    }
+
+    /// Applies a change to the stored set. Returns the result if its signature must be verified.
     ///
     /// If a delta does not match the hash, the full set is requested from the same peer to
     /// determine who is at fault (R28). If a correct delta would have matched, the peer sent a bad
     /// one. Otherwise the owner signed a set that does not derive from the previous one, and is
     /// charged for the full set.
-    pub(crate) fn on_change(
+    fn assemble(
         &mut self,
         from: MemberId,
         change: &Change<'_>,
@@ -546,7 +632,7 @@ impl Values {
     }
 
     /// Stores a set with a valid signature. Returns `false` if it is the local member's.
-    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &mut ValuesContext<'_>) -> bool {
+    fn accept(&mut self, set: ValueSet, ctx: &mut ValuesContext<'_>) -> bool {
         let id = set.head().owner();
         let number = set.head().version().number;
         if id == ctx.me {
@@ -679,19 +765,32 @@ impl Values {
         self.completeness.on_set(owner, u64::MAX);
     }
 
-    /// Checks whether this member has all values.
-    pub(crate) fn poll_complete(
+    /// Checks whether this member has all values, and reports the sets of live members that have become overdue (R31).
+    pub(crate) fn poll_missing(
         &mut self,
-        may_grow: impl Fn() -> bool,
-        timeout: Duration,
+        liveness: &Liveness,
+        members: &Membership,
+        out: &mut Outbox,
         now: Mono,
     ) {
-        self.completeness.poll(may_grow, timeout, now);
+        // A member that is alone has no evidence of what others have published.
+        if !self.is_complete() && liveness.has_live_peers(members) {
+            let may_grow = || liveness.has_unchecked(members);
+            self.completeness.poll(may_grow, members.params().slow_detection(), now);
+        }
+
+        while let Some(member) = self.overdue.poll(now) {
+            if !liveness.not_live().contains(&member) {
+                out.notify(Notification::ValuesMissing { member });
+            }
+        }
     }
 
-    /// Returns a member whose named set has just become overdue.
-    pub(crate) fn poll_overdue(&mut self, now: Mono) -> Option<MemberId> {
-        self.overdue.poll(now)
+    /// Reports an overdue set whose owner has just been reported up. It was not reported while the owner was not live.
+    pub(crate) fn on_reported_up(&self, member: MemberId, out: &mut Outbox) {
+        if self.is_overdue(&member) {
+            out.notify(Notification::ValuesMissing { member });
+        }
     }
 
     pub(crate) fn is_overdue(&self, owner: &MemberId) -> bool {
@@ -765,6 +864,13 @@ impl Values {
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.store.sweep(now);
         self.sync_spent.retain(|_, spent| !spent.is_full(now));
+    }
+
+    /// Announces the local set, whose last change may have been pushed before this link existed (R30).
+    pub(crate) fn on_link_up(&self, me: &MemberId, peer: MemberId, out: &mut Outbox) {
+        if self.number(me) > 0 {
+            self.announce(me, alloc::vec![peer], out);
+        }
     }
 
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
