@@ -35,11 +35,12 @@ mod relays;
 mod responder;
 mod route;
 mod schedule;
+mod state;
 mod subject;
 
 pub(crate) use probes::Probes;
 pub(crate) use route::Route;
-pub(crate) use subject::Verdict;
+pub use state::State;
 
 use crate::{
     MemberId, Mono, Now, Rng, Wall,
@@ -72,7 +73,7 @@ use lap::Lap;
 use packet::Answer;
 use prober::Prober;
 use relays::RelayChoice;
-use subject::Subject;
+use subject::{Subject, Verdict};
 
 /// The network path of a probe or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use super::{
     direct::DirectProbes,
     forwarder::{Forwarder, Requester},
     keep_alives::KeepAlives,
-    packet::{self, Answer, Challenge},
+    packet::{self, ANY_GENERATION, Answer, Challenge},
     responder::Responder,
     route::path_to,
 };
@@ -39,9 +39,14 @@ impl Probes {
         &mut self.keep_alives
     }
 
-    /// Queues a probe of the local member for the next batch of answers.
-    pub(crate) fn on_probe(&mut self, from: Path, challenge: Challenge) {
-        self.responder.on_probe(from, challenge);
+    /// Queues a probe of the local member for the next batch of answers. Returns `false` if the probe is ignored,
+    /// because it requires an answer from another generation (R10).
+    pub(crate) fn on_probe(&mut self, from: Path, challenge: Challenge, generation: u64) -> bool {
+        let is_answerable = [ANY_GENERATION, generation].contains(&challenge.generation);
+        if is_answerable {
+            self.responder.on_probe(from, challenge);
+        }
+        is_answerable
     }
 
     /// Returns the time at which the next batch of answers is due.

@@ -17,14 +17,19 @@ mod outgoing;
 
 use self::{incoming::IncomingMessages, outgoing::OutgoingMessages};
 use crate::{
-    Inbox, Lane, MemberId, Notification,
-    api::action::Misbehaviour,
+    Inbox, Lane, MemberId, Mono, Notification, Refused,
+    api::{
+        action::{Misbehaviour, SendError},
+        link_error::LinkError,
+    },
     codes::{
         FRAME_MESSAGE, FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_CLOSE, FRAME_MESSAGE_PART,
         FRAME_MESSAGE_REFUSED,
     },
     limits::{LANE_QUEUE_MAX, MESSAGE_MAX, MESSAGE_OVERHEAD, MESSAGE_WINDOW, PAGE},
-    links::Outbox,
+    links::{Links, Outbox},
+    liveness::State,
+    membership::Membership,
 };
 use alloc::vec::Vec;
 
@@ -36,6 +41,51 @@ const _: () = assert!(UNANSWERED_MAX + PAGE < LANE_QUEUE_MAX, "a full window mus
 /// Returns the share of the window that a message of `len` bytes occupies.
 const fn cost(len: usize) -> usize {
     len + MESSAGE_OVERHEAD
+}
+
+/// Returns `true` if messages are accepted from an authenticated peer that has this `state` in the local view.
+pub(crate) fn accepts_from(
+    peer: &MemberId,
+    state: Option<State>,
+    members: &Membership,
+    links: &Links,
+    now: Mono,
+) -> bool {
+    match state {
+        Some(State::Revoked | State::Expired) => false,
+        // The note of a later generation may not have arrived yet.
+        Some(State::Left) => {
+            let left_generation = members.by_id(peer).map(|peer| peer.note.generation());
+            links.contains(peer) && links.generation(peer) != left_generation
+        }
+        Some(State::Live | State::Accused | State::Down | State::Remembered) => true,
+        None => links.is_certified(peer, now),
+    }
+}
+
+/// What other components know about the recipient of a message.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recipient {
+    pub(crate) id: MemberId,
+    pub(crate) state: Option<State>,
+    pub(crate) is_link_stale: bool,
+}
+
+impl Recipient {
+    fn is_gone(&self) -> bool {
+        self.state.is_none_or(State::is_gone)
+    }
+}
+
+/// What must follow [`Messages::send`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SendStep {
+    /// Nothing, because the message has been transmitted or has failed.
+    Done,
+    /// [`Messages::deliver`], because the message is for the local member.
+    Deliver,
+    /// A dial or a keep-alive, because the message waits for a working link.
+    DemandLink,
 }
 
 /// The messages in both directions, on all links.
@@ -62,7 +112,42 @@ impl Messages {
         self.unknown
     }
 
-    pub(crate) fn has_capacity(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
+    /// Checks whether a message of `len` bytes can be accepted for sending.
+    pub(crate) fn admit(&self, to: Recipient, len: usize, out: &Outbox) -> Result<(), Refused> {
+        if len > MESSAGE_MAX {
+            return Err(Refused::TooLarge { limit: MESSAGE_MAX });
+        }
+
+        // A message to a member that is gone fails at once, so it needs no capacity.
+        let has_capacity = self.has_capacity(&to.id, to.is_link_stale, out);
+        if to.is_gone() || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
+    }
+
+    /// Transmits, queues or fails a message that has passed [`Messages::admit`].
+    pub(crate) fn send(
+        &mut self,
+        to: Recipient,
+        token: u64,
+        bytes: &[u8],
+        out: &mut Outbox,
+    ) -> Result<SendStep, Misbehaviour> {
+        if to.is_gone() {
+            let result = Err(SendError::Unreachable(LinkError::NotLive));
+            out.notify(Notification::Sent { to: to.id, token, result });
+            Ok(SendStep::Done)
+        } else if to.id == self.me {
+            self.send_to_self(token, bytes)?;
+            Ok(SendStep::Deliver)
+        } else if self.can_transmit(&to.id, to.is_link_stale, out) {
+            self.outgoing.transmit(to.id, token, bytes, out);
+            Ok(SendStep::Done)
+        } else {
+            self.outgoing.enqueue(to.id, token, bytes);
+            Ok(SendStep::DemandLink)
+        }
+    }
+
+    fn has_capacity(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
         let is_immediate = *to == self.me || self.can_transmit(to, is_stale, out);
         // A response may arrive before `Input::Written`, and a full lane would drop frames.
         self.outgoing.has_capacity(to, is_immediate) && out.queued(to, Lane::App) < MESSAGE_WINDOW
@@ -77,7 +162,7 @@ impl Messages {
     ///
     /// A stale link must first pass a keep-alive (R35). The exception is a link with messages in
     /// flight, because the queue and the link together would otherwise hold more than one window.
-    pub(crate) fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
+    fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
         let needs_keep_alive = is_stale && !self.outgoing.has_in_flight(to);
         self.is_open(to, out) && !needs_keep_alive && !self.outgoing.has_queued(to)
     }
@@ -95,7 +180,7 @@ impl Messages {
     }
 
     /// Passes a message to the local member. [`Messages::deliver`] must follow.
-    pub(crate) fn send_to_self(&mut self, token: u64, bytes: &[u8]) -> Result<(), Misbehaviour> {
+    fn send_to_self(&mut self, token: u64, bytes: &[u8]) -> Result<(), Misbehaviour> {
         self.outgoing.await_response(self.me, token, bytes.len());
         self.incoming.push(self.me, bytes, true)
     }

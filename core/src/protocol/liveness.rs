@@ -8,7 +8,7 @@ use crate::{
     intake::trust::Trust,
     liveness::{
         Context, Liveness, Path, Probes, Route,
-        packet::{ANY_GENERATION, Answer, Challenge, Packet},
+        packet::{Answer, Challenge, Packet},
     },
 };
 use alloc::vec::Vec;
@@ -88,8 +88,8 @@ impl Protocol {
     /// deadline.
     fn on_probe(&mut self, from: Path, challenge: Challenge, now: Mono) -> bool {
         let deadline = self.probes.next_answers();
-        if [ANY_GENERATION, self.local.note().generation()].contains(&challenge.generation) {
-            self.probes.on_probe(from, challenge);
+        let is_queued = self.probes.on_probe(from, challenge, self.local.note().generation());
+        if is_queued {
             self.answer_probes(now);
         }
         self.probes.next_answers() != deadline
@@ -162,17 +162,7 @@ impl Protocol {
     pub(super) fn review_members(&mut self) {
         let mut notifications = self.membership.changes().take_notifications();
         for notification in &mut notifications {
-            if let Notification::Expired { member } | Notification::Revoked { member } =
-                notification
-            {
-                self.liveness.remove(member, self.now.mono);
-            } else if let Notification::Updated { member, .. } = *notification
-                && self.liveness.not_live().contains(&member)
-            {
-                // `Updated` is only for live members. The application must still learn of the
-                // change, because a member's grant decides what its values may say.
-                *notification = Notification::ValuesChanged { member };
-            }
+            self.liveness.review(notification, self.now.mono);
         }
         self.publish(notifications);
 
@@ -203,21 +193,14 @@ impl Protocol {
         self.liveness.next().filter(|_| !self.local.is_leaving())
     }
 
-    /// Notifies the application. Before the join, it learns nothing about the state of other
-    /// members.
+    /// Passes notifications to the application, and to the components that follow them.
     pub(super) fn publish(&mut self, notifications: Vec<Notification>) {
         for notification in &notifications {
             self.values.on_notification(notification, &self.me, &self.membership, self.now.mono);
         }
 
         for notification in notifications {
-            let is_about_records = matches!(
-                notification,
-                Notification::Revoked { .. }
-                    | Notification::Equivocation { .. }
-                    | Notification::AccusedMyself { .. }
-            );
-            if self.liveness.has_view() || is_about_records {
+            if self.liveness.should_report(&notification) {
                 self.out.notify(notification.clone());
             }
 

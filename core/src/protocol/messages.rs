@@ -1,14 +1,13 @@
 //! Sends and delivers application messages (R34).
 
-use super::{Protocol, view::State};
+use super::Protocol;
 use crate::{
     MemberId, Mono,
     api::{
-        action::{DisconnectReason, Notification, SendError},
+        action::DisconnectReason,
         input::{Inbox, Refused},
-        link_error::LinkError,
     },
-    limits::MESSAGE_MAX,
+    messages::{Recipient, SendStep},
 };
 
 impl Protocol {
@@ -16,13 +15,7 @@ impl Protocol {
         if self.local.is_leaving() {
             return Err(Refused::Left);
         }
-        if len > MESSAGE_MAX {
-            return Err(Refused::TooLarge { limit: MESSAGE_MAX });
-        }
-
-        // A message to a member that is gone fails at once, so it needs no capacity.
-        let has_capacity = self.messages.has_capacity(to, self.is_link_stale(to), &self.out);
-        if self.is_gone(to) || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
+        self.messages.admit(self.recipient(*to), len, &self.out)
     }
 
     /// Closes a link once the messages in both directions have been answered.
@@ -39,30 +32,21 @@ impl Protocol {
         }
     }
 
-    /// Returns `true` if the member is unknown, is down, has left or was revoked.
-    fn is_gone(&self, member: &MemberId) -> bool {
-        self.view().state_of(member).is_none_or(State::is_gone)
+    fn recipient(&self, id: MemberId) -> Recipient {
+        Recipient { id, state: self.view().state_of(&id), is_link_stale: self.is_link_stale(&id) }
     }
 
     /// Sends a message. Returns `true` if it must wait for a link, or for the keep-alive of a stale
     /// link.
     pub(super) fn on_send(&mut self, to: MemberId, token: u64, bytes: &[u8], now: Mono) -> bool {
-        if self.is_gone(&to) {
-            let result = Err(SendError::Unreachable(LinkError::NotLive));
-            self.out.notify(Notification::Sent { to, token, result });
-        } else if to == self.me {
-            match self.messages.send_to_self(token, bytes) {
-                Ok(()) => self.deliver(to),
-                Err(kind) => self.on_misbehaviour(to, kind, now),
-            }
-        } else if self.messages.can_transmit(&to, self.is_link_stale(&to), &self.out) {
-            self.messages.outgoing().transmit(to, token, bytes, &mut self.out);
-        } else {
-            self.messages.outgoing().enqueue(to, token, bytes);
-            self.demand_link(to, now);
-            return true;
+        let step = self.messages.send(self.recipient(to), token, bytes, &mut self.out);
+        match step {
+            Ok(SendStep::Done) => {}
+            Ok(SendStep::Deliver) => self.deliver(to),
+            Ok(SendStep::DemandLink) => self.demand_link(to, now),
+            Err(kind) => self.on_misbehaviour(to, kind, now),
         }
-        false
+        step == Ok(SendStep::DemandLink)
     }
 
     /// Handles a frame on [`Lane::App`](crate::api::input::Lane::App).

@@ -6,22 +6,21 @@
 
 use super::Protocol;
 pub use super::load::ResourceUsage;
-pub use crate::local::Readiness;
 use crate::{
     MemberId, Mono, Wall,
     certificate::{Certificate, Grant, Root},
     crypto::{Hash, PublicKey},
-    liveness::Verdict,
     membership::{
         Ix, Slot,
         shared::{PreviousGeneration, ViewSnapshot},
     },
+    messages,
     params::Params,
     records::{accusation::Accusation, cause::Cause, mask::Mask, revocation_set::RevocationSet},
 };
+pub use crate::{liveness::State, local::Readiness};
 use alloc::{sync::Arc, vec::Vec};
-use core::{fmt, net::SocketAddr, time::Duration};
-use serde::{Deserialize, Serialize};
+use core::{net::SocketAddr, time::Duration};
 
 pub use crate::{
     api::counters::{
@@ -29,71 +28,6 @@ pub use crate::{
     },
     monitor::{Monitored, RecentPings, RoundTrip},
 };
-
-/// The state of a member in a view. Displayed and serialised as a single lower-case word.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum State {
-    /// The member is live and has no valid accusation against it.
-    Live,
-    /// The member is live but has a valid accusation against it.
-    Accused,
-    /// The member did not answer the local member's probes (R12), or its process has terminated
-    /// (R21).
-    Down,
-    /// The member has left the network.
-    Left,
-    /// The member's certificate has expired.
-    Expired,
-    /// The member was revoked by the CA (R18).
-    Revoked,
-    /// The member is known, from disk or from peers, but has not answered a probe yet (R13). All
-    /// other members are in this state until the local member has joined.
-    Remembered,
-}
-
-impl State {
-    /// All states.
-    pub const ALL: [Self; 7] = [
-        Self::Live,
-        Self::Accused,
-        Self::Down,
-        Self::Left,
-        Self::Expired,
-        Self::Revoked,
-        Self::Remembered,
-    ];
-
-    /// Returns the lower-case name of the state.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Live => "live",
-            Self::Accused => "accused",
-            Self::Down => "down",
-            Self::Left => "left",
-            Self::Expired => "expired",
-            Self::Revoked => "revoked",
-            Self::Remembered => "remembered",
-        }
-    }
-
-    /// Returns `true` if the member is live, whether or not it is suspected.
-    pub fn is_live(self) -> bool {
-        matches!(self, Self::Live | Self::Accused)
-    }
-
-    /// Returns `true` if the member is down or no longer a member. Traffic to such a member fails
-    /// immediately.
-    pub fn is_gone(self) -> bool {
-        matches!(self, Self::Down | Self::Left | Self::Expired | Self::Revoked)
-    }
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
 
 /// A member in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -397,8 +331,7 @@ impl View<'_> {
 
     /// Returns a member's state. Takes logarithmic time, and does not allocate.
     pub fn state_of(&self, id: &MemberId) -> Option<State> {
-        let known = self.0.membership.ix(id).map(|ix| self.state(ix));
-        known.or_else(|| self.0.membership.is_revoked(id).then_some(State::Revoked))
+        self.0.liveness.state_of(id, &self.0.local, &self.0.membership)
     }
 
     /// Returns a member's signed note in wire format.
@@ -587,16 +520,7 @@ impl View<'_> {
     /// up.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
         let Protocol { membership, links, now, .. } = self.0;
-        match self.state_of(id) {
-            Some(State::Revoked | State::Expired) => false,
-            // The note of a later generation may not have arrived yet.
-            Some(State::Left) => {
-                let left_generation = membership.by_id(id).map(|peer| peer.note.generation());
-                links.contains(id) && links.generation(id) != left_generation
-            }
-            Some(State::Live | State::Accused | State::Down | State::Remembered) => true,
-            None => links.is_certified(id, now.mono),
-        }
+        messages::accepts_from(id, self.state_of(id), membership, links, now.mono)
     }
 
     /// Returns `true` if the link to a member may be dead (R35). That is the case if nothing has
@@ -673,24 +597,6 @@ impl View<'_> {
     }
 
     fn state(&self, ix: Ix) -> State {
-        let members = &self.0.membership;
-        let is_me = ix == self.0.local.ix();
-        let note = &members.peer(ix).note;
-        let verdict =
-            self.0.liveness.verdict(&note.id()).map_or(Verdict::Up, |(verdict, _)| verdict);
-
-        // The verdict counts only if neither the records nor the local member's state decide.
-        match verdict {
-            _ if is_me && members.is_revoked(&self.0.me) => State::Revoked,
-            _ if is_me && self.0.local.is_expired() => State::Expired,
-            _ if note.cause().is_some() => State::Down,
-            _ if note.leaving() => State::Left,
-            _ if !is_me && !self.0.liveness.has_view() => State::Remembered,
-            Verdict::Up if members.is_suspected(ix) => State::Accused,
-            Verdict::Up => State::Live,
-            Verdict::Unconfirmed => State::Remembered,
-            Verdict::Silent if !members.is_skippable(ix) => State::Remembered,
-            Verdict::Silent | Verdict::Down => State::Down,
-        }
+        self.0.liveness.state(ix, &self.0.local, &self.0.membership)
     }
 }
