@@ -209,9 +209,19 @@ impl Links {
             || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES / 2, now)
     }
 
-    /// Returns `true` if even an unused link needs a keep-alive.
-    pub(crate) fn needs_keep_alive(&self, member: &MemberId, now: Mono) -> bool {
-        self.is_silent(member, KEEP_ALIVE, now)
+    /// Returns the links that have been silent for so long that they need a keep-alive. A shorter
+    /// silence is enough for a link that is in use.
+    pub(crate) fn silent(
+        &self,
+        is_in_use: impl Fn(&MemberId) -> bool,
+        gossip_time: Duration,
+        now: Mono,
+    ) -> Vec<MemberId> {
+        let needs_keep_alive = |peer: &MemberId| {
+            self.is_silent(peer, KEEP_ALIVE, now)
+                || (self.is_half_stale(peer, gossip_time, now) && is_in_use(peer))
+        };
+        self.peers().copied().filter(needs_keep_alive).collect()
     }
 
     fn is_silent(&self, member: &MemberId, span: Duration, now: Mono) -> bool {
@@ -226,6 +236,11 @@ impl Links {
     /// named it.
     pub(crate) fn generation(&self, member: &MemberId) -> Option<u64> {
         self.links.get(member)?.generation
+    }
+
+    /// Returns `true` if the link to the member leads to a generation before `current`.
+    pub(crate) fn is_outdated(&self, member: &MemberId, current: u64) -> bool {
+        self.generation(member).is_some_and(|generation| generation < current)
     }
 
     /// Records the generation in a note that the peer has sent about itself. A process can begin a

@@ -40,6 +40,7 @@ use crate::{
     membership::{Ix, Membership, Touched},
     params::Params,
     util::id_map::{IdMap, IdSet},
+    wire::Kind,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -55,12 +56,23 @@ use target::{Due, Target};
 /// The next step to take for a monitored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Send a ping or, without a link, a probe. [`Monitor::on_ping`] must follow.
+    /// Send a ping or, without a link, a probe. [`Monitor::ping`] must follow.
     Ping(MemberId),
     /// Send a round of the probe train: one probe on each route.
     Probe(MemberId),
     /// The member has not responded to its ping, or to the probe train that followed.
     Accuse(MemberId),
+}
+
+/// How to ping a monitored member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PingMethod {
+    /// Send a ping over the link.
+    Datagram { kind: Kind, token: u64 },
+    /// There is no link, so send a probe. Its answer leads to a dial.
+    Probe,
+    /// There is no link, and the transport has no packets, so dial the member.
+    Dial,
 }
 
 /// The members that the local member monitors, and its ring neighbours.
@@ -321,9 +333,33 @@ impl Monitor {
         self.backoff.raise(params.patience / 2, params, now);
     }
 
+    /// Records the ping that is due, and chooses how to send it (R1).
+    pub(crate) fn ping(
+        &mut self,
+        id: &MemberId,
+        has_packets: bool,
+        links: &Links,
+        members: &Membership,
+        now: Mono,
+    ) -> PingMethod {
+        let is_linked = links.contains(id);
+        let has_addrs = || members.by_id(id).is_some_and(|peer| !peer.note.addrs().is_empty());
+        let can_probe = has_packets && (is_linked || has_addrs());
+        let token = self.on_ping(id, can_probe, now);
+
+        if is_linked {
+            let kind = if self.is_acked(id) { Kind::QuietPing } else { Kind::Ping };
+            PingMethod::Datagram { kind, token }
+        } else if has_packets {
+            PingMethod::Probe
+        } else {
+            PingMethod::Dial
+        }
+    }
+
     /// Records a ping, or the probe that is sent in its place, and returns its token. `can_probe`
     /// is `false` if a probe train would depend on a handshake or a retransmission.
-    pub(crate) fn on_ping(&mut self, id: &MemberId, can_probe: bool, now: Mono) -> u64 {
+    fn on_ping(&mut self, id: &MemberId, can_probe: bool, now: Mono) -> u64 {
         self.token += 1;
         let token = self.token;
         self.update_target(id, |target| target.on_ping(token, can_probe, now));
@@ -376,7 +412,7 @@ impl Monitor {
 
     /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a
     /// miss, a pong is also required.
-    pub(crate) fn is_acked(&self, id: &MemberId) -> bool {
+    fn is_acked(&self, id: &MemberId) -> bool {
         self.has_acks && !self.is_silent(id)
     }
 

@@ -1,7 +1,10 @@
 //! Statistics on monitored members, for the protocol and for operators.
 
 use super::{Monitor, Target};
-use crate::{MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
+use crate::{
+    MemberId, api::action::Notification, limits::DISTANT_SAMPLES, links::Outbox, params::Params,
+    records::mask::Mask,
+};
 use core::time::Duration;
 
 /// Ping round-trip times to a member since monitoring started.
@@ -115,6 +118,21 @@ impl Monitor {
     /// Returns `true` if the member missed its last ping.
     pub(crate) fn is_silent(&self, id: &MemberId) -> bool {
         self.targets.get(id).is_some_and(Target::is_silent)
+    }
+
+    /// Notifies the application if a round trip is too long for the network's gossip time or preset (R5).
+    pub(crate) fn report_if_slow(
+        &mut self,
+        peer: MemberId,
+        rtt: Duration,
+        params: &Params,
+        out: &mut Outbox,
+    ) {
+        if self.is_slow(&peer, rtt, params) {
+            let rtt_ms = u32::try_from(rtt.as_millis()).unwrap_or(u32::MAX);
+            let is_distant = self.is_distant(&peer, params);
+            out.notify(Notification::Slow { peer, rtt_ms, is_distant });
+        }
     }
 
     /// Returns `true` if this round trip should be reported: it exceeds half the gossip time, or

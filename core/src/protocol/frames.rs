@@ -4,7 +4,7 @@ use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
     api::{
-        action::{Action, Misbehaviour, Notification},
+        action::{Action, Misbehaviour},
         input::Lane,
     },
     codes::DATAGRAM_PACKET,
@@ -132,9 +132,7 @@ impl Protocol {
             self.values.on_agreement(from);
         }
 
-        // If the digests match, the transport's acknowledgement answers a quiet ping (R1).
-        let is_redundant = pong == Datagram { kind: Kind::Pong, ..*ping };
-        if ping.kind == Kind::Ping || !is_redundant {
+        if ping.needs_pong(&pong) {
             let bytes = self.encode(&pong);
             self.out.push(Action::Datagram { to: from, bytes });
         }
@@ -181,12 +179,7 @@ impl Protocol {
     /// preset (R5).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
-
-        if self.monitor.is_slow(&peer, round_trip, self.membership.params()) {
-            let rtt_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
-            let is_distant = self.monitor.is_distant(&peer, self.membership.params());
-            self.out.notify(Notification::Slow { peer, rtt_ms, is_distant });
-        }
+        self.monitor.report_if_slow(peer, round_trip, self.membership.params(), &mut self.out);
     }
 
     /// Handles a pong from a member that is skippable in the local view, which suggests that a

@@ -11,7 +11,6 @@ use crate::{
     records::note::Note,
     wire::Kind,
 };
-use alloc::vec::Vec;
 
 impl Protocol {
     /// Handles the arrival of anything on the link to `peer`. Returns `false` if the link was
@@ -42,18 +41,9 @@ impl Protocol {
         self.links.is_stale(peer, self.membership.slow_gossip_time(), self.now.mono)
     }
 
-    /// Starts a keep-alive on each link that has been silent for a long time. A shorter silence is
-    /// enough if a message on the link awaits its response.
     pub(super) fn keep_silent_links_alive(&mut self, now: Mono) {
-        let gossip_time = self.membership.slow_gossip_time();
-        let needs_check = |peer: &MemberId| {
-            self.links.needs_keep_alive(peer, now)
-                || (self.links.is_half_stale(peer, gossip_time, now)
-                    && self.messages.has_pending(peer))
-        };
-
-        let silent: Vec<MemberId> = self.links.peers().copied().filter(needs_check).collect();
-        for peer in silent {
+        let is_in_use = |peer: &MemberId| self.messages.has_pending(peer);
+        for peer in self.links.silent(is_in_use, self.membership.slow_gossip_time(), now) {
             self.start_keep_alive(peer, now);
         }
     }
@@ -97,7 +87,7 @@ impl Protocol {
     /// generation.
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();
-        if self.links.generation(&member).is_some_and(|generation| generation < note.generation()) {
+        if self.links.is_outdated(&member, note.generation()) {
             self.disconnect(member, DisconnectReason::Outdated);
         }
     }

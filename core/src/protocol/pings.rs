@@ -4,7 +4,7 @@ use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
     api::action::Action,
-    monitor::Step,
+    monitor::{PingMethod, Step},
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
 use alloc::vec::Vec;
@@ -46,23 +46,17 @@ impl Protocol {
         }
     }
 
-    /// Pings a monitored member. Without a link, it sends a probe instead, whose answer leads to a dial (R1).
     fn ping(&mut self, member: MemberId, now: Mono) {
-        let is_linked = self.links.contains(&member);
-        let has_addrs =
-            || self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
-        let can_probe = self.has_packets && (is_linked || has_addrs());
-        let token = self.monitor.on_ping(&member, can_probe, now);
-
-        if is_linked {
-            let kind = if self.monitor.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
-            self.counters.pings += 1;
-            self.send_datagram(member, kind, token);
-        } else if self.has_packets {
-            mark!(R1Unlinked);
-            self.probe_directly(member);
-        } else {
-            self.demand_link(member, now);
+        match self.monitor.ping(&member, self.has_packets, &self.links, &self.membership, now) {
+            PingMethod::Datagram { kind, token } => {
+                self.counters.pings += 1;
+                self.send_datagram(member, kind, token);
+            }
+            PingMethod::Probe => {
+                mark!(R1Unlinked);
+                self.probe_directly(member);
+            }
+            PingMethod::Dial => self.demand_link(member, now),
         }
     }
 

@@ -388,6 +388,13 @@ pub(crate) struct ValuesDigest(pub(crate) [u8; 4]);
 pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 4;
 
 impl Datagram {
+    /// Returns `true` if this ping must be answered with `pong`. If the digests match, the transport's
+    /// acknowledgement answers a quiet ping (R1).
+    pub(crate) fn needs_pong(&self, pong: &Self) -> bool {
+        let is_redundant = *pong == Self { kind: Kind::Pong, ..*self };
+        self.kind == Kind::Ping || !is_redundant
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
         if bytes.len() > DATAGRAM_MAX {
             return Err(FrameError::TooLarge);
