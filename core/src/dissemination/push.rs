@@ -65,6 +65,21 @@ impl Push<'_> {
         self.announcements.add_later(accusation.accused, self.members.gossip_time(), now);
     }
 
+    /// Sends an accusation that the local member has signed directly to the accused, even if another member's
+    /// accusation is being pushed. A skippable member is told only when it responds again.
+    pub(crate) fn on_accusation_signed(&mut self, accused: Ix, accusation: &Accusation, now: Mono) {
+        if !self.members.is_skippable(accused) {
+            self.send_to_accused(accusation, now);
+        }
+        self.announcements.add_later(accusation.accused, self.members.gossip_time(), now);
+    }
+
+    /// Sends a stored will to its owner, which must rebut the will if it is still alive (R21).
+    pub(crate) fn send_will_to_owner(&mut self, owner: Ix, now: Mono) {
+        let frame = frames::note(self.members, owner, now);
+        self.out.send(self.members.id(owner), Lane::Urgent, frame);
+    }
+
     /// Pushes a note. If the local member is departing, its own note goes to all connected peers,
     /// because those peers may be sending it work.
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
@@ -105,7 +120,7 @@ impl Push<'_> {
     /// Sends an accusation to the accused. Certificates that the accused may lack make up most of
     /// the frame and count against its quota (R8). The accusation itself is never withheld, since
     /// R24 limits it to one per note of the accused.
-    pub(crate) fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
+    fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
         let to = accusation.accused;
         let has_quota = self.out.quota().remaining(&to, Purpose::NewSync, now) > PAGE as u64;
         let frame = frames::accusation(self.members, accusation, has_quota, now);

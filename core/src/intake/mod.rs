@@ -152,6 +152,22 @@ impl Validator<'_> {
         Ok(self.trust.intern_certificate(certificate))
     }
 
+    /// Validates a certificate that arrives without a new note. It can only renew a known member,
+    /// because an unknown member also needs a note.
+    pub(crate) fn renewal(
+        &mut self,
+        id: &MemberId,
+        der: &[u8],
+    ) -> Result<(Ix, Arc<Certificate>), Rejection> {
+        let ix = self.members.ix(id).ok_or(Rejection::Unacceptable)?;
+        let certificate = self.certificate(id, der)?;
+
+        if Arc::ptr_eq(&certificate, &self.members.peer(ix).certificate) {
+            return Err(Rejection::Duplicate);
+        }
+        Ok((ix, certificate))
+    }
+
     fn parse_certificate(&self, id: &MemberId, der: &[u8]) -> Result<Certificate, Rejection> {
         if der.len() > CERTIFICATE_MAX {
             return Err(Rejection::Misbehaviour(Misbehaviour::TooLarge));

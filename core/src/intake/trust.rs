@@ -2,6 +2,7 @@
 
 use crate::{
     Refused, Wall,
+    api::action::Notification,
     certificate::{Certificate, Root},
     codes::HASH_FAILED,
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
@@ -18,6 +19,16 @@ use alloc::{
 /// Error returned for an invalid signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadSignature;
+
+/// What the replacement of the trusted root means for other components.
+#[derive(Debug)]
+pub(crate) struct RootChange {
+    pub(crate) has_new_key: bool,
+    /// The new end of the former root's certificates, if any stored certificate can be affected.
+    pub(crate) former_until: Option<Wall>,
+    pub(crate) has_new_timing: bool,
+    pub(crate) notification: Notification,
+}
 
 /// The trusted root, the signature verifier, and the interner that deduplicates records across the
 /// members in a process.
@@ -60,10 +71,24 @@ impl Trust {
         &self.root
     }
 
-    /// Replaces the trusted root (R18).
-    pub(crate) fn set_root(&mut self, root: Root) {
+    /// Replaces the trusted root (R18). `root` may have a new key, be a reissue of the current root, or differ only
+    /// in its information about the former root.
+    pub(crate) fn set_root(&mut self, root: Root) -> RootChange {
+        let has_new_key = root.key != self.root.key;
+        let has_new_timing = root.params != self.root.params;
+        let notification = root_notification(&self.root, &root);
+
+        // After a rotation, all stored certificates are from the former root.
+        let mut former_until = None;
+        if let Notification::RootRotated { until } = notification
+            && (has_new_key || self.root.former().is_some())
+        {
+            former_until = Some(until);
+        }
+
         self.network = root.params;
         self.root = root;
+        RootChange { has_new_key, former_until, has_new_timing, notification }
     }
 
     pub(crate) fn verifier(&self) -> &dyn Verifier {
@@ -191,6 +216,17 @@ impl Trust {
 
     pub(crate) fn intern_accusation(&self, accusation: Accusation) -> Arc<Accusation> {
         self.store.accusation(accusation)
+    }
+}
+
+/// Returns the notification for a change from the root `old` to a different one.
+pub(crate) fn root_notification(old: &Root, new: &Root) -> Notification {
+    let until = |root: &Root| root.former().map(|former| former.until);
+    match until(new) {
+        Some(end) if new.key != old.key || until(old) != Some(end) => {
+            Notification::RootRotated { until: end }
+        }
+        Some(_) | None => Notification::TimingChanged,
     }
 }
 

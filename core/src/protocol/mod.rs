@@ -37,7 +37,10 @@ use crate::{
     crypto::Signature,
     dissemination::{Dissemination, Push},
     host::Host,
-    intake::{Intake, trust::Trust},
+    intake::{
+        Intake,
+        trust::{Trust, root_notification},
+    },
     limits::VERIFY_WORK,
     links::{Dialer, Links, Outbox, Tally},
     liveness::{Liveness, Path, Probes, packet::Packet},
@@ -53,7 +56,6 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
-use revocations::root_notification;
 use timer::Timers;
 use view::View;
 

@@ -4,11 +4,8 @@
 use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
-    api::{
-        action::{Misbehaviour, Notification},
-        input::Lane,
-    },
-    dissemination::frames::{self, want_newer},
+    api::action::{Misbehaviour, Notification},
+    dissemination::frames::want_newer,
     intake::{NewNote, PendingBundle, Rejection, Sender, Validator, is_too_large},
     records::accusation::Accusation,
     wire::Bundle,
@@ -176,8 +173,7 @@ impl Protocol {
         false
     }
 
-    /// Handles a certificate without a note. This can only renew a known member, because an unknown
-    /// member also needs a note.
+    /// Handles a certificate without a note.
     fn on_certificate(
         &mut self,
         from: MemberId,
@@ -185,12 +181,7 @@ impl Protocol {
         der: &[u8],
         now: Now,
     ) -> Result<(), Rejection> {
-        let ix = self.membership.ix(id).ok_or(Rejection::Unacceptable)?;
-        let certificate = self.validator(now).certificate(id, der)?;
-        if Arc::ptr_eq(&certificate, &self.membership.peer(ix).certificate) {
-            return Err(Rejection::Duplicate);
-        }
-
+        let (ix, certificate) = self.validator(now).renewal(id, der)?;
         self.membership.replace_certificate(ix, certificate, now);
         self.dissemination.announcements_mut().add(*id, Some(from));
         Ok(())
@@ -268,9 +259,7 @@ impl Protocol {
         let has_joined = self.bootstrap.has_joined();
         self.push().spread_note(ix, is_urgent, Some(from), has_joined, now);
         if is_last_will {
-            // If the owner is still alive, it must receive the will in order to rebut it (R21).
-            let frame = frames::note(&self.membership, ix, now.mono);
-            self.out.send(member, Lane::Urgent, frame);
+            self.push().send_will_to_owner(ix, now.mono);
         }
         Ok(())
     }

@@ -74,39 +74,21 @@ impl Protocol {
         }
     }
 
-    /// Switches to a new trusted root. After a rotation, all stored certificates are attributed to
-    /// the former root. `root` may also be a reissue of the current root, or differ only in its
-    /// information about the former root.
+    /// Switches to a new trusted root.
     pub(super) fn set_root(&mut self, root: Root, now: Now) {
-        let current = self.trust.root();
-        let has_new_key = root.key != current.key;
-        let notification = root_notification(current, &root);
+        let change = self.trust.set_root(root);
 
-        if has_new_key {
+        if change.has_new_key {
             self.membership.retire_lists();
         }
-        if let Notification::RootRotated { until } = notification
-            && (has_new_key || current.former().is_some())
-        {
-            self.membership.rotate_root(until, has_new_key, now);
-            self.links.rotate_root(until, has_new_key, self.membership.params(), now);
+        if let Some(until) = change.former_until {
+            self.membership.rotate_root(until, change.has_new_key, now);
+            self.links.rotate_root(until, change.has_new_key, self.membership.params(), now);
         }
-        if root.params != current.params {
-            self.membership.change_timing(&root.params, now.mono);
+        if change.has_new_timing {
+            self.membership.change_timing(self.trust.network(), now.mono);
         }
 
-        self.trust.set_root(root);
-        self.out.notify(notification);
-    }
-}
-
-/// Returns the notification for a change from the root `old` to a different one.
-pub(super) fn root_notification(old: &Root, new: &Root) -> Notification {
-    let until = |root: &Root| root.former().map(|former| former.until);
-    match until(new) {
-        Some(end) if new.key != old.key || until(old) != Some(end) => {
-            Notification::RootRotated { until: end }
-        }
-        Some(_) | None => Notification::TimingChanged,
+        self.out.notify(change.notification);
     }
 }

@@ -39,18 +39,7 @@ impl Protocol {
 
         self.dissemination.reconciler_mut().on_new_records(1);
         self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
-
-        // The accused gets the accusation and all its dependencies directly, even if another
-        // member's accusation is being pushed (R7). A skippable member is told when it responds
-        // again.
-        if !self.membership.is_skippable(accused) {
-            self.push().send_to_accused(&accusation, now.mono);
-        }
-        self.dissemination.announcements_mut().add_later(
-            accusation.accused,
-            self.membership.gossip_time(),
-            now.mono,
-        );
+        self.push().on_accusation_signed(accused, &accusation, now.mono);
     }
 
     /// Signs and disseminates a new note if one is due.
