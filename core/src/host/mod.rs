@@ -13,7 +13,7 @@ use crate::{
     Mono, Now, Rng,
     api::{action::Notification, input::Input},
     crypto::Signer,
-    limits::STALL_REPORT_MIN,
+    limits::{SLOWDOWN_MAX, STALL_REPORT_MIN},
     links::Outbox,
     membership::Membership,
     params::{NetworkParams, Params},
@@ -46,6 +46,15 @@ impl Host {
             reseed: Reseed::new(now),
             is_started: false,
         }
+    }
+
+    /// Checks that the slowdown is within its bounds (R25), and that the pending writes are consistent.
+    pub(crate) fn assert_invariants(&self, params: &Params) {
+        debug_assert!(
+            (1..=SLOWDOWN_MAX).contains(&params.slowdown),
+            "the slowdown is out of bounds"
+        );
+        self.persistence.assert_invariants();
     }
 
     pub(crate) fn clock(&self) -> &ClockVote {

@@ -39,6 +39,11 @@ impl Persistence {
         }
     }
 
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(self.ceilings.values().is_sorted(), "a later write lowers the epoch ceiling");
+        debug_assert!(self.interval <= SNAPSHOT_EVERY, "snapshots have backed off too far");
+    }
+
     pub(crate) fn reserve_epochs(&mut self, ceiling: u64, out: &mut Outbox) {
         self.sequence += 1;
         self.ceilings.insert(self.sequence, ceiling);

@@ -202,6 +202,17 @@ impl Trust {
         self.bad.order.len()
     }
 
+    /// Checks that the cached parameters are the root's, and that the cache of failures is consistent and bounded.
+    pub(crate) fn assert_invariants(&self) {
+        debug_assert_eq!(self.network, self.root.params, "the parameters are not the root's");
+        debug_assert_eq!(
+            self.bad.set.len(),
+            self.bad.order.len(),
+            "a cached failure cannot be evicted"
+        );
+        debug_assert!(self.bad.order.len() <= FAILED_MEMORY, "too many failures are cached");
+    }
+
     pub(crate) fn store(&self) -> &dyn RecordInterner {
         &*self.store
     }

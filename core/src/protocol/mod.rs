@@ -591,6 +591,7 @@ impl Protocol {
     /// any two steps of a turn, and for every input, however hostile.
     fn assert_invariants(&self) {
         self.local.assert_invariants(&self.membership);
+        self.trust.assert_invariants();
         self.membership.assert_invariants();
         self.monitor.assert_invariants(&self.links);
         self.liveness.assert_invariants();
@@ -602,6 +603,7 @@ impl Protocol {
         self.bootstrap.assert_invariants();
         self.values.assert_invariants();
         self.messages.assert_invariants();
+        self.host.assert_invariants(self.membership.params());
     }
 
     fn push(&mut self) -> Push<'_> {
