@@ -28,7 +28,7 @@ pub use crate::{
     membership::shared::{NoInterning, RecordInterner, SharedView, ViewSnapshot},
     merkle::{
         Chunk, ChunkStore, NodeView, Prefix, Trie,
-        walk::{Differences, RemoteNode, SyncRequest, SyncResponse, compare, respond},
+        sync::{Differences, RemoteNode, SyncRequest, SyncResponse, compare, respond},
     },
     rings::{Ids, Rings},
     util::rate_limit::{RateLimit, TokenBucket},

@@ -9,7 +9,7 @@ use crate::{
     membership::fixture,
     merkle::{
         Prefix, Trie,
-        walk::{RemoteNode, SyncRequest, SyncResponse},
+        sync::{RemoteNode, SyncRequest, SyncResponse},
     },
     messages::MessageFrame,
     params::{NetworkParams, NetworkSpec},

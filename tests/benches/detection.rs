@@ -80,9 +80,9 @@ impl Experiment {
         world.run_for(WARM_UP);
         world.net.conditions.loss_ppm = setting("LOSS").unwrap_or(0) * 10_000;
 
-        let stranger = (1..world.len()).find(|member| !world.linked(0).contains(member));
+        let non_neighbour = (1..world.len()).find(|member| !world.linked(0).contains(member));
         let mut experiment = Self {
-            unreachable: [world.along(0, 0, 1), stranger.unwrap_or(1)],
+            unreachable: [world.along(0, 0, 1), non_neighbour.unwrap_or(1)],
             world,
             case: case.to_owned(),
             number,

@@ -2,7 +2,7 @@
 
 use crate::{
     http::{client, tls},
-    settings::service::{Probe, Target},
+    settings::service::{HealthProbe, Target},
 };
 use anyhow::{Context, bail, ensure};
 use axum::http::{
@@ -46,7 +46,7 @@ impl Outcome {
 /// Performs a check once. Also returns whether a connection was refused, which proves that no
 /// server is listening.
 pub(super) async fn run(
-    probe: &Probe,
+    probe: &HealthProbe,
     service: &ServiceDefinition,
     client: &Client,
 ) -> (Outcome, bool) {
@@ -75,7 +75,11 @@ pub(super) async fn run(
 
 /// Returns the check's target if it names a host, or else a target for each of the instance's
 /// addresses.
-fn targets(probe: &Probe, service: &ServiceDefinition, advertised: &[SocketAddr]) -> Vec<Target> {
+fn targets(
+    probe: &HealthProbe,
+    service: &ServiceDefinition,
+    advertised: &[SocketAddr],
+) -> Vec<Target> {
     if probe.target.authority.is_some() {
         return vec![probe.target.clone()];
     }
@@ -89,7 +93,7 @@ fn targets(probe: &Probe, service: &ServiceDefinition, advertised: &[SocketAddr]
 }
 
 /// Fails if the check targets another host.
-pub(super) async fn validate(probe: &Probe, client: &Client) -> anyhow::Result<()> {
+pub(super) async fn validate(probe: &HealthProbe, client: &Client) -> anyhow::Result<()> {
     if probe.target.authority.is_some() {
         let key = if probe.target.scheme == "tcp" { "check.tcp" } else { "check.http" };
         resolve(&probe.target, &advertised(client).await).await.context(key)?;
@@ -151,7 +155,7 @@ async fn connect_bare(addr: SocketAddr) -> io::Result<TcpStream> {
 
 /// Checks one target, following redirects. Returns a description of the success.
 async fn attempt(
-    probe: &Probe,
+    probe: &HealthProbe,
     mut target: Target,
     advertised: &[SocketAddr],
     deadline: Instant,
@@ -186,7 +190,7 @@ async fn attempt(
 
 /// Sends the request of an HTTP check, over TLS if the target requires it.
 async fn send_request(
-    probe: &Probe,
+    probe: &HealthProbe,
     target: &Target,
     stream: TcpStream,
 ) -> anyhow::Result<Response<Incoming>> {

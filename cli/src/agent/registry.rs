@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     http::ApiError,
-    settings::service::{Plan, Probe, Registration, ServiceSetting},
+    settings::service::{HealthProbe, Plan, Registration, ServiceSetting},
 };
 use axum::http::StatusCode;
 use ifrit_core::Refused;
@@ -591,7 +591,7 @@ impl Registry {
         Task(tokio::spawn(task).abort_handle())
     }
 
-    async fn probe(&self, probe: &Probe, service: &ServiceDefinition) {
+    async fn probe(&self, probe: &HealthProbe, service: &ServiceDefinition) {
         let mut ticks = interval(probe.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut failures = 0u8;

@@ -142,13 +142,13 @@ fn port_or_text_schema() -> utoipa::openapi::Object {
 /// A validated [`Check`].
 #[derive(Clone, Debug)]
 pub(crate) enum Plan {
-    Probe(Box<Probe>),
+    Probe(Box<HealthProbe>),
     Ttl(Duration),
 }
 
 /// A check that the agent performs.
 #[derive(Clone, Debug)]
-pub(crate) struct Probe {
+pub(crate) struct HealthProbe {
     pub(crate) target: Target,
     pub(crate) interval: Duration,
     pub(crate) timeout: Duration,
@@ -264,7 +264,7 @@ impl Registration {
             Some(_) => return Err("check.method: use GET or HEAD, or report to a ttl check".into()),
         };
 
-        Ok(Some(Plan::Probe(Box::new(Probe {
+        Ok(Some(Plan::Probe(Box::new(HealthProbe {
             target,
             interval: interval.map_or(INTERVAL, |span| span.0),
             timeout: timeout.map_or(TIMEOUT, |span| span.0),

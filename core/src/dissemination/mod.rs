@@ -30,7 +30,7 @@ use crate::{
     api::input::Lane,
     links::{Links, Outbox},
     membership::{Ix, Membership},
-    merkle::walk::SyncResponse,
+    merkle::sync::SyncResponse,
     monitor::Monitor,
     wire::Frame,
 };

@@ -13,7 +13,7 @@ use crate::{
     membership::Membership,
     merkle::{
         Prefix,
-        walk::{Differences, SyncRequest, SyncResponse},
+        sync::{Differences, SyncRequest, SyncResponse},
     },
     monitor::Monitor,
     types::id::IdPrefix,

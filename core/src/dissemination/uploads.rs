@@ -6,7 +6,7 @@ use crate::{
     limits::RING_STEP_WORK,
     links::{Links, Outbox, Purpose},
     membership::{Ix, Membership},
-    merkle::{Prefix, walk::SyncRequest},
+    merkle::{Prefix, sync::SyncRequest},
     wire::Frame,
 };
 

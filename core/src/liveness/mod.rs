@@ -325,7 +325,7 @@ impl Liveness {
     /// Returns `true` if any member has neither passed nor failed its first check, and is not
     /// skippable. Such a member may only be pausing.
     pub(crate) fn has_unchecked(&self, members: &Membership) -> bool {
-        let is_unchecked = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
+        let is_unchecked = |id: &&_| matches!(self.verdict(id), Some((Verdict::Remembered, _)));
         let unchecked = self.not_live().iter().filter(is_unchecked);
         unchecked.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
     }
@@ -360,7 +360,7 @@ impl Liveness {
 
         // This verdict applies only if there is no subject yet. A known member without a subject is
         // live.
-        let verdict = if previous.is_some() { Verdict::Up } else { Verdict::Unconfirmed };
+        let verdict = if previous.is_some() { Verdict::Up } else { Verdict::Remembered };
         let since = ctx.members.status_since(ix);
         self.subjects.entry(id).or_insert_with(|| {
             let prober = self.removed.remove(&id).unwrap_or_default();

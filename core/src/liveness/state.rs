@@ -91,7 +91,7 @@ impl Liveness {
             _ if !is_me && !self.has_view => State::Remembered,
             Verdict::Up if members.is_suspected(ix) => State::Accused,
             Verdict::Up => State::Live,
-            Verdict::Unconfirmed => State::Remembered,
+            Verdict::Remembered => State::Remembered,
             Verdict::Silent if !members.is_skippable(ix) => State::Remembered,
             Verdict::Silent | Verdict::Down => State::Down,
         }

@@ -33,7 +33,7 @@ use core::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The member has not been reported up yet, or has left.
-    Unconfirmed,
+    Remembered,
     /// The member has not been reported up yet, and has failed a liveness check.
     Silent,
     /// The member is live.
@@ -200,7 +200,7 @@ impl Subject {
 
     /// Returns `true` if the member has not been live since it became known or last left.
     fn is_unconfirmed(&self) -> bool {
-        matches!(self.verdict, Verdict::Unconfirmed | Verdict::Silent)
+        matches!(self.verdict, Verdict::Remembered | Verdict::Silent)
     }
 
     /// Returns `true` if the member was reported down in its current generation (R14).
@@ -240,7 +240,7 @@ impl Subject {
             // Only the prober is kept, so that leaving does not reset the member's budgets.
             self.prober.cancel();
             let prober = core::mem::take(&mut self.prober);
-            *self = Self::new(Verdict::Unconfirmed, now, prober);
+            *self = Self::new(Verdict::Remembered, now, prober);
             return;
         }
 
@@ -404,7 +404,7 @@ impl Subject {
             }
             Some(Failed(None)) => {
                 self.check_at = None;
-                if self.verdict == Verdict::Unconfirmed {
+                if self.verdict == Verdict::Remembered {
                     self.verdict = Verdict::Silent;
                 }
             }

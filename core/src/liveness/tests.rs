@@ -241,7 +241,7 @@ fn r12_check_runs_although_its_accusation_has_become_invalid() {
 }
 
 #[test]
-fn r13_member_is_unconfirmed_until_it_fails_a_check() {
+fn r13_member_is_remembered_until_it_fails_a_check() {
     let mut observer = Observer::new();
     observer.accuse(1, 0);
     observer.members.changes().take_unreviewed();
@@ -249,7 +249,7 @@ fn r13_member_is_unconfirmed_until_it_fails_a_check() {
     observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
 
     observer.run(2);
-    assert_eq!(observer.verdict(1), Verdict::Unconfirmed);
+    assert_eq!(observer.verdict(1), Verdict::Remembered);
 
     observer.run(1);
     assert_eq!(observer.verdict(1), Verdict::Silent);

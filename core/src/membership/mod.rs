@@ -45,7 +45,7 @@ use crate::{
     codes::{HASH_LEAF, HASH_VIEW},
     crypto::{self, Hash, ShortHash},
     limits::NEWCOMER_TIME,
-    merkle::walk::{self, Differences, SyncRequest, SyncResponse},
+    merkle::sync::{self, Differences, SyncRequest, SyncResponse},
     params::{NetworkParams, Params},
     records::{note::Note, revocation::Revocations, revocation_set::RevocationSet},
     types::id::IdPrefix,
@@ -471,13 +471,13 @@ impl Membership {
     /// Responds to a hash tree query.
     pub(crate) fn respond(&mut self, request: &SyncRequest) -> SyncResponse {
         self.rehash();
-        walk::respond(self.tree.trie(), self.records.roster(), request)
+        sync::respond(self.tree.trie(), self.records.roster(), request)
     }
 
     /// Compares a peer's hash tree nodes with the local tree.
     pub(crate) fn compare(&mut self, response: &SyncResponse) -> Differences {
         self.rehash();
-        walk::compare(self.tree.trie(), self.records.roster(), response)
+        sync::compare(self.tree.trie(), self.records.roster(), response)
     }
 
     /// Rehashes the changed leaves and their ancestors. Returns the root hash.

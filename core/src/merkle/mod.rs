@@ -1,11 +1,11 @@
 //! A Merkle trie over member ids (R8). Views with the same records have the same digest, and
-//! [`walk`] finds the differences between views whose digests differ.
+//! [`sync`] finds the differences between views whose digests differ.
 
 mod node;
 mod prefix;
+pub(crate) mod sync;
 #[cfg(test)]
 mod tests;
-pub(crate) mod walk;
 
 pub use node::Chunk;
 pub use prefix::Prefix;

@@ -1,5 +1,5 @@
 use super::{
-    walk::{Differences, RemoteNode, SyncRequest, SyncResponse, compare, respond},
+    sync::{Differences, RemoteNode, SyncRequest, SyncResponse, compare, respond},
     *,
 };
 use crate::{
@@ -72,8 +72,8 @@ fn oracle(ids: &[MemberId], leaves: &BTreeMap<u32, u8>, prefix: &Prefix) -> Hash
     }
 }
 
-/// Runs a walk to completion. Returns the differing members and the total size of all messages.
-fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, usize) {
+/// Runs a sync to completion. Returns the differing members and the total size of all messages.
+fn sync(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, usize) {
     let (mut found, mut bytes) = (BTreeSet::new(), 0);
     let mut todo = SyncRequest::root(local).nodes;
     while !todo.is_empty() {
@@ -169,9 +169,9 @@ proptest! {
     }
 
     #[test]
-    fn trie_walk_finds_exact_differences(a in leaves(150), b in leaves(150)) {
+    fn trie_sync_finds_exact_differences(a in leaves(150), b in leaves(150)) {
         let ids = ids(150);
-        let (found, _) = walk(&trie(&ids, &a), &trie(&ids, &b), &ids);
+        let (found, _) = sync(&trie(&ids, &a), &trie(&ids, &b), &ids);
         prop_assert_eq!(found, differences(&ids, &a, &b));
     }
 
@@ -269,7 +269,7 @@ proptest! {
     /// Each differing record costs one path of inner nodes plus a bucket: 300 bytes per level (one
     /// digest in the request, 16 in the response) and 800 bytes for the bucket.
     #[test]
-    fn trie_walk_cost_is_logarithmic_per_difference(
+    fn trie_sync_cost_is_logarithmic_per_difference(
         count in 1u32..4000, changes in collection::vec((any::<Index>(), 0u8..3), 1..20),
     ) {
         let ids = random_ids(count);
@@ -287,7 +287,7 @@ proptest! {
             }
         }
         let different = differences(&ids, &a, &b);
-        let (found, bytes) = walk(&trie(&ids, &a), &trie(&ids, &b), &ids);
+        let (found, bytes) = sync(&trie(&ids, &a), &trie(&ids, &b), &ids);
         let levels = 1 + count.ilog(16) as usize;
         prop_assert!(bytes <= 64 + different.len() * (300 * levels + 800), "{} for {}", bytes, different.len());
         prop_assert_eq!(found, different);
@@ -295,7 +295,7 @@ proptest! {
 }
 
 #[test]
-fn trie_walk_of_equal_views_sends_one_digest() {
+fn trie_sync_of_equal_views_sends_one_digest() {
     let ids = random_ids(1000);
     let all: BTreeMap<u32, u8> = (0..1000).map(|index| (index, 0)).collect();
     let (mine, theirs) = (trie(&ids, &all), trie(&ids, &all));
@@ -308,12 +308,12 @@ fn trie_walk_of_equal_views_sends_one_digest() {
 }
 
 #[test]
-fn trie_walk_against_empty_trie_finds_all_members() {
+fn trie_sync_against_empty_trie_finds_all_members() {
     let ids = random_ids(3000);
     let all: BTreeMap<u32, u8> = (0..3000).map(|index| (index, 0)).collect();
     let (full, empty) = (trie(&ids, &all), Trie::new());
-    assert_eq!(walk(&empty, &full, &ids).0.len(), 3000);
-    assert_eq!(walk(&full, &empty, &ids).0.len(), 3000);
+    assert_eq!(sync(&empty, &full, &ids).0.len(), 3000);
+    assert_eq!(sync(&full, &empty, &ids).0.len(), 3000);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{
     dissemination::{Busy, Reconcile, Uploads, answers},
     links::frame_cost,
     liveness::{Path, packet::Packet},
-    merkle::{Prefix, walk::SyncRequest},
+    merkle::{Prefix, sync::SyncRequest},
     types::id::IdPrefix,
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
 };

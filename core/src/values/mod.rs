@@ -39,7 +39,7 @@ use crate::{
     membership::Membership,
     merkle::{
         Prefix,
-        walk::{SyncRequest, SyncResponse},
+        sync::{SyncRequest, SyncResponse},
     },
     params::NetworkParams,
     records::{

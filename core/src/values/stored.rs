@@ -5,7 +5,7 @@ use crate::{
     crypto::Hash,
     merkle::{
         Trie,
-        walk::{self, Differences, SyncRequest, SyncResponse},
+        sync::{self, Differences, SyncRequest, SyncResponse},
     },
     records::values::{SetVersion, ValueSet},
     util::rate_limit::{RateLimit, TokenBucket},
@@ -116,11 +116,11 @@ impl SetStore {
     }
 
     pub(super) fn respond(&self, request: &SyncRequest) -> SyncResponse {
-        walk::respond(&self.tree, &self.ids, request)
+        sync::respond(&self.tree, &self.ids, request)
     }
 
     pub(super) fn compare(&self, response: &SyncResponse) -> Differences {
-        walk::compare(&self.tree, &self.ids, response)
+        sync::compare(&self.tree, &self.ids, response)
     }
 
     /// See [`Values::assert_invariants`](super::Values::assert_invariants).

@@ -17,7 +17,7 @@ use crate::{
         ALARM_MAX, ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX, VALUES_ASKED_MAX,
         WANT_MAX,
     },
-    merkle::walk::{SyncRequest, SyncResponse},
+    merkle::sync::{SyncRequest, SyncResponse},
     records::{
         revocation::ListVersion,
         values::{Change, SetVersion},
@@ -438,7 +438,7 @@ mod tests {
     use crate::{
         NetworkId,
         crypto::P256Signer,
-        merkle::{Prefix, walk::RemoteNode},
+        merkle::{Prefix, sync::RemoteNode},
         params::{NetworkParams, NetworkSpec},
         records::accusation::AccusationFields,
     };

@@ -2,7 +2,7 @@
 
 use super::{
     event::{DialTarget, DialToken},
-    probe::Probes,
+    probe::SeedProbes,
 };
 use crate::limits::{DIAL_SLOT_TIMEOUT, DIALS_MAX, DIALS_PENDING_MAX, DIALS_WAITING_MAX};
 use ifrit_core::MemberId;
@@ -14,7 +14,7 @@ use std::{
 
 #[derive(Debug)]
 pub(super) struct Dialer {
-    probes: Probes,
+    probes: SeedProbes,
     queue: VecDeque<(DialTarget, SocketAddr)>,
     /// Number of handshakes that hold one of the [`DIALS_MAX`] permits.
     in_flight: usize,
@@ -27,7 +27,7 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    pub(super) fn new(probes: Probes) -> Self {
+    pub(super) fn new(probes: SeedProbes) -> Self {
         Self {
             probes,
             queue: VecDeque::new(),
@@ -42,7 +42,7 @@ impl Dialer {
         self.permit_timeout = DIAL_SLOT_TIMEOUT * slowdown;
     }
 
-    pub(super) fn probes(&mut self) -> &mut Probes {
+    pub(super) fn probes(&mut self) -> &mut SeedProbes {
         &mut self.probes
     }
 

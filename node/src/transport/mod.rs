@@ -58,7 +58,7 @@ use self::{
     link::{Link, PingOutcome, Stage},
     log::LinkLog,
     peers::Peers,
-    probe::Probes,
+    probe::SeedProbes,
     queues::{EventQueue, PacketQueue},
 };
 use crate::{
@@ -110,7 +110,7 @@ impl Transport {
         origin: Instant,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
-        let probes = Probes::new(&identity.root.params.id, seed.child("knocks").rng());
+        let probes = SeedProbes::new(&identity.root.params.id, seed.child("knocks").rng());
         Ok(Self {
             me: identity.id(),
             endpoint: Endpoint::new(identity, seed, origin, provider)?,

@@ -50,7 +50,7 @@ pub(super) enum ProbePacket {
 }
 
 #[derive(Debug)]
-pub(super) struct Probes {
+pub(super) struct SeedProbes {
     probe_word: Word,
     response_word: Word,
     rng: Rng,
@@ -59,7 +59,7 @@ pub(super) struct Probes {
     unreachable: BTreeSet<SocketAddr>,
 }
 
-impl Probes {
+impl SeedProbes {
     pub(super) fn new(network: &NetworkId, rng: Rng) -> Self {
         Self {
             probe_word: word(network, 0),

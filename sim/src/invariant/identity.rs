@@ -52,7 +52,7 @@ impl WorldSnapshot<'_> {
     }
 }
 
-fn lists(view: &View<'_>, id: &MemberId) -> bool {
+fn is_live(view: &View<'_>, id: &MemberId) -> bool {
     view.state_of(id).is_some_and(State::is_live)
 }
 
@@ -87,7 +87,7 @@ impl Invariant for NoLockout {
             }
 
             let is_missing =
-                |(_, entry): &(usize, &Entry)| entry.id().is_some_and(|id| !lists(&view, &id));
+                |(_, entry): &(usize, &Entry)| entry.id().is_some_and(|id| !is_live(&view, &id));
             for (other, _) in snapshot.owed().filter(is_missing) {
                 let problems = snapshot.open_problems(other);
                 findings.pair(
@@ -145,7 +145,7 @@ impl Invariant for StaysRevoked {
 
         for (observer, view) in snapshot.owed_views() {
             for (member, entry) in snapshot.truth.ledger.members.iter().enumerate() {
-                if entry.revoked.iter().any(|id| lists(&view, id)) {
+                if entry.revoked.iter().any(|id| is_live(&view, id)) {
                     findings.pair(
                         observer,
                         member,
@@ -185,7 +185,7 @@ impl Invariant for Acknowledged {
             }
 
             for (member, entry) in snapshot.owed() {
-                let Some(id) = entry.id().filter(|id| lists(&view, id)) else { continue };
+                let Some(id) = entry.id().filter(|id| is_live(&view, id)) else { continue };
                 let grant = view.grant(&id);
 
                 for (name, role) in &entry.roles {

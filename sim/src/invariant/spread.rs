@@ -9,7 +9,7 @@
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
 //! views.
 
-use super::{Findings, Invariant, lost::are_strangers};
+use super::{Findings, Invariant, lost::are_unknown_to_each_other};
 use crate::world::snapshot::WorldSnapshot;
 use core::{cmp::Reverse, time::Duration};
 use ifrit_core::{
@@ -126,7 +126,7 @@ impl Sample {
                 if is_missing
                     && !is_ending(snapshot, &source, id)
                     && !is_revoked(&view, id)
-                    && !are_strangers(snapshot, &mut components, observer, self.source)
+                    && !are_unknown_to_each_other(snapshot, &mut components, observer, self.source)
                     && !is_path_partitioned(snapshot, self.source, observer)
                 {
                     missing.push((observer, *id));

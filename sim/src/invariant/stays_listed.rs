@@ -8,7 +8,7 @@
 
 use super::{
     Findings, Invariant,
-    lost::{are_strangers, is_lost},
+    lost::{are_unknown_to_each_other, is_lost},
     overdue::Overdue,
 };
 use crate::world::snapshot::{MemberFacts, WorldSnapshot};
@@ -35,7 +35,7 @@ impl Invariant for StaysListed {
         let is_overdue = |observer, subject, missing_for| {
             missing_for > bound
                 && truth.history.could_talk(observer, subject, snapshot.now() - bound - truth.grace)
-                && !are_strangers(snapshot, &mut components, observer, subject)
+                && !are_unknown_to_each_other(snapshot, &mut components, observer, subject)
         };
 
         for (observer, subject) in self.overdue.update(snapshot, missing, counts, is_overdue) {

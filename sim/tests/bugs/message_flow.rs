@@ -30,7 +30,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::ClockExpires, "clock_year_ahead", clock_year_ahead),
     (Bug::WaitsStay, "flapping_links", flapping_links),
     (Bug::StallerKept, "stalling_contact", stalling_contact),
-    (Bug::StrangersRefused, "non_neighbour_accuses", non_neighbour_accuses),
+    (Bug::UnknownPeersRefused, "non_neighbour_accuses", non_neighbour_accuses),
 ];
 
 /// R4: a member renews its note when a peer reports it down. A peer that does so constantly must

@@ -89,7 +89,7 @@ names! {
         OldGenerationKept: "R32: values from an earlier generation are not replaced",
         PausedOmitted: "R31: a newcomer is complete before it has checked every member",
         UnsignedOmitted: "R31: an answer omits values that are not signed yet",
-        StrangersRefused: "unknown peers: a member ignores accusations against itself sent by an unknown peer",
+        UnknownPeersRefused: "unknown peers: a member ignores accusations against itself sent by an unknown peer",
     }
 }
 

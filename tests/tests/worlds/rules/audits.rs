@@ -62,7 +62,7 @@ fn r15_crash_is_reported_without_any_gossip_and_stays_reported() {
 fn r15_down_names_an_accusation_only_if_one_caused_it() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
     let monitor = world.along(0, 0, -1);
-    let stranger = world.along(0, 0, 6);
+    let non_neighbour = world.along(0, 0, 6);
     drop_all_frames(&mut world, 0..12);
 
     world.crash(0);
@@ -72,8 +72,8 @@ fn r15_down_names_an_accusation_only_if_one_caused_it() {
         [.., Notification::Down { accusation, .. }] => accusation.is_some(),
         ref other => panic!("{other:?}"),
     };
-    assert!(has_accusation(monitor) && !has_accusation(stranger));
-    assert_eq!(world.member(stranger).counters().accusations, 0);
+    assert!(has_accusation(monitor) && !has_accusation(non_neighbour));
+    assert_eq!(world.member(non_neighbour).counters().accusations, 0);
 }
 
 /// An attacker releases, one by one, notes that a member signed before it crashed.

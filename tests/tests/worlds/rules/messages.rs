@@ -76,14 +76,14 @@ fn r34_slow_recipient_blocks_only_messages() {
 fn r34_every_message_to_a_crashed_member_has_an_outcome() {
     let mut world = converged(40, 3, 1);
     let neighbour = world.linked(0)[0];
-    let stranger = (1..40).find(|node| !world.linked(0).contains(node)).unwrap();
+    let non_neighbour = (1..40).find(|node| !world.linked(0).contains(node)).unwrap();
 
-    for to in [neighbour, stranger] {
+    for to in [neighbour, non_neighbour] {
         world.crash(to);
         world.send_message(0, to, b"hello").unwrap();
     }
     let are_down =
-        |world: &World| [neighbour, stranger].iter().all(|to| world.all_see(*to, State::Down));
+        |world: &World| [neighbour, non_neighbour].iter().all(|to| world.all_see(*to, State::Down));
     world.run_until_condition(s(20), are_down).unwrap();
 
     let outcomes = outcomes(&world, 0);

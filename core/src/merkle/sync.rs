@@ -3,9 +3,9 @@
 //! differing members and the nodes to request next.
 //!
 //! Digests are sent truncated. A message covers at most [`SYNC_MAX`] nodes, which bounds the work
-//! per message. A Byzantine peer can still make a walk unproductive, so the caller must detect and
+//! per message. A Byzantine peer can still make a sync unproductive, so the caller must detect and
 //! limit such walks. Request nodes from the end of [`Differences::deeper`], [`SYNC_MAX`] at a time:
-//! a depth-first walk keeps the list short.
+//! a depth-first traversal keeps the list short.
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};
 use crate::{
@@ -65,7 +65,7 @@ pub struct Differences {
 }
 
 impl SyncRequest {
-    /// Creates a request for the root, which starts a walk.
+    /// Creates a request for the root, which starts a sync.
     pub fn root(trie: &Trie) -> Self {
         Self { nodes: [(Prefix::ROOT, trie.root().into())].into() }
     }
