@@ -242,7 +242,7 @@ fn agent_retries_unreachable_seeds() {
     let early = world.agent("early", &["--seed-addr", &late]).started();
     wait_with_context(
         "the agent logs that its seeds are unreachable",
-        || early.process.output()[1].contains("no seed is reachable").then_some(()),
+        || early.process.output()[1].contains("cannot connect to any seed").then_some(()),
         || early.process.output().concat(),
     );
     let late = world.agent("late", &["--listen", &late]).started();
@@ -258,7 +258,7 @@ fn agent_that_is_its_own_seed_does_not_warn_about_its_certificate() {
     let [any, own, alias] = ["0.0.0.0", "127.0.0.1", "127.0.0.2"].map(|ip| format!("{ip}:{port}"));
     let args = ["--listen", &any, "--advertise", &own, "--seed-addr", &format!("{own},{alias}")];
     let agent = world.agent("node", &args).started();
-    agent.wait_for_log("no seed is reachable");
+    agent.wait_for_log("cannot connect to any seed");
     let [_, log] = agent.process.output();
     assert!(!log.contains("certificate"), "{log}");
 }

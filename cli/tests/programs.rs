@@ -123,7 +123,7 @@ fn assert_proxy_follows(site: &mut Site, proxy: &Process, port: u16, on_attack: 
         .world
         .agent("front", &["--consul-api", &consul, "--dns", &dns, "--seed-addr", &seed])
         .started();
-    front.wait_for_log("no seed");
+    front.wait_for_log("event=seeds-unreachable");
     front.api("GET services/web", "").expect(503);
     assert_eq!(responders(port, "web"), Some([ports[0], ports[2]].into()));
 }

@@ -63,7 +63,7 @@ fn duplicate_identity_is_reported_without_removals() {
     site.stop(3);
     let copy = site.launch(site.lab.on(3, &ifrit()), "copy", &[]).started();
     assert_eq!(copy.id, site.agents[2].id);
-    copy.wait_for_log("a peer says that it is already linked to this member");
+    copy.wait_for_log("event=duplicate-identity");
     drop(copy);
     site.start(3, 3, &[]);
     site.wait_all_live();

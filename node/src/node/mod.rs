@@ -120,7 +120,6 @@ pub struct Node {
     review_at: Mono,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
-    duplicate_claimant: Option<MemberId>,
     /// Time at which the member left, until a peer shows that it has received the note.
     unheard_since: Option<Now>,
     /// While draining, the time at which the neighbours are next asked to confirm the values.
@@ -278,7 +277,6 @@ impl Node {
             retired: BTreeMap::new(),
             review_at: Mono(0),
             has_new_seeds: false,
-            duplicate_claimant: None,
             unheard_since: None,
             confirm_at: None,
             stopped: false,
@@ -708,10 +706,10 @@ impl Node {
         self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
     }
 
-    /// Returns the last peer that has refused a link as a duplicate, unless this member has joined. Either a copy
+    /// Returns a peer that has recently refused a link as a duplicate, unless this member has joined. Either a copy
     /// of this member is running, or that peer is Byzantine.
     pub fn refused_as_duplicate_by(&self) -> Option<MemberId> {
-        self.duplicate_claimant
+        self.problems.refused_as_duplicate_by().filter(|_| !self.view().joined())
     }
 
     /// Closes all links and cancels all requests. The view is saved, so that the member can find

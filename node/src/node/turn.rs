@@ -273,7 +273,7 @@ impl Node {
                 return Ok(());
             }
             LinkEvent::RefusedAsDuplicate { member } => {
-                self.on_refused_as_duplicate(*member);
+                self.problems.on_refused_as_duplicate(*member, now.mono);
                 return Ok(());
             }
             LinkEvent::Opened { .. }
@@ -286,17 +286,6 @@ impl Node {
         };
 
         self.core(now, input)
-    }
-
-    /// Remembers a peer's claim that it already has a link to this member. It may explain why the member cannot
-    /// join, but is no evidence.
-    fn on_refused_as_duplicate(&mut self, peer: MemberId) {
-        if !self.view().joined() && self.duplicate_claimant.replace(peer).is_none() {
-            tracing::warn!(
-                %peer,
-                "a peer says that it is already linked to this member; if this directory is a copy, it needs its own identity"
-            );
-        }
     }
 
     /// Reports a root presented by a peer to the core, unless the core already has it.
@@ -521,7 +510,6 @@ impl Node {
         }
         match (notification, subject) {
             (Notification::Joined { .. }, _) => {
-                self.duplicate_claimant = None;
                 // Members that were already down produce no notification.
                 self.index_member_addrs();
             }

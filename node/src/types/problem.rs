@@ -37,10 +37,11 @@ pub enum Problem {
         /// ahead.
         behind_ms: i64,
     },
-    /// Several peers refuse this member's connections, and claim to be linked to it already. If they are right,
+    /// Peers refuse this member's connections, and claim to be linked to it already. If they are right,
     /// another process has the same identity.
     ///
-    /// Ends like [`Problem::NoLink`].
+    /// Ends like [`Problem::NoLink`]. For a member that has not joined, it ends with the first link, or 25 s after
+    /// the last refusal.
     DuplicateIdentity {
         /// Number of peers that make the claim.
         peers: u32,
@@ -263,7 +264,7 @@ impl fmt::Display for Problem {
                  check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
             Self::SeedsUnreachable => f.write_str(
-                "no seed is reachable, retrying: check their addresses, the firewalls and the MTU",
+                "cannot connect to any seed, retrying: check their addresses and the firewalls, unless the log gives another reason",
             ),
             Self::CaUnreachable { reason } => {
                 write!(f, "check-ins with the CA fail, so nothing can enrol or renew: {reason}")

@@ -15,12 +15,15 @@ use ifrit_core::{
     LinkError, MemberId, Mono,
     view::{Reachability, RecentPings, State, View},
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The share of missed pings up to which a loss has ended.
 const CLEAR_PERCENT: u32 = 10;
 /// Failed dials that show that connections are blocked. A single one may have raced with a restart.
 const BLOCKED_DIALS: u32 = 2;
+/// Time for which a peer's refusal of a newcomer counts, before the slowdown. It exceeds the longest backoff between
+/// dials to a contact.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(25);
 
 /// A problem that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +35,13 @@ pub struct OpenProblem {
     pub since: Mono,
 }
 
+/// One peer's recent refusals of the local member as a duplicate.
+#[derive(Clone, Copy, Debug, Default)]
+struct Refusals {
+    count: u32,
+    latest: Mono,
+}
+
 /// The open problems of one member. There is at most one of each kind per known member.
 ///
 /// A [`Node`](crate::Node) maintains [its own](crate::Node::problems). An event loop around the bare core
@@ -39,6 +49,9 @@ pub struct OpenProblem {
 #[derive(Clone, Debug, Default)]
 pub struct Problems {
     open: BTreeMap<(ProblemKind, Option<MemberId>), OpenProblem>,
+    /// The peers that refuse this member while it is joining. The view has no record of these dials, because a
+    /// newcomer dials its contacts by address.
+    refusals: BTreeMap<MemberId, Refusals>,
 }
 
 impl Problems {
@@ -62,10 +75,25 @@ impl Problems {
         Some(Event::Resolved { problem, member: None })
     }
 
+    /// Records a peer's claim that it already has a link to this newcomer.
+    pub(crate) fn on_refused_as_duplicate(&mut self, peer: MemberId, now: Mono) {
+        let refusals = self.refusals.entry(peer).or_default();
+        refusals.count = refusals.count.saturating_add(1);
+        refusals.latest = now;
+    }
+
+    /// Returns the peer that has most recently made that claim.
+    pub(crate) fn refused_as_duplicate_by(&self) -> Option<MemberId> {
+        self.refusals.iter().max_by_key(|(_, refusals)| refusals.latest).map(|(peer, _)| *peer)
+    }
+
     /// Finds the problems that the view shows to have begun or ended, and returns their events. Takes time
     /// in proportion to the monitored members and the open problems.
     pub fn review(&mut self, view: &View<'_>, now: Mono) -> Vec<Event> {
-        let duplicate = find_duplicate(view);
+        let lifetime = REFUSAL_LIFETIME * view.params().slowdown;
+        self.refusals.retain(|_, refusals| !view.joined() && now.since(refusals.latest) < lifetime);
+
+        let duplicate = self.find_duplicate(view);
         let is_duplicate = duplicate.is_some();
         let mut events = Vec::new();
 
@@ -92,6 +120,21 @@ impl Problems {
             }
         }
         events
+    }
+
+    /// Returns the problem if two peers refuse this member as a duplicate. One is enough if at most one peer is live.
+    fn find_duplicate(&self, view: &View<'_>) -> Option<Problem> {
+        let peers = if view.joined() {
+            view.blocked().filter(|id| claims_duplicate(&view.reachability(id))).count()
+        } else if view.links().next().is_none() {
+            self.refusals.values().filter(|refusals| refusals.count >= BLOCKED_DIALS).count()
+        } else {
+            // Another peer has accepted this newcomer.
+            0
+        };
+
+        let quorum = if view.live() > 2 { 2 } else { 1 };
+        (peers >= quorum).then_some(Problem::DuplicateIdentity { peers: peers as u32 })
     }
 
     /// Returns the monitored members that miss many pings, or the local member if most of them do.
@@ -137,13 +180,6 @@ fn find_blocked(view: &View<'_>, is_duplicate: bool) -> Vec<Problem> {
             member,
         })
         .collect()
-}
-
-/// Returns the problem if two peers refuse this member as a duplicate, or its only peer does.
-fn find_duplicate(view: &View<'_>) -> Option<Problem> {
-    let peers = view.blocked().filter(|id| claims_duplicate(&view.reachability(id))).count();
-    let quorum = if view.live() > 2 { 2 } else { 1 };
-    (peers >= quorum).then_some(Problem::DuplicateIdentity { peers: peers as u32 })
 }
 
 fn claims_duplicate(reachability: &Reachability) -> bool {

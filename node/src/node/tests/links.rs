@@ -300,3 +300,28 @@ fn refusal_as_a_duplicate_is_only_the_claim_of_that_peer() {
     world.until(|world| world.ends[&3].view().joined());
     assert_eq!(world.ends[&3].refused_as_duplicate_by(), None);
 }
+
+#[test]
+fn copy_that_cannot_join_reports_its_duplicate_identity() {
+    let mut world = World::joined(2);
+    let is_reported = |world: &World| {
+        let mut problems = world.ends[&3].problems().iter();
+        problems.any(|open| open.problem.kind() == crate::ProblemKind::DuplicateIdentity)
+    };
+
+    world.start_as(identity(&world.authority, 2), 3, &[1]);
+    for _ in 0..4 {
+        world.run(LONG);
+        assert!(is_reported(&world) && !world.ends[&3].view().joined());
+    }
+
+    // The problem ends with the refusals, although the copy still cannot join.
+    world.crash(1);
+    world.crash(2);
+    world.run(LONG);
+    assert!(!is_reported(&world));
+
+    world.start(1, &[1]);
+    world.until(|world| world.ends[&3].view().joined());
+    assert!(!is_reported(&world));
+}
