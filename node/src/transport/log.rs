@@ -33,8 +33,12 @@ impl LinkLog {
             return;
         }
 
+        // A peer may have expected another network, or a member that had this address before.
+        let is_misdirected =
+            reason.contains("another network") || reason.contains("NotValidForName");
+
         // This is only the peer's claim, so it has no effect on readiness.
-        if is_rejection(error) && !reason.contains("another network") {
+        if is_rejection(error) && !is_misdirected {
             self.rejection = Some(Notice::CertificateRejected { addr, reason: reason.clone() });
         }
 

@@ -325,3 +325,17 @@ fn copy_that_cannot_join_reports_its_duplicate_identity() {
     world.until(|world| world.ends[&3].view().joined());
     assert!(!is_reported(&world));
 }
+
+#[test]
+fn dial_for_the_former_owner_of_an_address_rejects_no_certificate() {
+    let mut world = World::joined(2);
+    world.call(2, |node, now| node.stop(now));
+    world.crash(2);
+    world.shared.disks.remove(&2);
+    world.start_as(identity(&world.authority, 3), 2, &[1]);
+    world.run(Duration::from_millis(100));
+
+    world.send_request(1, 2, b"for the former member");
+    world.run(LONG);
+    assert!(world.ends[&2].diagnosis_counts().all(|(kind, _)| kind != "certificate-rejected"));
+}
