@@ -192,7 +192,7 @@ pub enum ConfigError {
     #[error("key does not match the certificate of {0}")]
     WrongKey(MemberId),
     /// The certificate has expired, or the clock is ahead.
-    #[error("certificate expired at {until:?} (current time is {now:?})")]
+    #[error("certificate expired {} s ago by this machine's clock", now.since(*until).as_secs())]
     Expired {
         /// The current wall-clock time.
         now: Wall,
@@ -201,7 +201,7 @@ pub enum ConfigError {
     },
     /// The certificate is not yet valid, so the local clock is behind, or the CA's was ahead.
     #[error(
-        "certificate is not valid until {from:?} (current time is {now:?}); check the system clock"
+        "certificate is not valid for another {} s; check the system clock", from.since(*now).as_secs()
     )]
     NotYetValid {
         /// The current wall-clock time.
