@@ -61,7 +61,7 @@ pub enum CaError {
     },
     /// The database has been replaced by that of another network, or by a backup from before a rotation.
     #[error("the database in {} belongs to another network than {ROOT_FILE}, or has an earlier key, so members would refuse \
-             this CA: restore a backup that has the latest key, or remove {ROOT_FILE} to use this database anyway; nothing \
+             this CA: restore a backup that has the latest key, or remove {ROOT_FILE} if no member uses that root; nothing \
              was changed", .0.display())]
     WrongKey(PathBuf),
     /// A database record is invalid.
