@@ -68,8 +68,11 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the root's expiry
 /// already shortens new certificates.
 const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
-/// Interval between those warnings.
-const ROOT_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
+/// Interval between reviews, each of which repeats all warnings for the operator.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(86_400);
+/// Delay of a review after an event that may cause a warning. A review reads all certificates, and after a restore,
+/// many members return within seconds.
+const REVIEW_DELAY: Duration = Duration::from_secs(5);
 
 /// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";
@@ -120,8 +123,8 @@ struct Health {
     verified_at: Mono,
     /// Earliest time at which a request may open a failed database again.
     next_reopen: Mono,
-    /// Earliest time of the next warning about the root's end.
-    next_root_warning: Mono,
+    /// Time of the next search for conditions that need a warning.
+    next_review: Mono,
 }
 
 impl Health {
@@ -340,6 +343,7 @@ impl Ca {
         let storage = reopened.storage()?;
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
         *self.uptime() = Uptime::default();
+        self.review_soon();
         ifrit_core::mark!(CaReopened);
 
         tracing::warn!(
@@ -407,8 +411,8 @@ impl Ca {
         if let Some(step_ms) = self.step_guard().on_tick(now, skew, ephemeral_lifetime(skew)) {
             let step = format_duration(Duration::from_millis(step_ms.unsigned_abs()));
             ifrit_core::mark!(CaClockStep);
-            // The last warning about the root was based on another time.
-            self.health().next_root_warning = now.mono;
+            // The last review was based on another time.
+            self.health().next_review = now.mono;
 
             let direction = if step_ms > 0 { "forward" } else { "back" };
             tracing::warn!(
@@ -423,23 +427,55 @@ impl Ca {
         }
         self.uptime().tick(now.mono);
 
-        // The failed operation has no effect, and the next tick repeats it.
-        if let Err(error) = self.count_recovery().and_then(|()| self.warn_about_root(now)) {
+        // The failed operation has no effect, and is repeated once the database works again.
+        if let Err(error) = self.count_recovery().and_then(|()| self.review(now)) {
             tracing::debug!(%error, "failed to use the database");
         }
     }
 
-    /// Logs the root's warning, if it has one, once a day.
-    fn warn_about_root(&self, now: Now) -> Result<(), CaError> {
-        if now.mono < self.health().next_root_warning {
-            return Ok(());
+    /// Logs the conditions that need the operator, if a review is due.
+    fn review(&self, now: Now) -> Result<(), CaError> {
+        // Every request gets here, and only one of them may perform the review.
+        {
+            let mut health = self.health();
+            if now.mono < health.next_review {
+                return Ok(());
+            }
+            health.next_review = now.mono + REVIEW_INTERVAL;
         }
 
         if let Some(warning) = self.root_warning(now.wall)? {
-            self.health().next_root_warning = now.mono + ROOT_WARNING_INTERVAL;
+            tracing::warn!("{warning}");
+        }
+        for warning in self.name_warnings(now.wall)? {
             tracing::warn!("{warning}");
         }
         Ok(())
+    }
+
+    /// Schedules a review, late enough for the current transaction to have committed.
+    pub(super) fn review_soon(&self) {
+        let mut health = self.health();
+        health.next_review = health.now + REVIEW_DELAY;
+    }
+
+    /// Returns a warning for each name that several members hold. Only the operator knows which of them should stay.
+    fn name_warnings(&self, now: Wall) -> Result<Vec<String>, CaError> {
+        let mut warnings = Vec::new();
+        for (name, rows) in self.named_records()? {
+            if rows.len() == 1 {
+                continue;
+            }
+
+            let holders = self.holders(&rows, now)?;
+            if holders.len() > 1 {
+                let ids = Vec::from_iter(holders.iter().map(ToString::to_string)).join(", ");
+                warnings.push(format!(
+                    "several members have the name {name} ({ids}): revoke all but one"
+                ));
+            }
+        }
+        Ok(warnings)
     }
 
     /// Returns a warning if the root ends soon, has ended, or has replaced a key at a time in the future.

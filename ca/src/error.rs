@@ -83,8 +83,8 @@ pub enum CaError {
         "no certificate found for member {0}: the CA knows only IDs and attested names, not names set with `agent --name`; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`; `ifrit ca revoke --unknown` accepts any full ID"
     )]
     NoMember(String),
-    /// The ID prefix matches more than one member.
-    #[error("{0} matches multiple members: use a longer prefix (see `ifrit ca list`)")]
+    /// The ID prefix or the name matches more than one member.
+    #[error("{0} matches multiple members: use a longer prefix of the ID (see `ifrit ca list`)")]
     Ambiguous(String),
     /// The operation must wait, because members may hold names or revocations that the database
     /// lacks.
@@ -192,7 +192,7 @@ pub enum Refusal {
     OtherWorkload,
     /// The applicant may not take over this name.
     #[error(
-        "the name {0} belongs to an invite or its member, another rule or namespace, or a workload whose token is no older"
+        "the name {0} belongs to an invite or its member, another rule or namespace, or a workload whose token is no older: see `ifrit ca list`"
     )]
     NameTaken(String),
     /// An internal CA error occurred.

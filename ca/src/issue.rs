@@ -365,6 +365,8 @@ impl Ca {
         let serial = next_serial(write)?;
         self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;
         ifrit_core::mark!(CaRecovered);
+        // The operator may have given this member's name to another member since the restore.
+        self.review_soon();
 
         // The certificate may have a revision of roles that overrides the operator's changes since the restore,
         // which must then be repeated. A certificate from the former root does not count. If that root's key was

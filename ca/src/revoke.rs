@@ -319,7 +319,7 @@ impl Ca {
     /// # Errors
     /// Returns [`CaError::NoMember`] if no member matches, or [`CaError::Ambiguous`] if more than
     /// one does.
-    pub fn find(&self, text: &str) -> Result<MemberId, CaError> {
+    pub fn find(&self, text: &str, now: Wall) -> Result<MemberId, CaError> {
         if let Ok(id) = text.parse() {
             return Ok(id);
         }
@@ -330,24 +330,65 @@ impl Ca {
         let issued = read.open_table(ISSUED)?;
 
         let mut found = BTreeSet::new();
-        let mut named = None;
+        let mut last_named = None;
         for entry in issued.iter()? {
             let row = CertificateRecord::decode(entry?.1.value())?;
             let id = row.id()?;
             if prefix.len() >= PREFIX_MIN && id.base32().starts_with(prefix) {
                 found.insert(id);
             }
-            // A name passes to a new member only after the previous one is gone.
             if row.grant.name.is_some_and(|name| name.eq_ignore_ascii_case(text)) {
-                named = Some(id);
+                last_named = Some(id);
             }
         }
-        found.extend(named);
+
+        // A former holder of the name matches only if the name is free.
+        let rows = self.named_records()?.remove(&lower).unwrap_or_default();
+        let holders = self.holders(&rows, now)?;
+        if holders.is_empty() {
+            found.extend(last_named);
+        } else {
+            found.extend(holders);
+        }
 
         if found.len() > 1 {
             return Err(CaError::Ambiguous(text.to_owned()));
         }
         found.pop_first().ok_or_else(|| CaError::NoMember(text.to_owned()))
+    }
+
+    /// Returns each name in lower case, with the latest record of every member that has had it. Reads all
+    /// certificates.
+    pub(super) fn named_records(
+        &self,
+    ) -> Result<BTreeMap<String, BTreeMap<MemberId, CertificateRecord>>, CaError> {
+        let mut named = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for entry in self.read()?.open_table(ISSUED)?.iter()? {
+            let row = CertificateRecord::decode(entry?.1.value())?;
+            if let Some(name) = &row.grant.name {
+                named.entry(name.to_ascii_lowercase()).or_default().insert(row.id()?, row);
+            }
+        }
+        Ok(named)
+    }
+
+    /// Returns those members among the records of one name that still hold it: they have not been revoked, and can
+    /// renew their certificates.
+    ///
+    /// A name has several holders only if the CA granted it while a restore had lost the first holder, or while a
+    /// clock that was ahead made that holder seem expired.
+    pub(super) fn holders(
+        &self,
+        rows: &BTreeMap<MemberId, CertificateRecord>,
+        now: Wall,
+    ) -> Result<Vec<MemberId>, CaError> {
+        let mut holders = Vec::new();
+        for (id, row) in rows {
+            if self.is_renewable(row.not_after()?, &row.grant, now)? && !self.was_revoked(id)? {
+                holders.push(*id);
+            }
+        }
+        Ok(holders)
     }
 
     /// Returns the time until which a member could use or renew a certificate, assuming that it has

@@ -564,8 +564,8 @@ fn r18_revoked_member_is_listed_until_certificates_expire() {
     ca.renew(&old, &generate_csr(&key), "", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
 
     assert!(matches!(ca.revoke(&MemberId([7; 32]), "", NOW), Err(CaError::NoMember(_))));
-    assert_eq!(ca.find(&id.to_string()[..12]).expect("prefix is unique"), id);
-    assert!(matches!(ca.find("m-77"), Err(CaError::NoMember(_))));
+    assert_eq!(ca.find(&id.to_string()[..12], NOW).expect("prefix is unique"), id);
+    assert!(matches!(ca.find("m-77", NOW), Err(CaError::NoMember(_))));
 
     let list = ca.revoke(&id, "stolen\nlaptop", NOW + HOUR).expect("revocation succeeds");
     assert!(list.signed().verify(&P256Verifier, &ca.root().key));

@@ -47,7 +47,7 @@ fn second_invite_does_not_change_the_grant_of_a_renewable_member() {
     let (_dir, ca) = temp_ca();
     let grant = Grant::default().with_name("db-1").with_role("db");
     let (key, old) = member(&ca, &grant, NOW);
-    assert_eq!(ca.find("DB-1").ok(), Some(old.id));
+    assert_eq!(ca.find("DB-1", NOW).ok(), Some(old.id));
     let web = Grant::default().with_role("web");
     for (now, expected) in [(NOW + DAY, &grant), (NOW + DAY * 999, &web)] {
         let invite = ca.invite_with("ca:1", 1, HOUR, &web, now).expect("grant is valid");
@@ -573,7 +573,7 @@ fn ambiguous_prefix_selects_no_member() {
         let der = ca.authority().issue(&key.public_key(), id, NOW, NOW + DAY, 9);
         ca.renew(&der, &generate_csr(&key), "", NOW).expect("the certificate is recognised");
     }
-    assert!(matches!(ca.find(&MemberId(ids[0]).base32()[..8]), Err(CaError::Ambiguous(_))));
+    assert!(matches!(ca.find(&MemberId(ids[0]).base32()[..8], NOW), Err(CaError::Ambiguous(_))));
 }
 
 #[test]
@@ -721,5 +721,27 @@ fn operator_is_warned_about_the_dates_of_the_root() -> Result<(), CaError> {
 
     ca.rotate(HOUR, NOW)?;
     assert_eq!(warning(NOW)?, "");
+    Ok(())
+}
+
+#[test]
+fn name_that_a_restore_has_duplicated_is_reported_and_selects_no_member() -> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let grant = Grant::default().with_name("db-1");
+    let lost = member(&ca, &grant, NOW);
+
+    let now = NOW + HOUR;
+    run_until(&restored, now);
+    let (_, replacement) = member(&restored, &grant, now);
+    renew(&restored, &lost, now)?;
+
+    assert!(matches!(restored.find("db-1", now), Err(CaError::Ambiguous(_))));
+    assert_eq!(restored.name_warnings(now)?.len(), 1);
+    assert_eq!(restored.health().next_review, Mono(0) + HOUR + REVIEW_DELAY);
+
+    restored.revoke(&lost.1.id, "", now)?;
+    assert_eq!(restored.find("db-1", now)?, replacement.id);
+    assert!(restored.name_warnings(now)?.is_empty());
     Ok(())
 }

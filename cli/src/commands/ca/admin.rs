@@ -344,7 +344,7 @@ fn issue(ca: &Ca, key: &PublicKey, grant: &Grant) -> Result<Response, CaError> {
 }
 
 fn revoke(ca: &Ca, member: &str, reason: &str, allow_unknown: bool) -> Result<Response, CaError> {
-    let id = ca.find(member)?;
+    let id = ca.find(member, wall())?;
     let list = if allow_unknown {
         ca.revoke_unknown(&id, reason, wall())?
     } else {
@@ -381,7 +381,7 @@ fn change_roles(
     add: &[String],
     remove: &[String],
 ) -> Result<Response, CaError> {
-    let id = ca.find(member)?;
+    let id = ca.find(member, wall())?;
     let grant = ca.change_roles(&id, add, remove, wall())?;
     Ok(Response::Roles { member: id.to_string(), grant })
 }

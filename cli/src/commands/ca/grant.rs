@@ -8,7 +8,7 @@ pub(crate) struct GrantArgs {
     /// Role to attest in the certificate, such as `web`; can be repeated.
     #[arg(long, value_delimiter = ',')]
     role: Vec<String>,
-    /// Name to attest in the certificate, such as `web-1`. No other member can have it.
+    /// Name to attest in the certificate, such as `web-1`. The CA refuses a name that is in use.
     #[arg(long)]
     name: Option<String>,
     /// Issue short-lived certificates, for members that never restart. Such a member is forgotten within an hour
