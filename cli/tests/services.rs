@@ -153,6 +153,9 @@ fn roles_change_on_a_running_agent() {
         site.world.ok(&["ca", "revocations", "--dir", &site.ca.dir, "--out", &list]);
         site.world.ok(&["revocations", "--dir", site.front.dir(), "--import", &list]);
         site.front.wait_for_ports("web", ports);
+
+        let change = if ports.is_empty() { "withdrawn" } else { "granted" };
+        agent.wait_for_log(&format!("the CA has {change} the role web"));
     }
     assert_eq!(site.front.query(&site.world, "members", &[]).len(), 2);
 }

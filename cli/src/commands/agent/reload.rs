@@ -5,7 +5,7 @@ use crate::{
     settings::{Reload, agent::AgentSettings},
 };
 use ifrit_tokio::{Client, Event, Events};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::watch;
 
 /// Handles to the parts of a running agent that can be reconfigured.
@@ -26,24 +26,49 @@ pub(super) async fn reload_on_sighup(
     mut reload: Reload<AgentSettings>,
     mut live: Live,
 ) {
+    let Some(mut roles) = live.roles().await else { return };
+
     loop {
         tokio::select! {
             true = hangups.next() => systemd::reloading(live.reload(&mut reload)).await,
-            Some(event) = events.next() => live.on_event(&event).await,
+            Some(event) = events.next() => live.on_event(&event, &mut roles).await,
             else => return,
         }
     }
 }
 
 impl Live {
-    /// Retries the configured services if this member may have gained a role or an address.
-    async fn on_event(&self, event: &Event) {
+    /// Returns this member's roles, unless it has stopped.
+    async fn roles(&self) -> Option<BTreeSet<String>> {
+        self.client.query(|node| node.view().grant(&node.view().me()).roles).await.ok()
+    }
+
+    /// Logs how this member's roles differ from the `known` ones, and updates those.
+    async fn log_role_changes(&self, known: &mut BTreeSet<String>) {
+        let Some(roles) = self.roles().await else { return };
+
+        for role in known.difference(&roles) {
+            tracing::warn!(
+                "the CA has withdrawn the role {role}: lookups omit any service of this agent that needs it"
+            );
+        }
+        for role in roles.difference(known) {
+            tracing::info!(
+                "the CA has granted the role {role}: services that need it are offered from now on"
+            );
+        }
+        *known = roles;
+    }
+
+    /// Follows a change of this member's roles or addresses, and retries the configured services.
+    async fn on_event(&self, event: &Event, roles: &mut BTreeSet<String>) {
         let is_own = matches!(event, Event::Updated { member } if member.id == self.client.id());
         let may_have_changed = is_own || matches!(event, Event::Lagged { .. });
         if !may_have_changed {
             return;
         }
 
+        self.log_role_changes(roles).await;
         if let Err(error) = self.apply("service").await {
             tracing::error!("{error:#}");
         }
