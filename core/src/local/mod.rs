@@ -187,6 +187,11 @@ impl LocalMember {
         (!self.is_expired()).then(|| now.mono + remaining)
     }
 
+    /// Returns the time at which peers stopped accepting the certificate, which must have expired.
+    pub(crate) fn expired_at(&self, members: &Membership, now: Now) -> Mono {
+        now.mono - now.wall.since(self.accepted_until(members))
+    }
+
     /// Detects the expiry of the certificate, and its renewal.
     pub(crate) fn poll_validity(
         &mut self,

@@ -563,7 +563,13 @@ impl View<'_> {
 
         let state = self.state(ix);
         let judged_at = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
-        let since = if state == State::Accused { members.suspected_since(ix) } else { judged_at };
+        let since = match state {
+            State::Accused => members.suspected_since(ix),
+            State::Expired => Some(self.0.local.expired_at(members, self.0.now)),
+            State::Live | State::Down | State::Left | State::Revoked | State::Remembered => {
+                judged_at
+            }
+        };
 
         MemberView {
             id: peer.note.id(),

@@ -36,6 +36,8 @@ fn r18_expired_member_is_not_ready_until_it_has_rejoined() {
     world.run_for(s(31));
     assert_eq!(readiness(&world, 3), Readiness::Expired);
     assert_eq!(world.sees(3, 3).unwrap().state, State::Expired);
+    let expired_for = world.clocks(3).mono.since(world.sees(3, 3).unwrap().since);
+    assert!((s(29)..=s(31)).contains(&expired_for), "{expired_for:?}");
     assert_eq!(world.removals(Mono(0)), [], "it should not conclude that its peers have crashed");
 
     world.partition(&[vec![3]], false);
