@@ -15,7 +15,7 @@ use std::{
 #[non_exhaustive]
 pub enum CaError {
     /// The directory contains no CA.
-    #[error("{} contains no CA: specify the CA's directory, or create a new CA with `ifrit ca init --dir {}`", .0.display(), .0.display())]
+    #[error("{} contains no CA: specify the CA's directory, restore {DATABASE_FILE} from a backup, or create a new CA with `ifrit ca init --dir {}`", .0.display(), .0.display())]
     Missing(PathBuf),
     /// The directory already contains a CA.
     #[error("{} already contains a CA: use it, or choose another directory", .0.display())]

@@ -322,7 +322,7 @@ fn replace_unusable(
     if files.key.is_some() && files.root.is_some() {
         let id = identity.id();
         let grant = identity.certificate.grant();
-        tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the invalid or damaged certificate");
+        tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced a certificate that was expired, not yet valid or damaged");
     }
     Ok(identity)
 }

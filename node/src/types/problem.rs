@@ -349,7 +349,7 @@ impl ProblemKind {
             Self::SeedsUnreachable => "this member no longer waits for a seed",
             Self::CaUnreachable => "the CA responds again",
             Self::CaRefused => "the CA accepts this member's requests again",
-            Self::RenewalFailed => "the certificate no longer needs to be renewed",
+            Self::RenewalFailed => "the certificate is up to date",
             Self::AddressUnreachable => "the CA now reaches this member",
             Self::NoContacts => "this member no longer lacks contacts",
         }

@@ -90,10 +90,14 @@ pub(super) enum Request {
 
 impl Request {
     fn is_change(&self) -> bool {
-        !matches!(
-            self,
-            Self::Invites { .. } | Self::Certificates { .. } | Self::Log { .. } | Self::Revocations
-        )
+        match self {
+            Self::Invites { .. }
+            | Self::Certificates { .. }
+            | Self::Log { .. }
+            | Self::Revocations => false,
+            Self::Roles { add, remove, .. } => !add.is_empty() || !remove.is_empty(),
+            _ => true,
+        }
     }
 }
 

@@ -74,7 +74,8 @@ pub(crate) struct InitArgs {
     /// detection takes less than a second longer. [default: depends on the preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Time within which a member that does not return is removed from all views
+    /// Time within which a member that does not return is removed from all views. Clocks may differ by a sixteenth
+    /// of it, and by at most 10 minutes
     /// [default: 24h, longer above 10,000 members]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) lease: Option<Duration>,

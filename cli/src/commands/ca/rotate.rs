@@ -37,7 +37,7 @@ apply the change without a restart. No other parameter can change.
 With --overlap, the CA creates a new root with a new key, signs it with the old key, and deletes the old key. That \
 cannot be undone. Agents renew their certificates during the first half of the overlap. A member that is offline for \
 the whole overlap renews when it returns. --overlap also replaces a root that has expired. The key cannot be replaced \
-again until 20 minutes after the overlap ends.")]
+again until shortly after the overlap ends (20 minutes by default).")]
 pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
