@@ -1,7 +1,7 @@
 //! Byzantine members cannot force correct members to issue an unbounded number of notes (R4, R24):
 //! a correct member issues at most two notes per gossip time, with a burst of four. In an
 //! undisturbed run, at most two accusations per ring and correct member are rebutted in ten
-//! minutes. The second of these disables the ring.
+//! minutes. The limit follows from rebuttals disabling rings.
 //!
 //! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are
 //! skipped, because such a member may have to rebut indefinitely (R36).
