@@ -413,8 +413,15 @@ impl Ca {
         // configured a longer lifetime, that renewal must not count as too early.
         let issued = Wall(last.at_ms);
         let lifetime = self.lifetime(&last.grant)?.min(last.not_after()?.since(issued));
+        let mut interval = lifetime / RENEWALS_PER_LIFETIME;
 
-        Ok(now.since(issued) < lifetime / RENEWALS_PER_LIFETIME
+        // An earlier certificate has a later start, so the clock may have been behind when this one was issued. The
+        // member then cannot use it, and needs another as soon as the clock is corrected.
+        if last.postdated_ms.is_some() {
+            interval = interval.min(self.root().params.max_clock_skew());
+        }
+
+        Ok(now.since(issued) < interval
             && !self.is_postdated(last, now)
             && last.postdated_ms.is_none_or(|start| !self.can_supersede(Wall(start), now))
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
