@@ -10,7 +10,9 @@ use crate::{
     },
     types::addr::Contact,
 };
-use ifrit_core::{Command, Now, Wall, internals::LISTS_ADVERTISED_MAX, records::Revocations};
+use ifrit_core::{
+    Command, Now, Wall, internals::LISTS_ADVERTISED_MAX, records::Revocations, view::Readiness,
+};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 impl Node {
@@ -30,11 +32,13 @@ impl Node {
         let view = self.protocol.view();
         self.ca.update_identity(view.root(), view.own_certificate());
 
-        let is_joining = !view.joined() && self.transport.counters().links > 0;
+        // A member that rejoins after an expiry needs the CA's guidance as much as a newcomer does.
+        let has_joined = view.joined() && view.readiness() != Readiness::Joining;
+        let is_joining = !has_joined && self.transport.counters().links > 0;
         let status = MemberStatus {
             addr: view.member(&view.me()).and_then(|me| Contact::new(me.addrs)),
             live: view.live(),
-            has_joined: view.joined(),
+            has_joined,
             is_settled: view.is_ready() && !view.unconfirmed(),
             role_change: self.last_role_change(),
             joins_within: is_joining.then(|| view.params().gossip_time * 4),
