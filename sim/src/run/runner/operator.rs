@@ -7,7 +7,7 @@ use crate::{
     run::timeline::Occurrence,
     scenario::{CaAction, DiskAction, Error, Selector},
     world::{
-        SimulatedCa,
+        AdmissionMethod, SimulatedCa,
         client::Backup,
         snapshot::ledger::{Entry, Ledger, Role},
     },
@@ -472,13 +472,16 @@ impl Runner<'_> {
         }
         let Some(of_ca) = self.command(|ca, _| ca.revocations()) else { return };
 
+        // Members forget a withdrawal from an invited ephemeral member soon after its certificate has expired.
+        let are_withdrawals_brief = self.ca().setup().admission == AdmissionMethod::Ephemeral;
+
         let world = &self.state.world;
         let entries = self.state.truth.ledger.members.clone();
         let survivors =
             (0..entries.len()).filter(|member| relies_on_members && entries[*member].is_owed());
         let of_members = survivors
             .filter_map(|member| Some(world.running_member(member)?.view().revocations().clone()));
-        let copies: Vec<RevocationSet> = of_members.chain([of_ca]).collect();
+        let copies: Vec<RevocationSet> = of_members.chain([of_ca.clone()]).collect();
 
         for (member, entry) in entries.iter().enumerate() {
             for id in
@@ -492,9 +495,9 @@ impl Runner<'_> {
                 let has_it = |lists: &RevocationSet| {
                     lists.role_changes(&id).any(|it| it.revision == role.revision)
                 };
-                if !copies.iter().any(has_it)
-                    && !self.change_roles(member, &[], core::slice::from_ref(name))
-                {
+                let is_kept =
+                    if are_withdrawals_brief { has_it(&of_ca) } else { copies.iter().any(has_it) };
+                if !is_kept && !self.change_roles(member, &[], core::slice::from_ref(name)) {
                     // The CA has lost the member too.
                     self.ledger().members[member].roles.remove(name);
                 }
