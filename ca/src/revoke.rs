@@ -447,11 +447,11 @@ impl Ca {
         let entries = entries_to_sign(write, &set, skew, now)?;
         write.open_table(META)?.insert(SIGNED_AT, &now.0.to_be_bytes()[..])?;
 
-        // The lists carry the new root to the members. After a rotation, they do so until the overlap has ended on
-        // every member's clock.
-        let is_rotating = root.former().is_some_and(|former| former.until + skew * 2 >= now);
+        // The lists carry the new root to the members. A member that was offline for the whole overlap of a
+        // rotation needs it too, or it would blame the peer that sends the list for an invalid signature.
+        let is_rotated = root.former().is_some();
         let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();
-        let succession = if is_rotating || is_reissued { root.bundle() } else { Vec::new() };
+        let succession = if is_rotated || is_reissued { root.bundle() } else { Vec::new() };
 
         // Without entries, one empty list is signed, which can still announce the root.
         let pages = entries.chunks(REVOKED_MAX).chain(entries.is_empty().then_some(&[][..]));

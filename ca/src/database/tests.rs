@@ -695,8 +695,8 @@ fn r18_rotations_do_not_overlap_and_survive_restart() {
 
     let list = ca.revoke(&id, "", end).expect("revocation succeeds");
     assert_eq!(list.succession(), ca.root().bundle());
-    let quiet = ca.revoke(&parse(&ca, &third).id, "", end + HOUR * 3).expect("revocation succeeds");
-    assert!(quiet.succession().is_empty(), "new root should no longer be announced");
+    let late = ca.revoke(&parse(&ca, &third).id, "", end + HOUR * 3).expect("revocation succeeds");
+    assert_eq!(late.succession(), ca.root().bundle(), "a member may have missed the whole overlap");
 }
 
 #[test]
