@@ -52,7 +52,7 @@ pub struct RevocationFields {
     pub sequence: u64,
     /// The revoked members, in any order; at most 1,024.
     pub entries: Vec<RevocationEntry>,
-    /// The root [bundle](Root::bundle) during a root rotation, otherwise empty.
+    /// The root [bundle](Root::bundle) if the root was ever rotated or reissued, otherwise empty.
     pub succession: Vec<u8>,
 }
 
@@ -207,8 +207,8 @@ impl Revocations {
         HEADER_LEN + count * ENTRY_LEN
     }
 
-    /// Returns the unverified root [bundle](Root::bundle), which is empty except during a root
-    /// rotation.
+    /// Returns the unverified root [bundle](Root::bundle), which is empty unless the root was
+    /// rotated or reissued.
     pub fn succession(&self) -> &[u8] {
         &self.signed.body()[self.end()..]
     }
