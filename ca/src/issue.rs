@@ -353,6 +353,11 @@ impl Ca {
             self.supersede(write, id, &grant, None, now)?;
         }
 
+        // If the clock was behind when the certificate was issued, the recorded one starts later and supersedes it.
+        let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
+        let previous = last_der.and_then(|der| Certificate::parse(&der, &self.root()).ok());
+        let postdated = postdated_start(last.as_ref(), previous.as_ref(), certificate.not_before);
+
         let revision = grant.revision;
         let (invite, grant) = match last {
             // The operator may have changed the roles since the restore.
@@ -360,7 +365,8 @@ impl Ca {
             Some(last) => (last.invite, grant),
             None => (Some(UNKNOWN_INVITE.into()), grant),
         };
-        let row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
+        let mut row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
+        row.postdated_ms = postdated.map(|start| start.0);
 
         let serial = next_serial(write)?;
         self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;
