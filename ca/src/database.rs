@@ -453,7 +453,7 @@ impl Ca {
         Ok(())
     }
 
-    /// Schedules a review, late enough for the current transaction to have committed.
+    /// Schedules a review, late enough for the current transaction to have committed. Each call restarts the delay.
     pub(super) fn review_soon(&self) {
         let mut health = self.health();
         health.next_review = health.now + REVIEW_DELAY;

@@ -25,9 +25,11 @@ use std::time::Duration;
 
 /// Minimum time between check-ins. Earlier check-ins are answered, but not recorded.
 const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
-/// Maximum number of renewals per certificate lifetime, enforced as a minimum interval between
+/// Normal limit on renewals per certificate lifetime, enforced as a minimum interval between
 /// certificates. Correct members renew less often. An earlier request returns the latest
 /// certificate again, so that a member cannot fill up the database and the audit log.
+///
+/// While one of the member's certificates is postdated, the interval is at most the max clock skew.
 const RENEWALS_PER_LIFETIME: u32 = 8;
 
 /// The result of a successful enrolment or renewal.

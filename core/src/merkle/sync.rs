@@ -4,7 +4,7 @@
 //!
 //! Digests are sent truncated. A message covers at most [`SYNC_MAX`] nodes, which bounds the work
 //! per message. A Byzantine peer can still make a sync unproductive, so the caller must detect and
-//! limit such walks. Request nodes from the end of [`Differences::deeper`], [`SYNC_MAX`] at a time:
+//! limit such syncs. Request nodes from the end of [`Differences::deeper`], [`SYNC_MAX`] at a time:
 //! a depth-first traversal keeps the list short.
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};

@@ -340,7 +340,8 @@ impl Values {
 
     // ---- announcements and requests ----
 
-    /// Pushes a small local change to all ring neighbours (R30). Returns any other change, which must be announced.
+    /// Pushes a small local change to all ring neighbours (R30). If the change cannot be pushed, returns the
+    /// update to announce instead.
     pub(crate) fn push(
         &self,
         change: &SignedChange,
