@@ -24,9 +24,8 @@ use std::{collections::BTreeMap, time::Duration};
 pub(super) struct Caller {
     pub(super) id: MemberId,
     pub(super) key: PublicKey,
-    /// The member's certificate, if it is newer than the database's record. The database must then have been
-    /// restored.
-    pub(super) unrecorded: Option<Certificate>,
+    /// The certificate that the member presented, if the CA recognises its signature.
+    pub(super) presented: Option<Certificate>,
 }
 
 /// The holder of an invite that has proved possession of its key.
@@ -71,17 +70,19 @@ impl Ca {
             return Err(Refusal::NotRenewable);
         }
 
-        // The record is normally authoritative. The presented certificate counts only if it expires later, which
-        // shows that it was issued after the backup.
         let may_be_lost = record.is_none() && self.may_lack_former_certificates()?;
         let skew = root.params.max_clock_skew();
-        let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
-        let unrecorded = self.verify_certificate(der, &key).filter(|certificate| {
-            is_recognised(certificate, may_be_lost, skew, now)
-                && Some(certificate.not_after) > recorded_until
-        });
+        let presented = self
+            .verify_certificate(der, &key)
+            .filter(|certificate| is_recognised(certificate, may_be_lost, skew, now));
 
-        let (not_after, grant) = match (&unrecorded, record) {
+        // The record is normally authoritative. The presented certificate counts only if it expires later, which
+        // shows that it was issued after the backup.
+        let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
+        let unrecorded =
+            presented.as_ref().filter(|certificate| Some(certificate.not_after) > recorded_until);
+
+        let (not_after, grant) = match (unrecorded, record) {
             (Some(certificate), _) => (certificate.not_after, certificate.grant()),
             (None, Some(record)) => (record.not_after()?, record.grant),
             (None, None) => return Err(Refusal::NotRenewable),
@@ -90,7 +91,7 @@ impl Ca {
             return Err(Refusal::NotRenewable);
         }
 
-        Ok(Caller { id, key, unrecorded })
+        Ok(Caller { id, key, presented })
     }
 
     /// Identifies the holder of an invite. `previous` is the certificate that it wants to replace.

@@ -25,11 +25,9 @@ use std::time::Duration;
 
 /// Minimum time between check-ins. Earlier check-ins are answered, but not recorded.
 const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
-/// Normal limit on renewals per certificate lifetime, enforced as a minimum interval between
+/// Limit on renewals per certificate lifetime, enforced as a minimum interval between
 /// certificates. Correct members renew less often. An earlier request returns the latest
 /// certificate again, so that a member cannot fill up the database and the audit log.
-///
-/// While one of the member's certificates is postdated, the interval is at most the max clock skew.
 const RENEWALS_PER_LIFETIME: u32 = 8;
 
 /// The result of a successful enrolment or renewal.
@@ -125,7 +123,7 @@ impl Ca {
         // the name's holder seem expired.
         self.check_name(&write, &grant, id, now)?;
 
-        let member = Subject { id, key, invite: invite_id, grant };
+        let member = Subject { id, key, invite: invite_id, grant, presented: previous.as_ref() };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr.as_ref())?;
         if let Some(addr) = addr {
@@ -190,7 +188,7 @@ impl Ca {
         }
         self.check_grant(&write, grant, Some(id), now)?;
 
-        let member = Subject { id, key, invite: None, grant: grant.clone() };
+        let member = Subject { id, key, invite: None, grant: grant.clone(), presented: None };
         let certificate = self.issue_in(&write, member, ("issue", OPERATOR), now)?;
         let contacts = self.contacts(&write, Some(&id), None)?;
 
@@ -235,12 +233,18 @@ impl Ca {
             self.check_name(&write, &last.grant, caller.id, now)?;
         }
 
-        let is_duplicate = self.is_recent(&last, now)?;
+        let presented = caller.presented.as_ref();
+        let is_duplicate = self.is_recent(&last, presented, now)?;
         let certificate = if is_duplicate {
             last.der()?
         } else {
-            let member =
-                Subject { id: caller.id, key: &caller.key, invite: last.invite, grant: last.grant };
+            let member = Subject {
+                id: caller.id,
+                key: &caller.key,
+                invite: last.invite,
+                grant: last.grant,
+                presented,
+            };
             self.issue_in(&write, member, ("renew", from), now)?
         };
         let contacts = self.contacts(&write, Some(&caller.id), None)?;
@@ -307,7 +311,7 @@ impl Ca {
         caller: &Caller,
         now: Wall,
     ) -> Result<(CertificateRecord, bool), Refusal> {
-        let Caller { id, key, unrecorded } = caller;
+        let Caller { id, key, presented } = caller;
         if is_revoked(write, id)? {
             return Err(Refusal::Revoked);
         }
@@ -317,7 +321,7 @@ impl Ca {
         let recorded_until = last.as_ref().map(CertificateRecord::not_after).transpose()?;
         // A renewed certificate never expires before the old one, so a later expiry proves that the certificate is
         // newer than the record.
-        match unrecorded {
+        match presented {
             Some(certificate) if Some(certificate.not_after) > recorded_until => {
                 let recovered = self.recover(write, caller, certificate, last, now)?;
                 Ok((recovered, true))
@@ -409,27 +413,28 @@ impl Ca {
     /// Returns `true` if a renewal should return the latest certificate again, instead of issuing a new one.
     ///
     /// The certificate must be recent, valid, from the current root, and have the member's current grant. A new
-    /// certificate is also due once it can supersede an earlier [postdated](Ca::is_postdated) certificate.
-    pub(super) fn is_recent(&self, last: &CertificateRecord, now: Wall) -> Result<bool, CaError> {
+    /// certificate is also due once it can supersede a certificate that outranks the latest one: either an earlier
+    /// [postdated](Ca::is_postdated) certificate, or the one that the member has `presented`.
+    pub(super) fn is_recent(
+        &self,
+        last: &CertificateRecord,
+        presented: Option<&Certificate>,
+        now: Wall,
+    ) -> Result<bool, CaError> {
+        let presented = presented.filter(|presented| self.can_supersede(presented.not_before, now));
         let is_current = |certificate: Certificate| {
             !certificate.is_issued_by_former()
                 && certificate.grant() == last.grant
                 && now < certificate.not_after
+                && presented.is_none_or(|presented| !presented.supersedes(&certificate))
         };
 
         // A member schedules its renewal by the lifetime of the certificate that it has. If the operator has since
         // configured a longer lifetime, that renewal must not count as too early.
         let issued = Wall(last.at_ms);
         let lifetime = self.lifetime(&last.grant)?.min(last.not_after()?.since(issued));
-        let mut interval = lifetime / RENEWALS_PER_LIFETIME;
 
-        // An earlier certificate has a later start, so the clock may have been behind when this one was issued. The
-        // member then cannot use it, and needs another as soon as the clock is corrected.
-        if last.postdated_ms.is_some() {
-            interval = interval.min(self.root().params.max_clock_skew());
-        }
-
-        Ok(now.since(issued) < interval
+        Ok(now.since(issued) < lifetime / RENEWALS_PER_LIFETIME
             && !self.is_postdated(last, now)
             && last.postdated_ms.is_none_or(|start| !self.can_supersede(Wall(start), now))
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
@@ -466,7 +471,7 @@ impl Ca {
     pub(super) fn issue_in(
         &self,
         write: &WriteTransaction,
-        Subject { id, key, invite, mut grant }: Subject<'_>,
+        Subject { id, key, invite, mut grant, presented }: Subject<'_>,
         audit: (&str, &str),
         now: Wall,
     ) -> Result<Vec<u8>, CaError> {
@@ -498,6 +503,15 @@ impl Ca {
             not_before = not_before.max(now.min(previous.not_before + Duration::from_secs(1)));
         }
 
+        // The member adopts the new certificate only if it supersedes the one that the member holds. After a clock
+        // fault or a restore, that need not be the one on record.
+        if let Some(presented) = presented
+            && !presented.is_issued_by_former()
+            && self.can_supersede(presented.not_before, now)
+        {
+            not_before = not_before.max(presented.not_before + Duration::from_secs(1));
+        }
+
         // Peers prefer the certificate with the later start time. Once a postdated certificate becomes valid,
         // anybody can therefore replay it to displace the certificate that is issued here (R18).
         let mut postdated = postdated_start(last.as_ref(), previous.as_ref(), now);
@@ -506,17 +520,6 @@ impl Ca {
             // does not shorten the member's validity.
             Some(start) if !self.can_supersede(start, now) => {
                 not_after = not_after.min(last_expiry);
-
-                // The record remembers only the latest such start. The member may hold a certificate with any earlier
-                // one, which a backdated certificate might not supersede.
-                not_before = now;
-
-                // The previous certificate is not backdated either, and may be from the same second.
-                let previous_start = previous.as_ref().map(|previous| previous.not_before);
-                if let Some(start) = previous_start.filter(|start| self.can_supersede(*start, now))
-                {
-                    not_before = now.max(start + Duration::from_secs(1));
-                }
             }
             Some(start) => {
                 // A later start supersedes the postdated certificate for good, so the record can forget it.
@@ -584,6 +587,8 @@ pub(super) struct Subject<'a> {
     pub(super) key: &'a PublicKey,
     pub(super) invite: Option<String>,
     pub(super) grant: Grant,
+    /// The verified certificate that the member wants to replace.
+    pub(super) presented: Option<&'a Certificate>,
 }
 
 /// Returns the start time of a member's postdated certificate, unless a later certificate has superseded it. `last`

@@ -41,7 +41,7 @@ impl Ca {
 
         let contacts = self.contacts(&write, Some(&id), addr.as_ref())?;
         if let Some(last) = &last
-            && self.is_recent(last, now)?
+            && self.is_recent(last, holder.previous.as_ref(), now)?
         {
             // Commit even without a new certificate, to store the time of the token.
             write.commit().map_err(CaError::from)?;
@@ -62,7 +62,13 @@ impl Ca {
         }
 
         let withheld = workload.withheld.as_ref().filter(|_| grant.name.is_none());
-        let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
+        let member = Subject {
+            id,
+            key,
+            invite: Some(workload.rule.clone()),
+            grant,
+            presented: holder.previous.as_ref(),
+        };
         let action = if last.is_some() { "renew" } else { "enrol" };
         let certificate = self.issue_in(&write, member, (action, from), now)?;
 

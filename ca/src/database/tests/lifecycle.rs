@@ -125,6 +125,38 @@ fn r18_restored_ca_recognises_its_certificates_and_merges_its_revocations() {
 }
 
 #[test]
+fn r18_renewal_supersedes_a_presented_certificate_that_a_restore_has_lost() {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let now = NOW + DAY * 2;
+    let (key, first) = member(&ca, &Grant::default(), now);
+    let mut holder = (key, first.clone());
+
+    // All clocks fall a day behind. The restored CA learns only of the certificate from that period.
+    holder.1 = renew(&ca, &holder, NOW + DAY).expect("renewal succeeds");
+    renew(&restored, &holder, NOW + DAY).expect("certificate is recognised");
+
+    // When the clocks are corrected, the member returns to its first certificate.
+    holder.1 = first;
+    let renewed = renew(&restored, &holder, now).expect("renewal succeeds");
+    assert!(renewed.supersedes(&holder.1));
+
+    let repeated = renew(&restored, &holder, now + HOUR).expect("renewal succeeds");
+    assert_eq!(repeated.not_before, renewed.not_before, "one certificate earns one renewal");
+}
+
+#[test]
+fn r18_postdated_certificate_does_not_lift_the_limit_on_renewals() {
+    let (_dir, ca) = temp_ca();
+    let holder = member(&ca, &Grant::default(), NOW);
+    renew(&ca, &holder, NOW + DAY * 200).expect("renewal succeeds");
+
+    let corrected = renew(&ca, &holder, NOW + HOUR).expect("renewal succeeds");
+    let repeated = renew(&ca, &holder, NOW + DAY).expect("renewal succeeds");
+    assert_eq!(repeated.not_before, corrected.not_before);
+}
+
+#[test]
 fn r9_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
     let (dir, _ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
