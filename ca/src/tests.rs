@@ -114,7 +114,7 @@ fn invalid_invites_fail_with_distinct_errors() {
     let foreign = Invite { fingerprint: [1; 32], ..good.clone() };
 
     assert!(matches!(enrol("hello", *NOW), EnrolError::Invite(InviteError::NotAnInvite)));
-    assert!(matches!(enrol(&used_up.to_string(), *NOW), EnrolError::ExhaustedInvite));
+    assert!(matches!(enrol(&used_up.to_string(), *NOW), EnrolError::UsedUpInvite));
     assert!(matches!(enrol(&expired.to_string(), *NOW), EnrolError::ExpiredInvite));
     assert!(matches!(enrol(&wrong.to_string(), *NOW), EnrolError::UnknownInvite));
     assert!(matches!(enrol(&foreign.to_string(), *NOW), EnrolError::WrongFingerprint { .. }));

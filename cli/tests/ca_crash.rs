@@ -59,7 +59,7 @@ fn enrol_repeatedly(
                 retry_invite = Some(invite);
                 pause(Duration::from_millis(5));
             }
-            Err(EnrolError::ExhaustedInvite) => {
+            Err(EnrolError::UsedUpInvite) => {
                 retry_invite = None;
                 pause(Duration::from_millis(2));
             }

@@ -83,7 +83,7 @@ pub enum EnrolError {
     ExpiredInvite,
     /// The invite has reached its usage limit.
     #[error("the invite has been used up: request a new one")]
-    ExhaustedInvite,
+    UsedUpInvite,
     /// The operator has withdrawn the invite.
     #[error("the invite has been withdrawn: request a new one")]
     WithdrawnInvite,
@@ -165,7 +165,7 @@ impl EnrolError {
                 | Self::Proxy
                 | Self::OtherNetwork { .. }
                 | Self::UnknownInvite
-                | Self::ExhaustedInvite
+                | Self::UsedUpInvite
                 | Self::WithdrawnInvite
                 | Self::Revoked
         )
@@ -178,7 +178,7 @@ impl EnrolError {
             Self::ClockSkew { .. }
                 | Self::UnknownInvite
                 | Self::ExpiredInvite
-                | Self::ExhaustedInvite
+                | Self::UsedUpInvite
                 | Self::WithdrawnInvite
                 | Self::NotRenewable
                 | Self::NeedsInvite(_)
@@ -200,7 +200,7 @@ impl EnrolError {
     /// An unusable invite is not a permanent error here. It is often left over from the first start, and the next
     /// renewal may succeed, for example once the clocks are correct.
     pub(super) fn after_renewal(self, renewal: Self) -> Self {
-        if !matches!(self, Self::UnknownInvite | Self::ExhaustedInvite | Self::WithdrawnInvite) {
+        if !matches!(self, Self::UnknownInvite | Self::UsedUpInvite | Self::WithdrawnInvite) {
             return self;
         }
 

@@ -203,7 +203,7 @@ fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Durat
     match response.error {
         ErrorCode::UnknownInvite => EnrolError::UnknownInvite,
         ErrorCode::ExpiredInvite => EnrolError::ExpiredInvite,
-        ErrorCode::UsedUpInvite => EnrolError::ExhaustedInvite,
+        ErrorCode::UsedUpInvite => EnrolError::UsedUpInvite,
         ErrorCode::WithdrawnInvite => EnrolError::WithdrawnInvite,
         ErrorCode::TooMany => EnrolError::RateLimited,
         ErrorCode::NotRenewable => EnrolError::NotRenewable,

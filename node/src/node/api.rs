@@ -116,7 +116,7 @@ pub enum NodeOutput<'a> {
         /// Time at which to send [`NodeInput::Wake`], or `None` if only an input can create more work.
         until: Option<Mono>,
         /// Reason for waiting.
-        why: WaitFor,
+        reason: WaitFor,
     },
 }
 

@@ -395,8 +395,8 @@ impl Node {
                 return NodeOutput::Persist { seq: None, what: Save::Wills(wills) };
             }
 
-            let (until, why) = self.next_wakeup(now);
-            return NodeOutput::Wait { until, why };
+            let (until, reason) = self.next_wakeup(now);
+            return NodeOutput::Wait { until, reason };
         }
     }
 

@@ -80,7 +80,7 @@ pub(crate) async fn many_members_enrol_concurrently<D: Driver>() {
             drop(handle.join().expect("thread does not panic").expect("enrolment succeeds"));
         }
     });
-    assert!(matches!(enrol(&invite), Err(EnrolError::ExhaustedInvite)));
+    assert!(matches!(enrol(&invite), Err(EnrolError::UsedUpInvite)));
     server.stop().await;
 }
 
