@@ -27,6 +27,7 @@ const HASH_SECRET: &[u8] = b"ifrit invite secret 1";
 
 /// An invite without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct InviteRow {
     /// ID of the invite, used in the audit log and by [`Ca::uninvite`]. See [`invite_id`].
     pub id: String,

@@ -32,6 +32,7 @@ const RENEWALS_PER_LIFETIME: u32 = 8;
 
 /// The result of a successful enrolment or renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Enrolled {
     /// The DER-encoded certificate.
     pub certificate: Vec<u8>,

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 /// An issued certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct IssuedRow {
     /// ID of the member.
     pub id: String,
@@ -54,6 +55,7 @@ pub enum CertificateState {
 
 /// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct LogRow {
     /// Sequence number of the entry. It is the key in the database, and not part of the stored record.
     #[serde(default)]

@@ -28,6 +28,7 @@ use std::{
 
 /// The result of [`Ca::rotate`].
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Rotated {
     /// The new root, including the previous one.
     pub root: Root,

@@ -75,6 +75,7 @@ pub struct ParamsChange {
 
 /// Error returned for invalid network parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ParamsError {
     /// The number of rings is even or outside the range 1 to 255.
     #[error("the number of rings must be odd and between 1 and 255")]
@@ -525,6 +526,7 @@ impl Timings {
 /// Values derived from the network parameters and the preset. Used by members, the simulator and
 /// the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Params {
     /// Longest pause that a healthy member can survive without being reported down (R11).
     pub patience: Duration,

@@ -413,6 +413,7 @@ pub enum Notification {
 
 /// The reason that a message was not confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
+#[non_exhaustive]
 pub enum SendError {
     /// The recipient is not live, or no link to it could be opened.
     #[error("the member is unreachable: {0}; the message was not delivered")]
@@ -428,6 +429,7 @@ pub enum SendError {
 /// A kind of [`Action`] whose outcome the event loop has failed to report. Its `Display` output
 /// says how to fix the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
+#[non_exhaustive]
 pub enum Unreported {
     /// [`Action::DialSeed`].
     #[error(

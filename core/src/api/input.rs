@@ -208,6 +208,7 @@ pub enum Inbox {
 
 /// A request from the application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Command {
     /// Leaves the network by signing a final note with the `leaving` flag.
     ///
@@ -278,6 +279,7 @@ pub struct SetValue {
 
 /// The reason an input was rejected. The member's state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Refused {
     /// The input queue is full (R23). Keep the bytes, drain the actions, and pause reading from
     /// this lane.

@@ -59,6 +59,7 @@ pub struct MemberView {
 
 /// The accusations against a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
@@ -71,6 +72,7 @@ pub struct Suspicion {
 
 /// The evidence behind a member's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Explanation {
     /// The member and the accusations against it.
     pub suspicion: Suspicion,
@@ -106,6 +108,7 @@ pub struct Reachability {
 
 /// An accusation stored in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct StoredAccusation {
     /// The signed accusation.
     pub accusation: Arc<Accusation>,

@@ -29,6 +29,7 @@ const DESCRIPTION_MAX: usize = 200;
 
 /// The result of a replay that matched the recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Replayed {
     /// The recorded member.
     pub member: MemberId,
@@ -109,6 +110,7 @@ pub enum ReplayError {
 
 /// The first divergence between a replay and its recording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub struct Difference {
     /// Record index of the input, or 0 if the replay diverged at startup.
     pub record: u64,

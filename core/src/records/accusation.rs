@@ -62,6 +62,7 @@ impl serde::Serialize for Accusation {
 
 /// Error returned when parsing an accusation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum AccusationError {
     /// The accusation has a newer version. This does not count as misbehaviour.
     #[error("unsupported accusation version")]

@@ -173,6 +173,7 @@ const MASK_AT: usize = FLAGS_AT + 1;
 
 /// Error returned when parsing a note fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum NoteError {
     /// The note has a newer version. This does not count as misbehaviour.
     #[error("unsupported note version")]

@@ -123,6 +123,7 @@ pub struct Revocations {
 
 /// Error returned when parsing a revocation list fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum RevocationsError {
     /// The list has a newer version. This does not count as misbehaviour.
     #[error("unsupported revocation list version")]

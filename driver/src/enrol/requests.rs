@@ -27,6 +27,7 @@ const DEFAULT_CLOCK_SKEW: Duration = Duration::from_secs(600);
 
 /// The result of an enrolment.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Enrolment {
     /// The member's identity.
     pub identity: Identity,

@@ -26,6 +26,7 @@ use std::{collections::BTreeMap, fmt};
 
 /// A single value of a metric.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MetricValue {
     /// Full Prometheus name of the metric.
     pub name: String,

@@ -10,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// An input to a node.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum NodeInput<'a> {
     /// A single UDP packet. If the OS delivers several coalesced packets, split them first.
     Packet {
