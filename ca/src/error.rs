@@ -49,8 +49,8 @@ pub enum CaError {
         source: io::Error,
     },
     /// The database is corrupt or cannot be written.
-    #[error("CA database error: {0}; {advice}", advice = advise(.0))]
-    Database(#[source] Box<redb::Error>),
+    #[error("CA database error: {0}; {advice}", advice = advise(.0.as_ref()))]
+    Database(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The database file is damaged or empty.
     #[error("{} is damaged ({reason}): restore it from a backup, which `ifrit ca serve --check --dir BACKUP` verifies; nothing was changed", path.display())]
     Corrupt {
@@ -200,10 +200,12 @@ pub enum Refusal {
     Ca(#[from] CaError),
 }
 
-fn advise(error: &redb::Error) -> String {
-    match error {
-        redb::Error::Io(cause) if cause.kind() != io::ErrorKind::InvalidData => DISK_ADVICE.into(),
-        redb::Error::PreviousIo | redb::Error::DatabaseClosed => DISK_ADVICE.into(),
+fn advise(error: &(dyn std::error::Error + 'static)) -> String {
+    match error.downcast_ref() {
+        Some(redb::Error::Io(cause)) if cause.kind() != io::ErrorKind::InvalidData => {
+            DISK_ADVICE.into()
+        }
+        Some(redb::Error::PreviousIo | redb::Error::DatabaseClosed) => DISK_ADVICE.into(),
         _ => format!("if the database is corrupt, restore {DATABASE_FILE} from a backup"),
     }
 }
@@ -212,9 +214,11 @@ const DISK_ADVICE: &str = "check the disk; the CA recovers once it works again";
 
 macro_rules! database_errors {
     ($($error:ident),*) => {$(
+        // Hidden, so that redb is not a public dependency.
+        #[doc(hidden)]
         impl From<redb::$error> for CaError {
             fn from(error: redb::$error) -> Self {
-                Self::Database(Box::new(error.into()))
+                Self::Database(Box::new(redb::Error::from(error)))
             }
         }
     )*};

@@ -4,12 +4,17 @@
 //! one peer. `quinn-udp` detects this support.
 
 use super::packets::{PacketBatch, ReadBuffer};
-use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
-use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
+use quinn_udp::{Transmit, UdpSocketState};
+use socket2::{Domain, Protocol, Socket as RawSocket, Type};
 use std::{
     io,
     net::{SocketAddr, UdpSocket},
 };
+
+#[cfg(unix)]
+use std::os::fd::AsFd as AsSocket;
+#[cfg(windows)]
+use std::os::windows::io::AsSocket;
 
 /// Requested size of the send and receive buffers. Bursts during a join arrive faster than a busy
 /// event loop can read them. The OS may grant less.
@@ -36,26 +41,18 @@ impl Udp {
         drop(socket.set_send_buffer_size(SOCKET_BUFFER_SIZE));
 
         socket.bind(&addr.into())?;
-        let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
+        let state = UdpSocketState::new((&socket).into())?;
         Ok((socket.into(), Self(state)))
     }
 
     /// Receives a batch of packets from the borrowed `socket`.
-    pub fn receive<'s>(
-        &self,
-        socket: impl Into<UdpSockRef<'s>>,
-        into: &mut ReadBuffer,
-    ) -> io::Result<()> {
+    pub fn receive(&self, socket: &impl AsSocket, into: &mut ReadBuffer) -> io::Result<()> {
         into.fill(|parts, meta| self.0.recv(socket.into(), parts, meta))
     }
 
     /// Sends a batch of packets on the borrowed `socket`. If batching turns out to be
     /// unsupported, `quinn-udp` detects it during this call.
-    pub fn send<'s>(
-        &mut self,
-        socket: impl Into<UdpSockRef<'s>> + Copy,
-        packets: &PacketBatch<'_>,
-    ) -> io::Result<()> {
+    pub fn send(&mut self, socket: &impl AsSocket, packets: &PacketBatch<'_>) -> io::Result<()> {
         let PacketBatch { to, local, bytes, segment } = *packets;
         // The node receives no ECN information, so outgoing packets are not marked.
         let transmit = Transmit {
@@ -81,13 +78,12 @@ impl Udp {
 
     /// Returns `true` if `socket` is not writable. On Linux, that is the case once half of the send buffer is full.
     #[cfg_attr(not(unix), expect(unused_variables))]
-    pub fn is_congested<'s>(socket: impl Into<SockRef<'s>>) -> bool {
+    pub fn is_congested(socket: &impl AsSocket) -> bool {
         #[cfg(unix)]
         {
             use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-            let socket = socket.into();
-            let mut fds = [PollFd::new(&*socket, PollFlags::OUT)];
+            let mut fds = [PollFd::new(socket, PollFlags::OUT)];
             poll(&mut fds, Some(&Timespec::default())) == Ok(0)
         }
         #[cfg(not(unix))]
