@@ -22,12 +22,8 @@
 //! |---|---|
 //! | [`scenario`] | scenario files: parsing, generation and shrinking |
 //! | [`world`] | processes, links, clocks, disks and keys of all members, in virtual time |
-//! | [`adversary`] | Byzantine strategies |
 //! | [`invariant`] | properties that must hold in every run, and the flaws that they cover |
-//! | [`trace`] | recordings of runs, for reports and replay |
 //! | [`app`] | a harness that runs your service on real nodes, in virtual time |
-//! | [`search`] | the search for new attacks |
-//! | [`wire`] | frame encoding, for attackers and tests |
 //!
 //! # Write a scenario
 //! A scenario is a TOML file. The repository's `docs/SIMULATOR.md` documents all keys, and `sim/scenarios/` contains
@@ -62,7 +58,7 @@
 //! # Add a strategy
 //! A *strategy* is the behaviour of a Byzantine member. Create a file in
 //! `sim/src/adversary/strategies/` that defines a `STRATEGY`, and add it to
-//! [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an
+//! `adversary::STRATEGIES`. A strategy creates an
 //! [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member
 //! sends and receives, and can inject messages signed with the member's key.
 //!
@@ -80,7 +76,7 @@
 //! ifrit-sim run find-7-1234.toml                                         # explains a counterexample
 //! ```
 //!
-//! If you add a record type to the protocol, also add it to [`scenario::attack`] and [`search`], so
+//! If you add a record type to the protocol, also add it to [`scenario::attack`] and `search`, so
 //! that the search can send it.
 //!
 //! # Use several machines
@@ -115,6 +111,7 @@
 //! }
 //! ```
 
+#[doc(hidden)]
 pub mod adversary;
 pub mod app;
 mod duration;
@@ -124,21 +121,29 @@ mod report;
 mod rng;
 mod run;
 pub mod scenario;
+#[doc(hidden)]
 pub mod search;
 mod testing;
+#[doc(hidden)]
 pub mod trace;
+#[doc(hidden)]
 pub mod wire;
 pub mod world;
 
 pub use self::{
-    duration::parse_duration,
-    report::{Plot, Series, excused_removals, report_page, report_summary, run_command},
     run::{
         CrashDetection, Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener,
         NOT_EXERCISED, NetworkSummary, Options, Outcome, Rates, RecordCounts, TrafficStats,
         Transitions, Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,
-    testing::{MessageFormat, Transcript, letter, letters},
     world::{Setup, World},
+};
+
+// These items and the hidden modules serve the command and Ifrit's own tests. They are exempt from semver.
+#[doc(hidden)]
+pub use self::{
+    duration::parse_duration,
+    report::{Plot, Series, excused_removals, report_page, report_summary, run_command},
+    testing::{MessageFormat, Transcript, letter, letters},
 };
