@@ -2,7 +2,7 @@
 # from the repository root:
 #
 #   cli/deploy/package
-#   docker build -t ifrit:0.3.0 target/artefacts/image
+#   docker build -t ifrit:0.4.0 target/artefacts/image
 #
 # The image runs as user 65532 and writes only to /var/lib/ifrit. It contains the build machine's
 # trusted certificates and C library, which must be glibc 2.34 or newer. Rebuild the image after

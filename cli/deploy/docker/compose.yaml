@@ -10,7 +10,7 @@
 name: ifrit
 
 x-any: &any
-  image: ifrit:0.3.0
+  image: ifrit:0.4.0
   pull_policy: never
   restart: unless-stopped
   read_only: true

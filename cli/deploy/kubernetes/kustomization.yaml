@@ -4,7 +4,7 @@ kind: Kustomization
 namespace: ifrit # if you change the namespace, change it in trust.toml too
 resources: [ca.yaml, web.yaml]
 images:
-  - { name: ifrit, newName: registry.example/ifrit, newTag: 0.3.0 }
+  - { name: ifrit, newName: registry.example/ifrit, newTag: 0.4.0 }
 configMapGenerator:
   # The name has no hash suffix, so that editing the rules does not restart the CA. The CA rereads the file.
   - { name: ifrit-trust, files: [trust.toml], options: { disableNameSuffixHash: true } }
