@@ -334,7 +334,7 @@ impl NetworkParams {
     }
 }
 
-/// Minimum network size for which the number of rings is chosen. Four members would need 99 rings,
+/// Minimum network size for which the number of rings is chosen. Four members would need 211 rings,
 /// although their audits find any crash within a minute anyway (R15).
 const SIZED_FOR_MIN: u32 = 7;
 
