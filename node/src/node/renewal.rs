@@ -100,10 +100,10 @@ impl Node {
             Err(CaFailure { reason, is_refusal: true }) => {
                 self.report(Problem::CaRefused { reason });
                 self.ca.on_reached(now);
-                self.ca.repeat_check_in(now.mono, self.view().live());
+                self.ca.repeat_check_in(self.view().live());
             }
             Err(CaFailure { reason, is_refusal: false }) => {
-                let is_repeated = self.ca.on_check_in_failed(now.mono, self.view().live());
+                let is_repeated = self.ca.on_check_in_failed(self.view().live());
                 if is_repeated || !self.view().joined() {
                     self.report(Problem::CaUnreachable { reason });
                 }
@@ -122,7 +122,7 @@ impl Node {
             return self.resolve(ProblemKind::CaClockWrong);
         }
 
-        self.ca.repeat_check_in(now.mono, view.live());
+        self.ca.repeat_check_in(view.live());
         if !view.is_clock_wrong() {
             let has_peers = view.links().next().is_some();
             self.report(Problem::CaClockWrong { ahead_ms, has_peers });
@@ -131,7 +131,7 @@ impl Node {
 
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
         self.resolve(ProblemKind::CaRefused);
-        if let Some(unreachable) = self.ca.on_probed(&outcome, now.mono) {
+        if let Some(unreachable) = self.ca.on_probed(&outcome) {
             self.report(unreachable);
         } else if outcome.is_reachable == Some(true) {
             self.resolve(ProblemKind::AddressUnreachable);

@@ -134,6 +134,8 @@ pub(crate) struct CaSchedule {
     is_first_check_in: bool,
     joining_interval: Duration,
     in_flight: Option<CaRequestKind>,
+    /// The time at which the latest request began.
+    requested_at: Mono,
     /// The address sent with the last check-in.
     addr: Option<Contact>,
     /// The last advertised address at which the CA has reached this member.
@@ -172,6 +174,7 @@ impl CaSchedule {
             is_first_check_in: true,
             joining_interval: JOINING_INTERVAL_MIN / 2, // doubled before each use
             in_flight: None,
+            requested_at: now,
             addr: None,
             reached: None,
             probed: None,
@@ -219,15 +222,15 @@ impl CaSchedule {
 
     /// Handles a check-in without a response, and schedules another. Returns `true` if the previous one has
     /// failed too, which a restart of the CA does not explain.
-    pub(crate) fn on_check_in_failed(&mut self, now: Mono, live: usize) -> bool {
-        self.repeat_check_in(now, live);
+    pub(crate) fn on_check_in_failed(&mut self, live: usize) -> bool {
+        self.repeat_check_in(live);
         std::mem::replace(&mut self.has_failed, true)
     }
 
     /// Schedules another check-in after an unsuccessful one, so that the member notices the end of the fault.
-    pub(crate) fn repeat_check_in(&mut self, now: Mono, live: usize) {
+    pub(crate) fn repeat_check_in(&mut self, live: usize) {
         let delay = jittered(failed_interval(live), &mut self.rng);
-        self.check_in_at = self.check_in_at.min(now + delay);
+        self.check_in_at = self.check_in_at.min(self.requested_at + delay);
     }
 
     /// Returns `true` if the certificate has expired, or is not valid yet.
@@ -286,6 +289,8 @@ impl CaSchedule {
         }
 
         let kind = self.next_request(now, status)?;
+        self.requested_at = now.mono;
+
         let Some(ca) = self.ca.clone() else {
             if kind == CaRequestKind::Renew {
                 self.on_renewal_failed(
@@ -468,7 +473,11 @@ impl CaSchedule {
             interval =
                 interval.min(self.lifetime() / ATTEMPTS_PER_LIFETIME).max(CHECK_INTERVAL_MIN);
         }
-        self.retry_at = Some(now.mono + jittered(interval, &mut self.rng));
+
+        // The interval includes the failed attempt, so that a timeout does not delay the recovery. The retry is never
+        // due at once, or renewals would starve an overdue check-in.
+        let retry_at = self.requested_at + jittered(interval, &mut self.rng);
+        self.retry_at = Some(retry_at.max(now.mono + CHECK_INTERVAL_MIN / 2));
         self.renewal_check_at = now.mono + self.next_renewal_check(now);
 
         let expires_in_ms = self.identity.certificate.not_after.since(now.wall).as_millis() as u64;
@@ -488,7 +497,7 @@ impl CaSchedule {
     }
 
     /// Records whether the CA can reach this member. Returns the event to report if it cannot.
-    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome, now: Mono) -> Option<Problem> {
+    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Problem> {
         let addr = self.addr.clone()?;
         let is_reachable = outcome.is_reachable?;
         self.probed = Some(Reachability { contact: addr.clone(), is_reachable });
@@ -499,7 +508,7 @@ impl CaSchedule {
         }
 
         // Only another check-in can end the problem.
-        self.repeat_check_in(now, self.live);
+        self.repeat_check_in(self.live);
         Some(Problem::AddressUnreachable {
             addrs: addr.addrs().to_vec(),
             source: outcome.source,

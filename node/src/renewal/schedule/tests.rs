@@ -127,6 +127,28 @@ fn r18_failed_renewal_is_retried_within_30_s_however_long_the_fault_lasts() {
 }
 
 #[test]
+fn r18_requests_that_time_out_are_repeated_within_23_s_of_their_start() {
+    let (timeout, bound) = (Duration::from_secs(20), Duration::from_secs(23));
+
+    for seed in 0..20 {
+        let mut schedule = schedule(DAY, seed);
+        let (began, kind) = next_request(&mut schedule, DAY * 2, settled(100));
+        assert_eq!(kind, CaRequestKind::Renew);
+        schedule.on_renewal_failed(at(began + timeout), "timed out");
+        assert!(schedule.retry_at.unwrap() <= at(began + bound).mono);
+
+        schedule.check_in_at = Mono::NEVER;
+        schedule.repeat_check_in(100);
+        assert!(schedule.check_in_at <= at(began + bound).mono);
+
+        schedule.is_first_check_in = false;
+        schedule.check_in_at = at(began).mono;
+        let (_, kind) = next_request(&mut schedule, began + timeout, settled(100));
+        assert!(matches!(kind, CaRequestKind::CheckIn { .. }), "an overdue check-in gets its turn");
+    }
+}
+
+#[test]
 fn r18_failed_renewals_of_a_large_cluster_reach_the_ca_ten_times_per_second() {
     let mut schedule = schedule(DAY, 1);
     let (now, kind) = next_request(&mut schedule, DAY, settled(10_000));
@@ -339,7 +361,7 @@ fn unreachable_member_checks_in_again_within_30_s() {
     let mut schedule = schedule(DAY * 90, 1);
     let (mut previous, _) = next_request(&mut schedule, Duration::ZERO, status.clone());
     for _ in 0..10 {
-        assert!(schedule.on_probed(&outcome, at(previous).mono).is_some());
+        assert!(schedule.on_probed(&outcome).is_some());
 
         let (now, _) = next_request(&mut schedule, previous, status.clone());
         assert!(now - previous <= Duration::from_secs(30));
