@@ -165,17 +165,39 @@ fn idle_connections_are_evicted_and_a_stalled_body_times_out() {
     http::send(&mut events, "GET", "/v1/events", &[], "");
     let mut events = BufReader::new(events).lines().map(Result::unwrap);
     assert!(events.any(|line| line.contains("watching")));
-    let mut stalled = agent.connect();
-    http::send(&mut stalled, "POST", "/v1/sign", &["Content-Length: 9"], "part");
-    // Once this has a response, the agent has read the request above.
-    agent.api("GET agent", "").expect(200);
+
     let idle: Vec<_> = (0..2_100).map(|_| agent.connect()).collect();
     assert_eq!(agent.query(&world, "members", &[]).len(), 1);
     idle[0].set_nonblocking(true).unwrap();
     wait_for("the oldest idle connection is closed", || (&idle[0]).read(&mut [0]).ok());
+
+    let mut stalled = agent.connect();
+    http::send(&mut stalled, "POST", "/v1/sign", &["Content-Length: 9"], "part");
     http::receive(stalled).unwrap().expect_error(408, "did not arrive");
     agent.api("PUT agent/values/a", "").expect(200);
     assert!(events.any(|line| line.contains("values-changed")), "the stream was evicted");
+}
+
+#[test]
+fn stalled_bodies_do_not_lock_a_client_out() {
+    let world = World::new();
+    let agent = agent(&world, &[]);
+    crate::services::raise_file_limit();
+
+    let stall = |_| {
+        let mut stream = agent.connect();
+        let headers = ["Content-Length: 9", "Expect: 100-continue"];
+        http::send(&mut stream, "POST", "/v1/sign", &headers, "");
+
+        // This response shows that the handler is waiting for the body.
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 100");
+        stream
+    };
+    let _stalled: Vec<_> = (0..2_100).map(stall).collect();
+
+    agent.api("GET agent", "").expect(200);
 }
 
 #[test]

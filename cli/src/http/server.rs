@@ -11,7 +11,7 @@ use axum::{
 };
 use http_body_util::BodyExt;
 use hyper::{
-    body::Incoming,
+    body::{Body, Incoming},
     server::conn::http1,
     service::{Service, service_fn},
 };
@@ -32,7 +32,7 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::{TcpListener, TcpStream, UnixListener, UnixStream},
-    sync::watch,
+    sync::{oneshot, watch},
     time::{Sleep, sleep, timeout},
 };
 
@@ -51,7 +51,7 @@ pub(crate) struct Policy {
     /// Time for which a client may neither complete a request's headers nor read its response.
     idle_timeout: Duration,
     keep_alive: bool,
-    /// Whether a request in progress protects its connection from eviction.
+    /// Whether a request that has arrived completely protects its connection from eviction.
     protects_requests: bool,
 }
 
@@ -221,26 +221,32 @@ async fn converse(
 ) {
     let router = &TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| async move {
-        let busy = policy.protects_requests.then(|| permit.mark_busy());
         request.extensions_mut().insert(connection.clone());
-
         let allowed = hosts.map_or(Ok(()), |hosts| hosts.check(&request));
-        let mut response = match allowed {
-            Ok(()) => router.call(request).await.into_response(),
-            Err(error) => error.into_response(),
+
+        // A stalled body must not protect the connection. A handler drops the body once it has read it.
+        let (reading, read) = oneshot::channel::<Infallible>();
+        let reading = (!request.body().is_end_stream()).then_some(reading);
+        let request = request.map(|body| with_guard(body, reading));
+
+        let respond = async move {
+            match allowed {
+                Ok(()) => router.call(request).await.into_response(),
+                Err(error) => error.into_response(),
+            }
         };
+        let protect = async {
+            _ = read.await;
+            policy.protects_requests.then(|| permit.mark_busy())
+        };
+        let (mut response, busy) = tokio::join!(biased; respond, protect);
 
         let headers = response.headers_mut();
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 
-        // This closure only serves to move the guard into the body, so that an event stream does
-        // not count as idle.
-        let hold_guard = move |error| {
-            let _busy = &busy;
-            error
-        };
-        Ok::<_, Infallible>(response.map(|body| body.map_err(hold_guard)))
+        // An event stream must not count as idle.
+        Ok::<_, Infallible>(response.map(|body| with_guard(body, busy)))
     });
 
     let stream = WriteTimeout { stream, timeout: policy.idle_timeout, stalled: None };
@@ -254,8 +260,8 @@ async fn converse(
         () = connection.evicted() => {
             tracing::debug!("evicting a connection");
             serving.as_mut().graceful_shutdown();
-            // If requests are protected, an evicted connection is idle. It gets no grace, because
-            // it could begin a request that the timeout would then cancel.
+            // If requests are protected, an evicted connection is idle or stalled. It gets no grace,
+            // because it could begin a request that the timeout would then cancel.
             if !policy.protects_requests {
                 _ = timeout(EVICTION_GRACE, serving).await;
             }
@@ -266,6 +272,14 @@ async fn converse(
     if let Err(error) = result {
         tracing::debug!(%error, "HTTP connection failed");
     }
+}
+
+/// Keeps `guard` until `body` is dropped.
+fn with_guard<B: Body, G>(body: B, guard: G) -> impl Body<Data = B::Data, Error = B::Error> {
+    body.map_err(move |error| {
+        let _guard = &guard;
+        error
+    })
 }
 
 /// The host names that requests may use. Otherwise any web page could read the responses, through a
