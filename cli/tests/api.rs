@@ -271,7 +271,7 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);
     let grant = ["--name", "a-1", "--role", "db", "--role", "admin"];
-    let a = ca.admit_with(&world, "a", &grant, &["--name", "declared"]);
+    let mut a = ca.admit_with(&world, "a", &grant, &["--name", "declared"]);
     let b = ca.admit_with(
         &world,
         "b",
@@ -313,6 +313,23 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
     app.set_status(403);
     let error = a.api(&to_b, "denied").expect_error(502, "denied");
     assert_eq!((&error["code"], &error["may_have_run"]), (&json!(403), &json!(true)));
+
+    app.set_status(200);
+    a.process.signal("-USR2");
+    a.process.wait();
+    let a = world.agent("a", &[]).started();
+    a.wait_for_live(&world, 2);
+    a.api("POST broadcast", "three").expect(200);
+
+    let generation = |sent: &str| {
+        let (head, _) = app.received().into_iter().find(|(_, body)| body == sent)?;
+        head.lines().find(|line| line.starts_with("ifrit-generation:")).map(str::to_owned)
+    };
+    assert_eq!(generation("one"), generation("two"));
+    assert_ne!(
+        generation("one").unwrap(),
+        wait_for("the third broadcast arrives", || generation("three"))
+    );
 }
 
 #[test]

@@ -205,28 +205,40 @@ fn identity_from_another_directory_starts_without_warnings() {
 fn private_key_appears_in_no_log_and_no_other_file() {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca");
+    let ca_key = ca_key(&ca);
     ca.start(&world, &["--log", "trace"]);
     let agents = ["a", "b"].map(|name| ca.admit_with(&world, name, &[], &["--log", "trace"]));
     agents[0].wait_for_live(&world, 2);
+
     let key = ifrit_driver::store::load_identity(&agents[0].dir).unwrap().signer.scalar();
     let pem = fs::read_to_string(agents[0].dir.join("key.pem")).unwrap();
-    let (hex, list) = (data_encoding::HEXLOWER.encode(&key[..]), format!("{:?}", &key[..]));
-    let forms = [
-        &key[..],
-        hex.as_bytes(),
-        list.trim_matches(['[', ']']).as_bytes(),
-        pem.lines().nth(2).unwrap().as_bytes(),
-    ];
+    let mut forms = vec![pem.lines().nth(2).unwrap().as_bytes().to_vec()];
+    for key in [&key[..], &ca_key] {
+        forms.push(key.into());
+        forms.push(data_encoding::HEXLOWER.encode(key).into());
+        forms.push(format!("{key:?}").trim_matches(['[', ']']).into());
+    }
+
     // The logs are files in the test's directory.
-    let files = [world.path(""), agents[0].dir.clone()]
+    let files = [world.path(""), agents[0].dir.clone(), world.path("ca")]
         .into_iter()
         .flat_map(|dir| fs::read_dir(dir).unwrap());
     let has_key = |file: &fs::DirEntry| {
         let bytes = fs::read(file.path()).unwrap_or_default();
-        forms.iter().any(|form| bytes.windows(form.len()).any(|window| window == *form))
+        forms.iter().any(|form| bytes.windows(form.len()).any(|window| window == form))
     };
     assert_eq!(
         Vec::from_iter(files.flatten().filter(has_key).map(|it| it.file_name())),
-        ["key.pem"]
+        ["key.pem", "ca.redb"]
     );
+}
+
+/// Reads the private key from the database of a stopped CA.
+fn ca_key(ca: &Ca) -> Vec<u8> {
+    use redb::{ReadOnlyDatabase, ReadableDatabase, TableDefinition};
+
+    let database = ReadOnlyDatabase::open(format!("{}/ca.redb", ca.dir)).expect("database opens");
+    let read = database.begin_read().expect("database is readable");
+    let meta = read.open_table(TableDefinition::<&str, &[u8]>::new("meta")).expect("table exists");
+    meta.get("key").expect("table is readable").expect("key exists").value().to_vec()
 }

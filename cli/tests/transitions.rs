@@ -286,6 +286,21 @@ fn readyz_fails_until_lookups_work() {
 }
 
 #[test]
+fn restarted_agent_stops_waiting_for_a_provider_that_does_not_return() {
+    let mut site = Site::new(1);
+    let peer = site.ca.admit(&site.world, "peer", &[]);
+    peer.wait_for_ports("web", &site.ports());
+
+    site.front.process.signal("-USR2");
+    site.front.process.wait();
+    site.world.ok(&["leave", "--dir", site.backends[0].1.dir()]);
+    site.backends[0].1.process.wait();
+
+    let front = site.world.agent("front", &[]).started();
+    wait_for("lookups work", || (front.api("GET services/web", "").status == 200).then_some(()));
+}
+
+#[test]
 fn sigterm_during_a_restart_withdraws_instances_and_leaves() {
     let mut site = patient_site(1);
     let (_app, mut agent) = site.backends.remove(0);

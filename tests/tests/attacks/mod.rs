@@ -188,6 +188,29 @@ fn forged_note_for_victim_is_misbehaviour() {
     assert!(!victim.has_link(&attacker), "R22: an invalid signature closes the link");
 }
 
+#[test]
+fn forged_accusation_is_misbehaviour() {
+    // The victim itself, and one of its peers.
+    for accused in [0, 1].map(victim::id) {
+        let (mut victim, attacker) = victim_and_attacker(8, 3);
+        let monitors = victim.member.view().explain(&accused).expect("member is known").monitors;
+        let is_third_party = |id| id != attacker.id && id != victim::id(0);
+        let monitor = monitors.into_iter().find(|(_, monitor)| is_third_party(*monitor));
+        let (ring, monitor) = monitor.expect("member has other monitors");
+
+        let mut impostor = victim.peer(3);
+        impostor.id = monitor;
+        let forged = victim.accusation(&mut impostor, accused, ring);
+        victim
+            .frame(&attacker, &records(&[Bundle::of(accused).accusation(&forged)]))
+            .expect("frame is accepted");
+
+        let explanation = victim.member.view().explain(&accused).expect("member is known");
+        assert!(explanation.suspicion.accusations.is_empty());
+        assert!(!victim.has_link(&attacker), "R22: an invalid signature closes the link");
+    }
+}
+
 /// A member on the minority side of a partition gets almost no responses. It must still rebut
 /// accusations, because other members accept them.
 #[test]

@@ -1,6 +1,6 @@
 //! R10 to R14: only an observer's own probes decide what its application sees.
 
-use super::{converged, s};
+use super::{converged, ms, s};
 use ifrit_core::{
     Command, MemberId, Mono, Notification, Unreported, internals::TRAIN_ROUNDS, view::State,
 };
@@ -328,6 +328,26 @@ fn r12_restarted_member_stays_live_although_its_new_note_is_withheld() {
         "gossip should have failed"
     );
     assert!(!reported_down(&world).contains(&victim));
+}
+
+#[test]
+fn r12_accused_member_survives_a_restart_of_1850_ms_without_gossip() {
+    let victim = 0;
+    for offset in (0..2600).step_by(200) {
+        let mut world = converged(12, 7, offset);
+        world.run_for(s(3));
+        world.net.conditions.loss_ppm = 200_000;
+
+        world.corrupt(victim, Box::new(NoGossip));
+        accuse(&mut world, victim);
+        world.run_for(ms(offset));
+        world.crash(victim);
+        world.run_for(ms(1850));
+        world.start(victim);
+        world.run_for(s(10));
+
+        assert!(!reported_down(&world).contains(&victim), "crash after {offset} ms");
+    }
 }
 
 #[test]

@@ -30,6 +30,10 @@ fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
+fn ms(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
 /// Returns a world in which all members have joined and agree on the view.
 fn converged(members: usize, rings: u8, seed: u64) -> World {
     World::converged(Setup::new(members, seed).rings(rings))
