@@ -170,6 +170,12 @@ impl Prober {
     /// Returns the time at which an alarm may cause an audit. The next cooldown begins at that
     /// time.
     pub(super) fn reserve_alarm(&mut self, cooldown: Duration, now: Mono) -> Mono {
+        // A periodic audit may have replaced the audit that was reserved last, whose turn is then unused.
+        let reserved = self.cooldown_until - cooldown;
+        if reserved > now {
+            return reserved;
+        }
+
         let due = now.max(self.cooldown_until);
         self.cooldown_until = due + cooldown;
         due

@@ -1,13 +1,19 @@
 //! Audits, alarms and relays (R15 to R17): no attacker can hide a crash, and audits cause no false
 //! report.
 
-use super::s;
-use ifrit_core::{Command, Lane, Mono, Notification, params::NetworkSpec, view::State};
+use super::{ms, s};
+use ifrit_core::{Command, Lane, MemberId, Mono, Notification, params::NetworkSpec, view::State};
 use ifrit_sim::{
     Setup, World, adversary,
-    wire::{Bundle, alarm},
+    wire::{self, Bundle, alarm},
+    world::{AdversaryCtx, Interceptor},
 };
-use std::{net::SocketAddr, ops::Range, time::Duration};
+use std::{
+    net::SocketAddr,
+    ops::Range,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 /// Returns a setup with the defaults of `ifrit ca init`.
 fn shipped(members: usize, seed: u64) -> Setup {
@@ -317,5 +323,39 @@ fn r17_audits_tolerate_a_link_that_keeps_failing_briefly() {
             world.run_for(Duration::from_millis(up_ms));
         }
         assert_eq!(world.removals(Mono(0)), [], "down for {down_ms} ms, up for {up_ms} ms");
+    }
+}
+
+/// Records the times at which its member probes `target`.
+#[derive(Debug)]
+struct ProbeLog {
+    target: MemberId,
+    times: Arc<Mutex<Vec<Mono>>>,
+}
+
+impl Interceptor for ProbeLog {
+    fn on_send_packet(&mut self, ctx: &mut AdversaryCtx<'_>, _: SocketAddr, packet: &[u8]) -> bool {
+        if wire::read_probe(packet).is_some() && packet[10..18] == self.target.0[..8] {
+            self.times.lock().unwrap().push(ctx.now.mono);
+        }
+        true
+    }
+}
+
+#[test]
+fn r16_alarm_waits_for_one_cooldown_although_a_periodic_audit_intervenes() {
+    for seed in 1..=3 {
+        let mut world = World::converged(shipped(14, seed));
+        let times = Arc::default();
+        world.corrupt(0, Box::new(ProbeLog { target: world.id(1), times: Arc::clone(&times) }));
+
+        for _ in 0..1500 {
+            world.inject_frame(world.along(0, 0, 1), 0, Lane::Records, &alarm(&[world.id(1)]));
+            world.run_for(ms(200));
+        }
+
+        let times = times.lock().unwrap();
+        let longest = times.windows(2).map(|pair| pair[1].since(pair[0])).max().unwrap();
+        assert!(longest < world.params().alarm_cooldown(14, true) + ms(500), "{longest:?}");
     }
 }
