@@ -17,7 +17,7 @@ use crate::{
     records::{accusation::Accusation, note::Note},
     util::rate_limit::{RateLimit, TokenBucket},
 };
-use alloc::{sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 const ROUNDS: u64 = 2 * TRAIN_ROUNDS as u64;
@@ -55,6 +55,9 @@ struct LivenessCheck {
     /// Otherwise, the values of a previous generation would reappear (R33).
     generation: u64,
     addrs: Vec<SocketAddr>,
+    /// A random relay that stays in use until the check ends. An attacker can displace any remembered relay with a
+    /// late answer, which would otherwise break every streak of answers (R14).
+    backup_relay: Option<MemberId>,
     schedule: Schedule,
     outstanding: Vec<Matched>,
     rounds_sent: u8,
@@ -130,6 +133,7 @@ impl Prober {
             generation: if accusation.is_some() { ANY_GENERATION } else { note.generation() },
             accusation,
             addrs: note.addrs(),
+            backup_relay: None,
             schedule: Schedule::new(at),
             outstanding: Vec::new(),
             rounds_sent: 0,
@@ -233,16 +237,22 @@ impl Prober {
             routes.push(Route::Link);
         }
 
-        routes.extend(self.relay.map(Route::Relay));
-
-        // An ordinary crash must put no load on relays, so no further relays are tried for an
-        // accused member. If the accusation does not make the member skippable, a reprobe tries
+        // An ordinary crash must put no load on relays, so an accused member gets further relays only if it depends
+        // on a relay, which may be an attacker. If the accusation does not make the member skippable, a reprobe tries
         // them later.
         let is_accused =
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
-        if !is_decisive && !is_accused && check.schedule.latest_round() >= TRAIN_ROUNDS {
-            routes.extend(shared.relays.guess(member, ctx).into_iter().map(Route::Relay));
+        let needs_relays = self.relay.is_some() || !(is_decisive || is_accused);
+
+        let mut relays = BTreeSet::from_iter(self.relay);
+        if needs_relays && check.schedule.latest_round() >= TRAIN_ROUNDS {
+            let guesses = shared.relays.guess(member, ctx);
+            if self.relay.is_some() && check.backup_relay.is_none() {
+                check.backup_relay = guesses.last().copied();
+            }
+            relays.extend(guesses.into_iter().chain(check.backup_relay));
         }
+        routes.extend(relays.into_iter().map(Route::Relay));
 
         if routes.is_empty() {
             return;

@@ -6,7 +6,7 @@ use ifrit_core::{Command, Lane, MemberId, Mono, Notification, params::NetworkSpe
 use ifrit_sim::{
     Setup, World, adversary,
     wire::{self, Bundle, alarm},
-    world::{AdversaryCtx, Interceptor},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{
     net::SocketAddr,
@@ -357,5 +357,118 @@ fn r16_alarm_waits_for_one_cooldown_although_a_periodic_audit_intervenes() {
         let times = times.lock().unwrap();
         let longest = times.windows(2).map(|pair| pair[1].since(pair[0])).max().unwrap();
         assert!(longest < world.params().alarm_cooldown(14, true) + ms(500), "{longest:?}");
+    }
+}
+
+/// The tag of a datagram that carries a probe or an answer.
+const PROBE_DATAGRAM: u8 = 4;
+
+/// A relay that returns just enough of a target's answers to remain the observer's choice.
+#[derive(Debug)]
+struct StingyRelay {
+    observer: MemberId,
+    target: MemberId,
+    /// Whether it returns the first answer of each burst at once, and the third when the check is about to end.
+    returns_some: bool,
+    last_answer: Mono,
+    burst: u32,
+    held: Vec<(Mono, Vec<u8>)>,
+}
+
+impl StingyRelay {
+    fn new(observer: MemberId, target: MemberId, returns_some: bool) -> Box<Self> {
+        Box::new(Self {
+            observer,
+            target,
+            returns_some,
+            last_answer: Mono(0),
+            burst: 0,
+            held: Vec::new(),
+        })
+    }
+}
+
+impl Interceptor for StingyRelay {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        let Message::Datagram(datagram @ [PROBE_DATAGRAM, packet @ ..]) = message else {
+            return true;
+        };
+        let is_from_target =
+            wire::read_answer(packet).is_some_and(|from| from == self.target.0[..8]);
+        if to != self.observer || !is_from_target {
+            return true;
+        }
+
+        let now = ctx.now.mono;
+        self.burst = if now.since(self.last_answer) > ms(200) { 1 } else { self.burst + 1 };
+        self.last_answer = now;
+
+        if self.returns_some && self.burst == 3 {
+            self.held.push((now + ms(2220), datagram.to_vec()));
+            ctx.wake_at(self.held[0].0);
+        }
+        self.returns_some && self.burst == 1
+    }
+
+    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        let now = ctx.now.mono;
+        for (_, datagram) in self.held.extract_if(.., |(due, _)| *due <= now) {
+            ctx.send_datagram(self.observer, datagram);
+        }
+        if let Some((due, _)) = self.held.first() {
+            ctx.wake_at(*due);
+        }
+    }
+}
+
+/// Cuts the path between an observer and a target, and makes `relay` the fastest relay between them.
+fn rely_on(world: &mut World, relay: usize, observer: usize, target: usize) {
+    for other in (0..world.len()).filter(|other| ![relay, observer, target].contains(other)) {
+        world.net.conditions.member_delay[other] = ms(5);
+    }
+
+    separate(world, observer..observer + 1, target..target + 1);
+    world.run_for(s(120));
+    assert!(world.removals(Mono(0)).is_empty());
+}
+
+#[test]
+fn r17_relayed_member_stays_live_if_its_relay_fails_during_an_unrebutted_accusation() {
+    for seed in 1..=4 {
+        let mut world = World::converged(shipped(10, seed));
+        let [relay, accomplice, target, observer] = [0, 1, 2, 5].map(|at| world.ring(7)[at]);
+        rely_on(&mut world, relay, observer, target);
+        world.corrupt(relay, StingyRelay::new(world.id(observer), world.id(target), false));
+        world.mark_byzantine(accomplice);
+
+        // Only the observer believes that the accomplice has left, so the target sees no valid accusation.
+        let left = world.note(accomplice, 20, |note| note.leaving = true);
+        let returned = world.note(accomplice, 40, |_| {});
+        let accusation = Bundle::of(world.id(target)).accusation(&world.accuse(relay, target, 7));
+        let lie = wire::records(&[Bundle::of(world.id(accomplice)).note(&left), accusation]);
+        let truth = wire::records(&[Bundle::of(world.id(accomplice)).note(&returned)]);
+        for to in (0..10).filter(|to| ![relay, accomplice].contains(to)) {
+            world.inject_frame(relay, to, Lane::Urgent, if to == observer { &lie } else { &truth });
+        }
+        world.run_for(s(30));
+
+        let notices = notifications_about(&world, observer, target);
+        assert!(notices.iter().any(|notice| matches!(notice, Notification::Cleared { .. })));
+        assert!(!notices.iter().any(|notice| matches!(notice, Notification::Down { .. })));
+    }
+}
+
+#[test]
+fn r17_one_relay_cannot_keep_a_member_from_returning_through_the_others() {
+    for seed in 1..=8 {
+        let mut world = World::converged(shipped(10, seed));
+        rely_on(&mut world, 9, 0, 1);
+        world.pause(1, s(6));
+        world.run_for(ms(5990));
+        assert!(!world.sees_live(0, 1));
+
+        world.corrupt(9, StingyRelay::new(world.id(0), world.id(1), true));
+        let returned = world.run_until_condition(s(30), |world| world.sees_live(0, 1));
+        assert!(returned.is_some(), "seed {seed}");
     }
 }
