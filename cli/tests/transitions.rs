@@ -349,3 +349,28 @@ fn report_by_name_reaches_the_new_port_after_a_reload() {
         site.front.wait_for_ports("web", &[port]);
     }
 }
+
+/// Returns an agent that offers a service, and holds a broadcast for an application that will listen on `port`.
+fn agent_with_queued_broadcast(site: &Site, port: u16) -> Agent {
+    let args = ["--app", &format!("http://127.0.0.1:{port}"), "--drain-time=0s"];
+    let agent = site.ca.admit_with(&site.world, "node", &["--role", "web"], &args);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    site.front.wait_for_ports("web", &[80]);
+
+    site.front.api("POST broadcast", "queued").expect(200);
+    agent.wait_for_log("failed to deliver");
+    agent
+}
+
+#[test]
+fn queued_broadcast_survives_a_restart() {
+    let (site, port) = (patient_site(0), free_port());
+    let mut agent = agent_with_queued_broadcast(&site, port);
+    agent.process.signal("-USR2");
+    agent.process.wait();
+
+    let app = App::start_at(port);
+    let _agent = site.world.agent("node", &["--app", &app.url()]).started();
+    let (_, body) = wait_for("the broadcast arrives", || app.received().pop());
+    assert_eq!(body, "queued");
+}

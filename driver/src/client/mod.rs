@@ -573,6 +573,9 @@ impl Client {
     ///   its last clean stop. These include its own broadcasts. It can recognise a duplicate by its author,
     ///   generation, topic and sequence number.
     ///
+    /// A stop does not count as clean if its deadline cuts off a broadcast handler. The handler then gets its
+    /// unprocessed broadcasts after the restart, along with those duplicates.
+    ///
     /// # Old broadcasts
     /// A member normally receives no broadcasts from before its first start, unless it asks for
     /// [history](Builder::broadcast_history). Without a data directory, every start counts as the first start. An
