@@ -374,3 +374,16 @@ fn queued_broadcast_survives_a_restart() {
     let (_, body) = wait_for("the broadcast arrives", || app.received().pop());
     assert_eq!(body, "queued");
 }
+
+#[test]
+fn sigterm_while_a_restart_drains_withdraws_instances_and_leaves() {
+    let site = patient_site(0);
+    let mut agent = agent_with_queued_broadcast(&site, free_port());
+    agent.process.signal("-USR2");
+    wait_for("the agent stops", || (!agent.dir.join("control.sock").exists()).then_some(()));
+
+    agent.process.signal("-TERM");
+    assert_eq!(agent.process.wait(), Some(0));
+    site.front.wait_for_state(&site.world, &agent.id, "left");
+    site.front.wait_for_ports("web", &[]);
+}

@@ -774,8 +774,8 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase;
-    /// other requests can only shorten the deadline for draining.
+    /// Begins shutting down. Until draining is complete, the latest request decides whether the member leaves, and
+    /// can only shorten the deadline. `Abort` interrupts any phase.
     fn begin_shutdown(&mut self, now: Now, mode: ShutdownMode, timeout: Duration) {
         let deadline = now.mono + timeout;
         match (mode, self.phase) {
@@ -805,11 +805,8 @@ impl<R: Runtime> Driver<R> {
             (ShutdownMode::Stop, Phase::Announcing { deadline: current_deadline, .. }) => {
                 self.begin_draining(now, current_deadline.min(deadline), mode)
             }
-            (ShutdownMode::Stop, Phase::Draining(current_deadline, _)) => {
-                self.phase = Phase::Draining(current_deadline.min(deadline), ShutdownMode::Stop)
-            }
-            (ShutdownMode::Leave, Phase::Draining(current_deadline, current_mode)) => {
-                self.phase = Phase::Draining(current_deadline.min(deadline), current_mode)
+            (ShutdownMode::Leave | ShutdownMode::Stop, Phase::Draining(current_deadline, _)) => {
+                self.phase = Phase::Draining(current_deadline.min(deadline), mode)
             }
             (ShutdownMode::Stop, Phase::Leaving(_)) => self.close(now),
             (ShutdownMode::Leave | ShutdownMode::Stop, _) => {}

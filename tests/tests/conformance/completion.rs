@@ -238,11 +238,8 @@ pub(crate) async fn value_update_reports_its_delay<D: Driver>() {
 pub(crate) async fn leave_that_is_overtaken_by_stop_fails<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let member = &cluster.members[0];
-    let results = D::within("shutdown", join(member.stop(), member.leave())).await;
-    assert!(
-        matches!(results, (Ok(()), Err(ShutdownError::NotLeft | ShutdownError::Stopped(_)))),
-        "{results:?}"
-    );
+    let results = D::within("shutdown", join(member.leave(), member.stop())).await;
+    assert!(matches!(results, (Err(ShutdownError::NotLeft), Ok(()))), "{results:?}");
 }
 
 pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driver>() {

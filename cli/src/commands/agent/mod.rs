@@ -267,7 +267,8 @@ async fn run_agent(
         registry.close(is_restart.then_some(providers)).await;
     }
 
-    stop(reason, &client, &mut signals, settings.dir(), out).await
+    let settings = current_settings.borrow().clone();
+    stop(reason, &client, &mut signals, &settings, out).await
 }
 
 /// Copies the identity of `--identity` into the agent's directory.
@@ -285,19 +286,12 @@ async fn stop(
     reason: StopReason,
     client: &Client,
     signals: &mut Signals,
-    dir: &Path,
+    settings: &AgentSettings,
     out: Out,
 ) -> anyhow::Result<()> {
     match reason {
         StopReason::Signal => leave_network(client, signals, out).await,
-        StopReason::Restart => {
-            client.stop().await.ok();
-            print_end(
-                out,
-                "stopped",
-                "stopped without leaving the network: peers report this member down unless it restarts within the patience",
-            )
-        }
+        StopReason::Restart => stop_for_restart(client, signals, settings, out).await,
         StopReason::Leave(request) => leave_on_request(client, request, out).await,
         StopReason::Revoked => {
             client.stop().await.ok();
@@ -319,13 +313,40 @@ async fn stop(
         }
         StopReason::SupervisorKilled => {
             client.abort().await.ok();
-            supervisor::report_supervisor_killed(dir);
+            supervisor::report_supervisor_killed(settings.dir());
             bail!("the agent's parent process was killed")
         }
         StopReason::Died => {
             bail!("the member stopped because of an error: see the log for details")
         }
     }
+}
+
+/// Stops without leaving, unless a signal says that the host is going away while the member still drains.
+async fn stop_for_restart(
+    client: &Client,
+    signals: &mut Signals,
+    settings: &AgentSettings,
+    out: Out,
+) -> anyhow::Result<()> {
+    let has_left = tokio::select! {
+        _ = client.stop() => false,
+        () = signals.next(), if settings.leave_on_stop => {
+            let left = client.leave().drain_timeout(Duration::ZERO).await;
+            if let Err(error @ ShutdownError::Unheard) = &left {
+                tracing::warn!("{error}");
+            }
+            matches!(left, Ok(()) | Err(ShutdownError::Unfinished(_) | ShutdownError::Unheard))
+        }
+    };
+    if !has_left {
+        let text = "stopped without leaving the network: peers report this member down unless it restarts within the patience";
+        return print_end(out, "stopped", text);
+    }
+
+    // Leaving has withdrawn the instances. Give proxies time to stop using them.
+    _ = timeout(settings.drain_time.0, signals.next()).await;
+    print_end(out, "left", "left the network and stopped")
 }
 
 enum StopReason {
