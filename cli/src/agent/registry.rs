@@ -10,7 +10,7 @@
 
 use super::{
     check::{self, Outcome},
-    saved::{Own, Saved},
+    saved::{Own, Saved, host_time},
 };
 use crate::{
     http::ApiError,
@@ -33,7 +33,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 use tokio::{
     sync::{Mutex, Notify},
@@ -469,7 +469,7 @@ impl Registry {
         };
 
         // `spawn` reads the new deadline. Replacing the task cancels the previous expiry.
-        own.valid_until = Some(SystemTime::now() + ttl);
+        own.valid_until = Some(host_time() + ttl);
         *task = is_passing.then(|| self.spawn(Plan::Ttl(ttl), own));
 
         let has_changed = own.is_passing() != Some(is_passing);
@@ -500,7 +500,7 @@ impl Registry {
     /// results and the [`Saved::providers`].
     pub(crate) async fn close(&self, restart: Option<BTreeSet<MemberId>>) {
         let mut state = self.state.lock().await;
-        let valid_until = restart.as_ref().map(|_| SystemTime::now() + RESULT_LIFETIME);
+        let valid_until = restart.as_ref().map(|_| host_time() + RESULT_LIFETIME);
         for Entry { own, task, .. } in &mut state.entries {
             *task = None;
             own.valid_until = own.valid_until.or(valid_until);
@@ -531,7 +531,7 @@ impl Registry {
         own.valid_until = match plan {
             // Registering again may shorten the TTL, but only a report extends it.
             Some(Plan::Ttl(ttl)) => {
-                let latest = SystemTime::now() + ttl;
+                let latest = host_time() + ttl;
                 Some(own.valid_until.map_or(latest, |deadline| deadline.min(latest)))
             }
             _ => None,
@@ -575,8 +575,7 @@ impl Registry {
     fn spawn(self: &Arc<Self>, plan: Plan, own: &Own) -> Task {
         let registry = self.clone();
         let service = own.definition();
-        let remaining =
-            own.valid_until.and_then(|deadline| deadline.duration_since(SystemTime::now()).ok());
+        let remaining = own.valid_until.and_then(|deadline| deadline.checked_sub(host_time()));
 
         let task = async move {
             match plan {

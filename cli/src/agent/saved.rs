@@ -12,7 +12,7 @@ use std::{
     collections::BTreeSet,
     io::{self, ErrorKind},
     path::Path,
-    time::SystemTime,
+    time::Duration,
 };
 
 const FILE: &str = "services.json";
@@ -37,8 +37,8 @@ pub(super) struct Own {
     pub(super) is_configured: bool,
     /// `None` until there is a result.
     pub(super) outcome: Option<Outcome>,
-    /// The time until which the agent's next generation may use the outcome.
-    pub(super) valid_until: Option<SystemTime>,
+    /// The [`host_time`] until which the agent's next generation may use the outcome.
+    pub(super) valid_until: Option<Duration>,
 }
 
 impl Own {
@@ -91,7 +91,7 @@ impl Saved {
 
         let has_rebooted = saved.boot != boot_id();
         for own in &mut saved.instances {
-            let is_expired = own.valid_until.is_none_or(|deadline| deadline < SystemTime::now());
+            let is_expired = own.valid_until.is_none_or(|deadline| deadline < host_time());
             // A failed TTL check stays failed until the next report.
             let is_final = own.is_passing() == Some(false)
                 && matches!(own.registration.plan(), Ok(Some(Plan::Ttl(_))));
@@ -137,7 +137,7 @@ mod tests {
         let listed = Own {
             name: "listed".into(),
             outcome: Some(Outcome { is_passing: true, output: String::new() }),
-            valid_until: Some(SystemTime::now() + Duration::from_secs(3600)),
+            valid_until: Some(host_time() + Duration::from_secs(3600)),
             ..removed.clone()
         };
         let instances = vec![removed, registered, listed];
@@ -145,4 +145,17 @@ mod tests {
         assert_eq!(Saved::load(dir.path()).instances, instances[1..]);
         Ok(())
     }
+}
+
+/// Reads a clock that keeps running while the agent restarts, and that a step of the wall clock does not affect.
+#[cfg(target_os = "linux")]
+pub(super) fn host_time() -> Duration {
+    let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    since_boot.try_into().expect("time since boot is positive")
+}
+
+/// Reads the wall clock. Without a boot id, a time since boot might be from an earlier boot.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn host_time() -> Duration {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

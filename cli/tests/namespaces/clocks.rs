@@ -2,7 +2,7 @@
 //! monotonic clock is unaffected, as on a real machine. The simulator covers the rest, in the scenarios `ca-…`.
 
 use super::site::Site;
-use crate::common::ifrit;
+use crate::common::{Ca, World, ifrit};
 use std::{fs, path::PathBuf, process::Command};
 
 /// Looks for libfaketime in the usual library directories.
@@ -108,4 +108,25 @@ fn wrong_clock_of_the_ca_is_named_by_the_ca_and_its_members() {
     site.agents[0].wait_for_log("the CA's clock is no longer suspected");
     let [_, log] = site.agents[0].process.output();
     assert!(!log.contains("new invite"), "{log}");
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn ttl_result_survives_a_clock_step_and_a_restart() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    let dir = world.path("node");
+    world.ok(&["ca", "issue", "--dir", &ca.dir, "--role", "web", "--out", dir.to_str().unwrap()]);
+
+    let mut agent = world.agent("node", &[]).started();
+    agent.api("PUT agent/services/web", r#"{"port":80,"check":{"ttl":"1h"}}"#).expect(200);
+    agent.api("PUT agent/services/web/check", r#"{"passing":true}"#).expect(204);
+    agent.process.signal("-USR2");
+    agent.process.wait();
+
+    let mut later = ifrit();
+    later.env("LD_PRELOAD", library().expect("libfaketime is not installed"));
+    later.envs([("FAKETIME", "+2h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
+    let agent = world.agent_with(later, "node", &[]).started();
+    assert_eq!(agent.api("GET agent/services", "").json()[0]["health"], "passing");
 }
