@@ -108,6 +108,40 @@ fn agent_runs_and_restarts_on_full_disk() {
 
 #[test]
 #[ignore = "needs root"]
+fn restart_does_not_undo_a_failure_that_was_reported_on_a_full_disk() {
+    let world = World::new();
+    let disk = Tmpfs::mount(world.path("node"));
+    let ca = Ca::init(&world, "ca");
+    world.ok(&[
+        "ca",
+        "issue",
+        "--dir",
+        &ca.dir,
+        "--role",
+        "web",
+        "--out",
+        disk.0.to_str().unwrap(),
+    ]);
+
+    let mut agent = world.agent("node", &[]).started();
+    agent.api("PUT agent/services/web", r#"{"port":80,"check":{"ttl":"1h"}}"#).expect(200);
+
+    for _ in 0..2 {
+        agent.api("PUT agent/services/web/check", r#"{"passing":true}"#).expect(204);
+        disk.fill();
+        agent.api("PUT agent/services/web/check", r#"{"passing":false}"#).expect(204);
+        agent.process.kill();
+        disk.free();
+
+        agent = world.agent("node", &[]).started();
+        let services = agent.api("GET agent/services", "").json();
+        assert_eq!(services[0]["name"], "web");
+        assert_ne!(services[0]["health"], "passing");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
 fn enrolled_agent_runs_on_read_only_disk() {
     let world = World::new();
     let disk = Tmpfs::mount(world.path("node"));

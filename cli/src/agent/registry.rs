@@ -720,6 +720,18 @@ impl Registry {
         if let Err(error) = result {
             self.is_unsaved.store(true, Ordering::Relaxed);
             tracing::warn!("failed to save the services in {}: {error}", self.dir.display());
+
+            // A restart must not undo a failure.
+            let state = self.state.lock().await;
+            let still_passes = |key| {
+                state.entries.iter().any(|entry| entry.own.key() == key && entry.is_passing())
+            };
+            let is_outdated = !saved.passing().all(still_passes);
+            drop(state);
+            if is_outdated && let Err(error) = saved.discard_results(&self.dir).await {
+                tracing::warn!("failed to discard the saved results of health checks: {error}");
+            }
+
             // This makes `maintain` try again.
             self.changed.notify_one();
             return false;

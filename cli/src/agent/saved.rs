@@ -10,12 +10,16 @@ use ifrit_tokio::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
+    fs,
     io::{self, ErrorKind},
     path::Path,
     time::Duration,
 };
+use tokio::task::spawn_blocking;
 
 const FILE: &str = "services.json";
+/// The name of that file while it has results that are known to be wrong.
+const OUTDATED_FILE: &str = "services.outdated.json";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Saved {
@@ -74,7 +78,8 @@ impl Own {
 impl Saved {
     /// Reads the file in `dir`, and discards the results that are no longer valid.
     pub(crate) fn load(dir: &Path) -> Self {
-        let file = dir.join(FILE);
+        let is_outdated = !dir.join(FILE).exists();
+        let file = dir.join(if is_outdated { OUTDATED_FILE } else { FILE });
         let read = host::system()
             .read_regular(&file)
             .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
@@ -95,7 +100,7 @@ impl Saved {
             // A failed TTL check stays failed until the next report.
             let is_final = own.is_passing() == Some(false)
                 && matches!(own.registration.plan(), Ok(Some(Plan::Ttl(_))));
-            if has_rebooted || (is_expired && !is_final) {
+            if has_rebooted || is_outdated || (is_expired && !is_final) {
                 own.outcome = None;
                 own.valid_until = None;
             }
@@ -116,18 +121,51 @@ impl Saved {
 
     pub(super) fn write(mut self, dir: &Path) -> io::Result<()> {
         self.boot = boot_id();
-        host::system().write_atomic(&dir.join(FILE), &serde_json::to_vec_pretty(&self)?)
+        host::system().write_atomic(&dir.join(FILE), &serde_json::to_vec_pretty(&self)?)?;
+
+        match fs::remove_file(dir.join(OUTDATED_FILE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// Returns the name and port of each instance that passes.
+    pub(super) fn passing(&self) -> impl Iterator<Item = (&str, u16)> {
+        self.instances.iter().filter(|own| own.is_passing() == Some(true)).map(Own::key)
+    }
+
+    /// Discards the results, here and in the file. The file is only renamed, which also works on a full disk.
+    pub(super) async fn discard_results(&mut self, dir: &Path) -> io::Result<()> {
+        let (from, to) = (dir.join(FILE), dir.join(OUTDATED_FILE));
+        spawn_blocking(|| fs::rename(from, to)).await??;
+
+        for own in &mut self.instances {
+            own.outcome = None;
+        }
+        Ok(())
     }
 }
 
 fn boot_id() -> Option<String> {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+}
+
+/// Reads a clock that keeps running while the agent restarts, and that a step of the wall clock does not affect.
+#[cfg(target_os = "linux")]
+pub(super) fn host_time() -> Duration {
+    let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    since_boot.try_into().expect("time since boot is positive")
+}
+
+/// Reads the wall clock. Without a boot id, a time since boot might be from an earlier boot.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn host_time() -> Duration {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn configured_instance_is_resumed_only_with_a_valid_result() -> anyhow::Result<()> {
@@ -145,17 +183,4 @@ mod tests {
         assert_eq!(Saved::load(dir.path()).instances, instances[1..]);
         Ok(())
     }
-}
-
-/// Reads a clock that keeps running while the agent restarts, and that a step of the wall clock does not affect.
-#[cfg(target_os = "linux")]
-pub(super) fn host_time() -> Duration {
-    let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    since_boot.try_into().expect("time since boot is positive")
-}
-
-/// Reads the wall clock. Without a boot id, a time since boot might be from an earlier boot.
-#[cfg(not(target_os = "linux"))]
-pub(super) fn host_time() -> Duration {
-    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
