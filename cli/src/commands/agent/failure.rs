@@ -60,10 +60,10 @@ pub(super) fn transient_message(error: &StartError) -> String {
                  in case the clocks are wrong"
             );
         }
-        // After a minute, the clock has passed all epochs that the previous generation has reserved.
         StartError::Store(_) => {
             return format!(
-                "{error}. The agent will start once disk space is available, or in a minute regardless"
+                "{error}. The agent will start once disk space is available, or once the clock has passed the \
+                 epochs that it has reserved, which takes a minute unless the clock was set back"
             );
         }
         StartError::Record { .. } => {
