@@ -89,6 +89,8 @@ pub(crate) struct Transport {
     events: EventQueue,
     /// Buffer that quinn writes packets into.
     scratch: Vec<u8>,
+    /// Whether the member has stopped.
+    is_closed: bool,
     log: LinkLog,
     counters: TransportCounters,
 }
@@ -122,6 +124,7 @@ impl Transport {
             packets: PacketQueue::default(),
             events: EventQueue::default(),
             scratch: Vec::new(),
+            is_closed: false,
             log: LinkLog::default(),
             counters: TransportCounters::default(),
         })
@@ -197,6 +200,10 @@ impl Transport {
             Ok(Some(DatagramEvent::ConnectionEvent(handle, event))) => {
                 self.connections.with(handle.0, |link| link.on_packet(at, from, event));
                 self.connections.mark_busy(handle.0);
+            }
+            // The peer would prefer this link to one from the member's next generation, until it timed out.
+            Ok(Some(DatagramEvent::NewConnection(incoming))) if self.is_closed => {
+                self.endpoint.quic().ignore(incoming)
             }
             Ok(Some(DatagramEvent::NewConnection(incoming))) => {
                 self.on_incoming(at, incoming, &mut response)
@@ -381,6 +388,7 @@ impl Transport {
 
     pub(crate) fn close_all(&mut self, now: Now) {
         let at = self.endpoint.tick(now);
+        self.is_closed = true;
         self.dialer.cancel_all();
         for slot in self.connections.slots() {
             self.close_silently(slot, at, CloseReason::Leaving);

@@ -406,6 +406,20 @@ fn stopped_node_cancels_requests_and_goes_idle() {
 }
 
 #[test]
+fn stopped_node_accepts_no_link() {
+    let mut world = World::joined(2);
+    world.run(LONG);
+    world.call(1, |node, now| node.stop(now));
+    world.run(Duration::from_millis(50));
+
+    world.send_request(2, 1, b"?");
+    for _ in 0..200 {
+        world.run(Duration::from_millis(10));
+        assert_eq!(world.ends[&2].view().links().count(), 0);
+    }
+}
+
+#[test]
 fn seeds_can_be_replaced() {
     let mut world = World::new();
     world.start(1, &[]);
