@@ -11,7 +11,14 @@ use super::{
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::{Inbox, internals::MESSAGE_OVERHEAD};
 use ifrit_node::{Broadcast, Topic};
-use std::{future::Future, panic::AssertUnwindSafe};
+use std::{
+    future::Future,
+    panic::AssertUnwindSafe,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 /// Bytes of messages queued for the handler at which the inbox is paused. Resuming adds at most one
 /// window per sender.
@@ -56,17 +63,19 @@ pub(super) struct MessageWorker {
     handler: AsyncFn<Message>,
     queue: Vec<Message>,
     queued_bytes: usize,
-    /// Number of messages given to the running task.
-    running: usize,
+    /// If a task is running, the number of its messages that it has not begun to handle.
+    running: Option<Arc<AtomicUsize>>,
 }
 
 impl MessageWorker {
     pub(super) fn new(handler: AsyncFn<Message>) -> Self {
-        Self { handler, queue: Vec::new(), queued_bytes: 0, running: 0 }
+        Self { handler, queue: Vec::new(), queued_bytes: 0, running: None }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.queue.len() + self.running
+        let in_task =
+            self.running.as_ref().map_or(0, |waiting| waiting.load(Ordering::Relaxed) + 1);
+        self.queue.len() + in_task
     }
 
     pub(super) fn push(&mut self, message: Message) {
@@ -76,18 +85,20 @@ impl MessageWorker {
     }
 
     pub(super) fn on_idle(&mut self) {
-        self.running = 0;
+        self.running = None;
     }
 
     /// Starts a task if there are messages and no task is running. Returns the state that the inbox
     /// should be in.
     pub(super) fn run<R: Runtime>(&mut self, tasks: &Tasks<R>) -> Inbox {
-        if self.running == 0 && !self.queue.is_empty() {
+        if self.running.is_none() && !self.queue.is_empty() {
             let batch = std::mem::take(&mut self.queue);
-            self.running = batch.len();
+            let waiting = self.running.insert(Arc::new(batch.len().into())).clone();
             self.queued_bytes = 0;
 
-            let handling = handle_each(self.handler.clone(), batch.into_iter());
+            let messages =
+                batch.into_iter().inspect(move |_| _ = waiting.fetch_sub(1, Ordering::Relaxed));
+            let handling = handle_each(self.handler.clone(), messages);
             spawn(tasks, handling, TaskResult::MessagesHandled);
         }
 

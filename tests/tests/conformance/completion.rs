@@ -64,6 +64,36 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
+pub(crate) async fn unfinished_work_omits_messages_that_were_handled<D: Driver>() {
+    let cluster = Cluster::joined::<D>(2).await;
+    let (sender, recipient) = (&cluster.members[0], &cluster.members[1]);
+    let (began, beginnings) = bounded(1);
+    let (permit, permits) = bounded(1);
+    let handlers = Handlers::new().on_message(move |_, _| {
+        let (began, permits) = (began.clone(), permits.clone());
+        async move {
+            _ = began.send(()).await;
+            _ = permits.recv().await;
+        }
+    });
+    recipient.register(handlers).await.expect("name is free");
+
+    for _ in 0..10 {
+        D::within("send", sender.send(recipient.id(), "")).await.expect("message is queued");
+    }
+    D::within("first message", beginnings.recv()).await.expect("handler runs");
+    for _ in 0..6 {
+        permit.send(()).await.expect("handler runs");
+        D::within("next message", beginnings.recv()).await.expect("handler runs");
+    }
+
+    let result = recipient.stop().drain_timeout(Duration::ZERO).await;
+    assert!(
+        matches!(&result, Err(ShutdownError::Unfinished(work)) if work.handlers == 4),
+        "{result:?}"
+    );
+}
+
 pub(crate) async fn handler_that_leaves_runs_to_its_end_and_responds<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
