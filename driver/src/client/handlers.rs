@@ -155,6 +155,11 @@ impl Handlers {
     /// dropped. After a panic, processing continues with the next message. A member without this handler refuses
     /// messages.
     ///
+    /// A sender gets `Ok` once its message is queued, and the queue holds a few thousand small messages. Give
+    /// [`Client::leave`] and [`Client::stop`] a drain timeout in which the handler can process that many. Messages
+    /// that remain at the deadline are lost, and only this member learns of that. If the sender must know that its
+    /// message was processed, use a request.
+    ///
     /// **Do not await [`Client::send`] in this handler**, but spawn a task for the call. Each member's inbox is a
     /// bounded queue. If the handlers of two members send to each other while both inboxes are full, they deadlock.
     pub fn on_message<F, Fut>(mut self, handler: F) -> Self

@@ -561,8 +561,9 @@ impl Client {
     /// [`Broadcast::Missed`], and does not delay other members.
     ///
     /// # Restarts and crashes
-    /// Broadcasts are stored only in memory. A broadcast is therefore lost if all members that have it stop before
-    /// the other members have fetched it.
+    /// Broadcasts are stored only in memory, for ten minutes and up to 4 MiB per author. A member that is draining or
+    /// stopped fetches them after its restart, and gets [`Broadcast::Missed`] for those beyond these limits. A
+    /// broadcast is lost if all members that have it stop before the other members have fetched it.
     ///
     /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's broadcasts. They
     /// also save which broadcasts this member has received from other members. **A crash skips both steps**, with

@@ -40,6 +40,8 @@ impl Client {
     ///         let owner = me.owner(key).await?.ok_or("this member is not ready")?;
     ///         match me.request(owner.id, key.to_owned()).await {
     ///             Err(RequestError::Remote(failure)) if failure.code == Code::from(WRONG_OWNER) => backoff().await,
+    ///             // The owner began to leave while the request was waiting.
+    ///             Err(RequestError::Refused) => backoff().await,
     ///             result => return Ok(result?),
     ///         }
     ///     }

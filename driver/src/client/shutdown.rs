@@ -32,7 +32,8 @@ impl Client {
     ///    this member.
     ///
     /// A request that is routed with [`Client::owner`] or [`Client::watch`] therefore does not fail, provided that
-    /// it reaches the member before the first step ends. A later request fails with
+    /// it reaches the member before the first step ends. A later request, such as one that has waited for
+    /// [capacity](Client#isolation), fails with
     /// [`Refused`](super::error::RequestError::Refused), and can safely be sent to the new owner.
     ///
     /// If your handlers observe [`Context::stopping`](super::Context::stopping), leaving takes about a second.
