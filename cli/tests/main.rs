@@ -8,6 +8,7 @@ mod ca;
 mod ca_crash;
 mod checks;
 mod common;
+mod compatibility;
 mod config;
 mod consul;
 mod demo;

@@ -53,7 +53,7 @@ fn documentation_links_resolve() {
 
 /// Parses the examples in docs/WIRE.md or in the decoder's output into their names and
 /// whitespace-separated fields.
-fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
+pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks = page
         .split("```vector ")
         .skip(1)

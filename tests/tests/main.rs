@@ -3,6 +3,7 @@
 
 mod attacks;
 mod checks;
+mod compatibility;
 mod docs;
 mod golden;
 mod golden_messages;

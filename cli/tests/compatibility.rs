@@ -1,0 +1,165 @@
+//! Checks the agent's files and interfaces against those of every release (docs/COMPATIBILITY.md).
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
+
+use crate::common::{Agent, Ca, World, document, json_lines, wait_with_context};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
+
+/// Returns the directory of each release's fixtures.
+fn releases() -> Vec<PathBuf> {
+    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures"));
+    let paths = entries.unwrap().map(|entry| entry.unwrap().path());
+    let releases = Vec::from_iter(paths.filter(|path| path.is_dir()));
+    assert!(!releases.is_empty());
+    releases
+}
+
+fn fixture(release: &Path, name: &str) -> String {
+    fs::read_to_string(release.join(name)).unwrap()
+}
+
+/// Returns `true` if `new` has everything that `old` has.
+fn extends(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            let is_prose = |key: &str, value: &Value| {
+                ["description", "summary"].contains(&key) && value.is_string()
+            };
+            old.iter().all(|(key, old)| {
+                new.get(key).is_some_and(|new| is_prose(key, old) || extends(new, old))
+            })
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            old.iter().all(|old| new.iter().any(|new| extends(new, old)))
+        }
+        _ => new == old,
+    }
+}
+
+/// Prepares the directory `member` with the settings and services of a release.
+fn restore(world: &World, release: &Path) {
+    // The fixture's certificate will expire, so use its other files with a new identity.
+    let (ca, dir) = (Ca::init(world, "ca"), world.path("member"));
+    world.ok(&["ca", "issue", "--dir", &ca.dir, "--role", "*", "--out", dir.to_str().unwrap()]);
+    for file in ["ifrit.toml", "services.json"] {
+        fs::copy(release.join("member").join(file), dir.join(file)).unwrap();
+        fs::set_permissions(dir.join(file), PermissionsExt::from_mode(0o600)).unwrap();
+    }
+}
+
+fn assert_services(agent: &Agent) {
+    let expected = json!([
+        {"name": "web", "configured": true, "registration": {"port": 8080, "tags": ["v2"]}},
+        {"name": "jobs", "configured": false, "health": "maintenance", "registration": {"port": 8081}},
+    ]);
+    let services = agent.api("GET agent/services", "").json();
+    assert!(extends(&services, &expected), "{services}");
+}
+
+/// Returns the parameters and body fields that a client must send to an operation.
+fn required<'a>(document: &'a Value, operation: &'a Value) -> Vec<&'a Value> {
+    let list = |value: &'a Value| value.as_array().into_iter().flatten();
+    let parameters = list(&operation["parameters"]).filter(|one| one["required"] == true);
+    let body = operation["requestBody"]["content"]["application/json"]["schema"]["$ref"].as_str();
+    let body = body.map(|name| &document.pointer(&name[1..]).unwrap()["required"]);
+    parameters.map(|one| &one["name"]).chain(body.into_iter().flat_map(list)).collect()
+}
+
+/// Replaces each string, number and boolean by the name of its type.
+fn shape(value: Value) -> Value {
+    match value {
+        Value::Null => Value::Null,
+        Value::Bool(_) => "boolean".into(),
+        Value::Number(_) => "number".into(),
+        Value::String(_) => "string".into(),
+        Value::Array(items) => items.into_iter().map(shape).collect(),
+        Value::Object(fields) => {
+            fields.into_iter().map(|(key, value)| (key, shape(value))).collect()
+        }
+    }
+}
+
+#[test]
+fn agent_keeps_settings_services_and_api() {
+    releases().into_iter().for_each(assert_settings_services_and_api);
+}
+
+fn assert_settings_services_and_api(release: PathBuf) {
+    let world = World::new();
+    restore(&world, &release);
+    let agent = world.agent("member", &[]).started();
+    assert_services(&agent);
+
+    let old: Value = serde_json::from_str(&fixture(&release, "openapi.json")).unwrap();
+    let new = agent.api("GET openapi.json", "").json();
+    for section in ["/paths", "/components/schemas"] {
+        for (name, old) in old.pointer(section).unwrap().as_object().unwrap() {
+            assert!(extends(&new.pointer(section).unwrap()[name], old), "{name} has changed");
+        }
+    }
+
+    for (path, operations) in old["paths"].as_object().unwrap() {
+        for (method, operation) in operations.as_object().unwrap() {
+            let now = required(&new, &new["paths"][path][method]);
+            assert_eq!(now, required(&old, operation), "{method} {path}");
+        }
+    }
+}
+
+#[test]
+fn flags_settings_and_metrics_keep_their_names() {
+    releases().into_iter().for_each(assert_names);
+}
+
+fn assert_names(release: PathBuf) {
+    let world = World::new();
+    for line in fixture(&release, "commands.txt").lines() {
+        let (command, names) = line.split_once(": ").unwrap();
+        let output = world.ok(&command.split(' ').collect::<Vec<_>>());
+        let words: Vec<_> = output.split([' ', '\n', '#', '=', '[', ']', '.']).collect();
+        for name in names.split(' ') {
+            assert!(words.contains(&name), "`ifrit {command}` lacks {name}");
+        }
+    }
+
+    // Another test checks this page against a running agent.
+    let page = document("METRICS.md");
+    for row in fixture(&release, "metrics.txt").lines() {
+        assert!(page.contains(row), "{row}");
+    }
+}
+
+#[test]
+fn json_output_keeps_its_fields() {
+    releases().into_iter().for_each(assert_json_fields);
+}
+
+/// Each line of the fixture has a command, and the fields and types of its rows. The commands run in order.
+fn assert_json_fields(release: PathBuf) {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let grant = ["--role", "web", "--name"];
+    let [agent, peer] =
+        ["one", "two"].map(|name| ca.admit(&world, name, &[&grant[..], &[name]].concat()));
+    agent.api("PUT agent/services/web", r#"{"port":80,"tags":["v2"]}"#).expect(200);
+    agent.wait_for_live(&world, 2);
+    agent.wait_for_ports("web", &[80]);
+
+    let new = world.path("new").display().to_string();
+    for old in json_lines(&fixture(&release, "output.jsonl")) {
+        let command = old["command"].as_str().unwrap();
+        let command =
+            command.replace("$CA", &ca.dir).replace("$DIR", agent.dir()).replace("$PEER", &peer.id);
+        let command = command.replace("$NEW", &new) + " --json";
+        let rows = || shape(json_lines(&world.ok(&command.split(' ').collect::<Vec<_>>())).into());
+        wait_with_context(
+            &command,
+            || extends(&rows(), &old["rows"]).then_some(()),
+            || rows().to_string(),
+        );
+    }
+}
