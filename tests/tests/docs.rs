@@ -189,14 +189,17 @@ fn readme_comparison_matches_the_benchmarks() {
             .collect()
     };
     for (summary, source, unit) in [
-        ("crash detection", "kill -9: detection time", 1.0),
+        ("crash detection with default", "default timeouts: crash detection", 1.0),
+        ("longest pause", "default timeouts: longest pause", 1.0),
+        ("crash detection with timeouts", "matched timeouts: crash detection", 1.0),
+        ("views that keep", "member with 80 % loss", 1.0),
         ("median view", "one-minute attack: view size", 1.0),
         ("idle traffic", "idle: sent", 1.0),
         ("idle memory", "idle: memory", 1000.0),
-        ("traffic to join", "start: sent", 1.0),
+        ("traffic to join", "start and the next 20 s: sent", 1.0),
     ] {
         let mut measured = row(&benchmarks, source);
-        measured.remove(3); // Serf without encryption
+        measured.remove(measured.len() - 2); // Serf without encryption
         let measured = measured.iter().map(|value| (value / unit * 10.0).round() / 10.0);
         assert_eq!(row(&readme, summary), Vec::from_iter(measured), "{summary}");
     }

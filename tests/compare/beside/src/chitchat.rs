@@ -12,15 +12,22 @@ use std::{net::UdpSocket, time::Duration};
 use tokio::select;
 
 const CLUSTER: &str = "beside";
+const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
 
-pub async fn run(me: usize, mut commands: Commands) -> Result<()> {
+pub async fn run(me: usize, extension: f64, mut commands: Commands) -> Result<()> {
+    // With the default initial interval, a new cluster would detect crashes later than one that has run for a while.
+    let mut detector =
+        FailureDetectorConfig { initial_interval: GOSSIP_INTERVAL, ..Default::default() };
+    // The threshold is a multiple of the mean interval between heartbeats.
+    detector.phi_threshold += extension / GOSSIP_INTERVAL.as_secs_f64();
+
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(me.to_string(), 0, addr(me)),
         cluster_id: CLUSTER.into(),
-        gossip_interval: Duration::from_secs(1),
+        gossip_interval: GOSSIP_INTERVAL,
         listen_addr: addr(me),
         seed_nodes: vec![addr(0).to_string()],
-        failure_detector_config: FailureDetectorConfig::default(),
+        failure_detector_config: detector,
         marked_for_deletion_grace_period: Duration::from_secs(3600),
         catchup_callback: None,
         extra_liveness_predicate: None,

@@ -67,8 +67,11 @@ impl Runtime<Id> for UdpRuntime {
 
 type Node = Foca<Id, PostcardCodec, SmallRng, NoCustomBroadcast>;
 
-pub async fn run(me: usize, count: usize, mut commands: Commands) -> Result<()> {
-    let config = Config::new_lan(NonZeroU32::new(count as u32).context("no members")?);
+pub async fn run(me: usize, count: usize, extension: f64, mut commands: Commands) -> Result<()> {
+    let mut config = Config::new_lan(NonZeroU32::new(count as u32).context("no members")?);
+    config.suspect_to_down_after =
+        Duration::try_from_secs_f64(config.suspect_to_down_after.as_secs_f64() + extension)?;
+
     let id = |member| Id { member, renewals: 0 };
     let mut foca = Foca::new(id(me), config, rand::make_rng(), PostcardCodec);
     let socket = UdpSocket::bind(addr(me)).await?;

@@ -3,25 +3,44 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit_tokio::{Client, MemberId, builder, identity::Identity, low_level::{ifrit_node::{
-        ifrit_core::{
-            NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields,
+use ifrit_tokio::{
+    Client, MemberId, builder,
+    identity::Identity,
+    low_level::{
+        ifrit_node::{
+            ifrit_core::{
+                NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields,
+            },
+            pki::{Authority, generate_key},
         },
-        pki::{Authority, generate_key},
-    }, store::{load_identity, save_identity}}, values::ValueChange};
+        store::{load_identity, save_identity},
+    },
+    values::ValueChange,
+};
 use std::{
+    env,
     path::Path,
+    process::Command,
     time::{Duration, SystemTime},
 };
 use tokio::select;
 
+/// Name of the cluster of agents.
+pub const AGENT: &str = "ifrit agent";
+
+/// The default patience of the preset `lan`, in seconds.
+const PATIENCE: f64 = 2.0;
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Creates an identity for each member and saves it under `dir`.
-pub fn enrol(count: usize, dir: &Path) -> Result<()> {
+/// Creates an identity for each member and saves it under `dir`. The cluster's patience is `extension` seconds
+/// longer than the default.
+pub fn enrol(count: usize, extension: f64, dir: &Path) -> Result<()> {
     let now = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let network = NetworkId(generate_key().scalar());
-    let ca = Authority::create(generate_key(), network, &NetworkSpec::default(), now, now + DAY)?;
+    let patience = Some(Duration::try_from_secs_f64(PATIENCE + extension)?);
+    let spec = NetworkSpec { patience, ..NetworkSpec::default() };
+    let ca = Authority::create(generate_key(), network, &spec, now, now + DAY)?;
+
     for member in 0..count {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
         let certificate = ca.issue(&key.public_key(), id, now, now + DAY, member as u64 + 2);
@@ -31,6 +50,23 @@ pub fn enrol(count: usize, dir: &Path) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// Returns the path of the `ifrit` command.
+pub fn binary() -> String {
+    env::var("BINARY_UNDER_TEST").unwrap_or_else(|_| "target/release/ifrit".into())
+}
+
+pub fn agent(me: usize, dir: &Path) -> Command {
+    let mut agent = Command::new(binary());
+    agent.args(["agent", "--dir"]).arg(dir.join(me.to_string()));
+    agent.args([format!("--name={me}"), format!("--listen={}", addr(me))]);
+    // The members that an agent finds while it joins are logged only at the debug level.
+    agent.arg("--log=info,ifrit_driver::driver::log=debug");
+    if me > 0 {
+        agent.arg(format!("--seed-addr={}", addr(0)));
+    }
+    agent
 }
 
 pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {

@@ -1,6 +1,5 @@
-//! Runs Ifrit, foca, chitchat and serf networks side by side, with one process per member, and
-//! prints a comparison table. Requires Linux. `cargo run --release --manifest-path
-//! tests/compare/Cargo.toml --bin beside -- 32`
+//! Runs clusters of Ifrit, foca, chitchat and serf side by side, with one process per member, and
+//! prints a comparison table. Requires Linux. docs/BENCHMARKS.md has the command, and explains the rows.
 
 mod chitchat;
 mod foca;
@@ -9,20 +8,22 @@ mod member;
 mod network;
 mod serf;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{Table, presets::ASCII_MARKDOWN};
+use network::LONGEST_PAUSE;
 use std::{
+    collections::BTreeMap,
     env,
     process::{Command, Stdio},
     thread,
     time::Duration,
 };
 
-const CONTENDERS: [&str; 5] = ["ifrit", "foca", "chitchat", "serf", serf::ENCRYPTED];
-/// Delay between network starts. Starts are staggered because they are CPU-intensive.
-const STAGGER: Duration = Duration::from_secs(15);
-/// Command prefix that gives a program a private loopback interface, so that unrelated traffic is
-/// not counted.
+/// Three libraries, followed by three agents.
+const CONTENDERS: [&str; 6] = ["ifrit", "foca", "chitchat", ifrit::AGENT, "serf", serf::ENCRYPTED];
+/// Delay between cluster starts. Starts are staggered because they are CPU-intensive.
+const STAGGER: Duration = Duration::from_secs(6);
+/// Command prefix that gives a program a private loopback interface and firewall.
 const OWN_LOOPBACK: [&str; 5] =
     ["unshare", "-rn", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#];
 
@@ -30,11 +31,117 @@ fn main() -> Result<()> {
     let args: Vec<String> = env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [count] if count.parse().is_ok_and(|count| (9..=250).contains(&count)) => compare(count),
-        ["network", kind, count] => network::measure(kind, count.parse()?),
-        ["member", kind, me, count, dir] => {
-            member::run(kind, me.parse()?, count.parse()?, dir.as_ref())
+        ["network", experiment, kind, count, extension] => {
+            network::measure(experiment, kind, count.parse()?, extension.parse()?)
+        }
+        ["member", kind, me, count, extension, dir] => {
+            member::run(kind, me.parse()?, count.parse()?, extension.parse()?, dir.as_ref())
         }
         _ => bail!("usage: beside MEMBERS (9 to 250)"),
+    }
+}
+
+fn compare(count: &str) -> Result<()> {
+    ensure!(
+        succeeds(&[&OWN_LOOPBACK[..], &["nft", "list", "ruleset"]].concat()),
+        "cannot set up a network namespace: install iproute2 and nftables, and run as root"
+    );
+    ensure!(succeeds(&["serf", "version"]), "cannot run serf: install Debian's `serf` package");
+    ensure!(
+        succeeds(&[&ifrit::binary(), "--version"]),
+        "cannot run {}: run `cargo build --release -p ifrit`, or set BINARY_UNDER_TEST",
+        ifrit::binary()
+    );
+
+    // The rows that were measured before a failure are still useful.
+    let mut results = Results::default();
+    let outcome = results.run_all(count);
+    println!("{}", results.table(count));
+    outcome
+}
+
+#[derive(Default)]
+struct Results {
+    /// The label of each row, with the value for each contender.
+    rows: Vec<(String, BTreeMap<&'static str, String>)>,
+}
+
+impl Results {
+    fn run_all(&mut self, count: &str) -> Result<()> {
+        self.run("default timeouts", count, [0.0; _])?;
+
+        // Serf's agent has no setting for its timeout, so the others are adjusted to survive the same pause as serf.
+        let target = self.longest_pause(serf::ENCRYPTED)?;
+        let mut extensions = [0.0; _];
+        for (kind, extension) in CONTENDERS.iter().zip(&mut extensions) {
+            if !kind.starts_with("serf") {
+                *extension = target - self.longest_pause(kind)?;
+            }
+        }
+        self.run("matched timeouts", count, extensions)?;
+
+        self.run("loss", count, [0.0; _])?;
+        self.run("costs", count, [0.0; _])
+    }
+
+    /// Runs an experiment on a new cluster of each contender, whose timeout is extended by the given seconds.
+    fn run(
+        &mut self,
+        experiment: &str,
+        count: &str,
+        extensions: [f64; CONTENDERS.len()],
+    ) -> Result<()> {
+        let mut networks = Vec::new();
+        for (kind, extension) in CONTENDERS.into_iter().zip(extensions) {
+            let mut network = command(&OWN_LOOPBACK);
+            network.arg(env::current_exe()?);
+            network.args(["network", experiment, kind, count, &extension.to_string()]);
+            networks.push((kind, network.stdout(Stdio::piped()).spawn()?));
+            thread::sleep(STAGGER);
+        }
+
+        let mut failed = Vec::new();
+        for (kind, network) in networks {
+            let output = network.wait_with_output()?;
+            if !output.status.success() {
+                failed.push(kind);
+            }
+
+            for line in String::from_utf8(output.stdout)?.lines() {
+                let (label, value) =
+                    line.split_once('\t').context("expected a label and a value")?;
+                self.insert(label, kind, value);
+            }
+        }
+
+        ensure!(failed.is_empty(), "incomplete results: {experiment} failed for {failed:?}");
+        Ok(())
+    }
+
+    fn insert(&mut self, label: &str, kind: &'static str, value: &str) {
+        match self.rows.iter_mut().find(|(known, _)| known == label) {
+            Some((_, values)) => _ = values.insert(kind, value.into()),
+            None => self.rows.push((label.into(), [(kind, value.into())].into())),
+        }
+    }
+
+    /// Returns the longest pause that a contender survives with its default timeouts, in seconds.
+    fn longest_pause(&self, kind: &str) -> Result<f64> {
+        let row = self.rows.iter().find(|(label, _)| label.ends_with(LONGEST_PAUSE));
+        let (_, values) = row.context("no pause was measured")?;
+        Ok(values[kind].parse()?)
+    }
+
+    fn table(&self, count: &str) -> Table {
+        let mut table = Table::new();
+        table.load_style(ASCII_MARKDOWN);
+        table.set_header([format!("{count} members").as_str()].into_iter().chain(CONTENDERS));
+
+        for (label, values) in &self.rows {
+            let cells = CONTENDERS.map(|kind| values.get(kind).map_or("-", String::as_str));
+            table.add_row([label.as_str()].into_iter().chain(cells));
+        }
+        table
     }
 }
 
@@ -46,54 +153,4 @@ fn command(words: &[&str]) -> Command {
 
 fn succeeds(words: &[&str]) -> bool {
     command(words).output().is_ok_and(|output| output.status.success())
-}
-
-fn compare(count: &str) -> Result<()> {
-    let side_by_side = succeeds(&[&OWN_LOOPBACK[..], &["true"]].concat());
-    if !side_by_side {
-        eprintln!(
-            "`unshare -rn` or `ip` failed: running the networks sequentially; results include unrelated traffic"
-        );
-    }
-    let mut networks = Vec::new();
-    for kind in CONTENDERS {
-        if kind.starts_with("serf") && !succeeds(&["serf", "version"]) {
-            eprintln!("skipping {kind}: install Debian's `serf` package");
-            continue;
-        }
-        let mut network = command(if side_by_side { &OWN_LOOPBACK } else { &["env"] });
-        network.arg(env::current_exe()?).args(["network", kind, count]);
-        let mut network = network.stdout(Stdio::piped()).spawn()?;
-        if side_by_side {
-            thread::sleep(STAGGER);
-        } else {
-            network.wait()?;
-        }
-        networks.push((kind, network));
-    }
-    // Collect each network's output, which has one label and value per line.
-    let (mut columns, mut all_succeeded) = (Vec::new(), true);
-    for (kind, network) in networks {
-        let output = network.wait_with_output()?;
-        all_succeeded &= output.status.success();
-        columns.push((kind, String::from_utf8(output.stdout)?));
-    }
-    let mut table = Table::new();
-    table.load_style(ASCII_MARKDOWN);
-    table.set_header(
-        [format!("{count} members")]
-            .into_iter()
-            .chain(columns.iter().map(|(kind, _)| kind.to_string())),
-    );
-    for (label, _) in columns[0].1.lines().filter_map(|line| line.split_once('\t')) {
-        let cell = |(_, column): &(&str, String)| {
-            let found =
-                column.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix('\t'));
-            found.unwrap_or("-").to_owned()
-        };
-        table.add_row([label.to_owned()].into_iter().chain(columns.iter().map(cell)));
-    }
-    println!("{table}");
-    ensure!(all_succeeded, "incomplete results: a network failed");
-    Ok(())
 }

@@ -26,7 +26,8 @@ pub fn addr(member: usize) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 10_000 + member as u16).into()
 }
 
-pub fn run(kind: &str, me: usize, count: usize, dir: &Path) -> Result<()> {
+/// Runs a member whose timeout is `extension` seconds longer than the default.
+pub fn run(kind: &str, me: usize, count: usize, extension: f64, dir: &Path) -> Result<()> {
     let (sender, commands) = mpsc::unbounded_channel();
     thread::spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {
@@ -39,8 +40,8 @@ pub fn run(kind: &str, me: usize, count: usize, dir: &Path) -> Result<()> {
     Runtime::new()?.block_on(async {
         match kind {
             "ifrit" => ifrit::run(me, dir, commands).await,
-            "foca" => foca::run(me, count, commands).await,
-            "chitchat" => chitchat::run(me, commands).await,
+            "foca" => foca::run(me, count, extension, commands).await,
+            "chitchat" => chitchat::run(me, extension, commands).await,
             _ => bail!("unknown member kind: {kind}"),
         }
     })

@@ -1,15 +1,19 @@
 //! Runs a network of one implementation and measures it externally.
 
-use crate::{ifrit, serf};
-use anyhow::{Context, Result};
-use nix::{time::clock_getcpuclockid, unistd::Pid};
+use crate::{ifrit, member::addr, serf, succeeds};
+use anyhow::{Context, Result, bail, ensure};
+use nix::{
+    sys::signal::{Signal, kill},
+    time::clock_getcpuclockid,
+    unistd::Pid,
+};
 use rand::distr::{Alphanumeric, SampleString};
 use std::{
     collections::BTreeSet,
     env,
     fmt::Display,
     fs,
-    io::{BufRead, BufReader, Write},
+    io::{self, BufRead, BufReader, Write},
     process::{Child, Command, Stdio},
     sync::mpsc::{self, Receiver, Sender},
     thread,
@@ -17,14 +21,25 @@ use std::{
 };
 use tempfile::TempDir;
 
+/// The label of the row with the longest pause.
+pub const LONGEST_PAUSE: &str = "longest pause survived, s";
+
 /// Timeout for each step; longer than any step should take.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay between convergence and the start of the idle measurement.
 const SETTLE: Duration = Duration::from_secs(20);
 const SPAN: Duration = Duration::from_secs(30);
 const KILLS: usize = 5;
 /// Delay between crashes, chosen so that they fall at different phases of the protocol period.
 const GAP: Duration = Duration::from_millis(1370);
+/// Number of members that must each survive a pause of the same length.
+const PAUSES: usize = 5;
+/// Resolution of the search for the longest pause.
+const PAUSE_STEP: Duration = Duration::from_millis(200);
+/// Time after the end of a pause in which a report still counts against it.
+const AFTER_PAUSE: Duration = Duration::from_millis(3370);
+/// Share of its packets that the lossy member loses, as in figure 10 of the Rapid paper.
+const LOSS_PERCENT: u32 = 80;
 /// Interval between attack rounds. [`LIES`] is the number of rounds.
 const LIE: Duration = Duration::from_millis(200);
 const LIES: u32 = 300;
@@ -34,6 +49,8 @@ const CHANGE: Duration = Duration::from_secs(10);
 struct Network {
     kind: String,
     count: usize,
+    /// Seconds that are added to the default timeout.
+    extension: f64,
     processes: Vec<Child>,
     /// Members that have not been killed.
     alive: Vec<usize>,
@@ -61,31 +78,45 @@ struct Usage {
     bytes: u64,
 }
 
-pub fn measure(kind: &str, count: usize) -> Result<()> {
-    let mut network = Network::new(kind, count)?;
-    network.start()?;
+/// Runs one experiment, and prints a label and a value for each result.
+pub fn measure(experiment: &str, kind: &str, count: usize, extension: f64) -> Result<()> {
+    let mut network = Network::new(kind, count, extension)?;
+    let start = network.start()?;
     network.run_for(SETTLE);
-    let idle = network.usage()?;
-    network.run_for(SPAN);
-    let rate = network.load("idle", &idle)?;
-    network.report("idle: memory, kB", network.memory()?);
-    if ["ifrit", "chitchat"].contains(&kind) {
-        network.share(rate)?;
+
+    match experiment {
+        "default timeouts" => network.timeouts(experiment),
+        "matched timeouts" => {
+            network.report("matched timeouts: change of timeout, s", format!("{extension:+.1}"));
+            network.timeouts(experiment)
+        }
+        "loss" => network.loss(),
+        "costs" => network.costs(start),
+        _ => bail!("unknown experiment: {experiment}"),
     }
-    network.kill()?;
-    network.attack()
 }
 
 impl Network {
-    fn new(kind: &str, count: usize) -> Result<Self> {
+    fn new(kind: &str, count: usize, extension: f64) -> Result<Self> {
         let (sender, lines) = mpsc::channel();
         let dir = tempfile::tempdir()?;
-        if kind == "ifrit" {
-            ifrit::enrol(count, dir.path())?;
+        if kind.starts_with("ifrit") {
+            ifrit::enrol(count, extension, dir.path())?;
         }
         let (kind, processes, alive) = (kind.to_owned(), Vec::new(), Vec::new());
         let views = vec![BTreeSet::new(); count];
-        Ok(Self { kind, count, processes, alive, views, values: Vec::new(), lines, sender, dir })
+        Ok(Self {
+            kind,
+            count,
+            extension,
+            processes,
+            alive,
+            views,
+            values: Vec::new(),
+            lines,
+            sender,
+            dir,
+        })
     }
 
     fn report(&self, label: &str, value: impl Display) {
@@ -93,39 +124,67 @@ impl Network {
         println!("{label}\t{value}");
     }
 
-    /// Starts all members, using the first member as the seed.
-    fn start(&mut self) -> Result<()> {
+    /// Starts all members, using the first member as the seed. Returns the usage before the others start, and the
+    /// time that the views take to converge.
+    fn start(&mut self) -> Result<(Usage, Duration)> {
         self.spawn(0)?;
         self.run_for(Duration::from_secs(1));
+
         let before = self.usage()?;
         (1..self.count).try_for_each(|me| self.spawn(me))?;
-        let at = self.until("convergence", Self::is_complete)?;
-        let after = self.usage()?;
-        let members = self.count as f64;
-        self.report("start: time to converge, s", format!("{:.1}", (at - before.at).as_secs_f64()));
-        self.report(
-            "start: CPU, ms",
-            format!("{:.1}", (after.cpu - before.cpu).as_secs_f64() * 1e3 / members),
-        );
-        self.report(
-            "start: sent, kB",
-            format!("{:.0}", (after.bytes - before.bytes) as f64 / 1e3 / members),
-        );
+        let convergence = self.until("convergence", Self::is_complete)? - before.at;
+        Ok((before, convergence))
+    }
+
+    /// Measures the costs of the start, of an idle member, of values and of an attack.
+    fn costs(&mut self, (before, convergence): (Usage, Duration)) -> Result<()> {
+        // Ifrit opens most of its connections after the views have converged, so the start includes `SETTLE`.
+        let settled = self.usage()?;
+        let cpu = (settled.cpu - before.cpu) / self.count as u32;
+        let sent = (settled.bytes - before.bytes) / self.count as u64;
+        self.report("start: time to converge, s", format!("{:.1}", convergence.as_secs_f64()));
+        self.report("start and the next 20 s: CPU, ms", cpu.as_millis());
+        self.report("start and the next 20 s: sent, kB", format!("{:.0}", sent as f64 / 1e3));
+
+        self.run_for(SPAN);
+        let rate = self.load("idle", &settled)?;
+        self.report("idle: memory, kB", self.memory()?);
+
+        // The other clusters wait, because serf under attack would take the CPU from this measurement.
+        if ["ifrit", "chitchat"].contains(&self.kind.as_str()) {
+            self.share(rate)?;
+        } else {
+            self.run_for(SPAN * 2);
+        }
+
+        // Ifrit's agent has no command that makes it lie.
+        if self.kind != ifrit::AGENT {
+            self.attack()?;
+        }
         Ok(())
     }
 
     fn spawn(&mut self, me: usize) -> Result<()> {
         let mut command = if self.kind.starts_with("serf") {
             serf::agent(&self.kind, me)
+        } else if self.kind == ifrit::AGENT {
+            ifrit::agent(me, self.dir.path())
         } else {
             let mut command = Command::new(env::current_exe()?);
             command
                 .args(["member", &self.kind, &me.to_string(), &self.count.to_string()])
+                .arg(self.extension.to_string())
                 .arg(self.dir.path());
             command
         };
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let output = BufReader::new(process.stdout.take().context("stdout is not piped")?);
+
+        let (output, writer) = io::pipe()?;
+        if self.kind == ifrit::AGENT {
+            command.stderr(writer.try_clone()?);
+        }
+        let process = command.stdin(Stdio::piped()).stdout(writer).spawn()?;
+
+        let output = BufReader::new(output);
         let sender = self.sender.clone();
         thread::spawn(move || {
             let lines = output.lines().map_while(Result::ok);
@@ -155,7 +214,16 @@ impl Network {
             [.., "EventMemberFailed:" | "EventMemberLeave:", name, _] => {
                 view.retain(|other| Some(*other) != number(name));
             }
-            _ => {}
+            // Ifrit's agent logs lines such as `"7" (m-n3ncjvzg) is up`.
+            ref words => {
+                for phrase in words.windows(4) {
+                    match (number(phrase[0].trim_matches('"')), &phrase[2..]) {
+                        (Some(other), ["is", "up"]) => _ = view.insert(other),
+                        (Some(other), ["is", "down:"]) => _ = view.remove(&other),
+                        _ => {}
+                    }
+                }
+            }
         }
         view.remove(&member);
     }
@@ -191,12 +259,34 @@ impl Network {
         self.alive.iter().all(|member| self.views[*member].len() + 1 == self.alive.len())
     }
 
+    /// Returns the share of the other running members that consider `member` live, from 0 to 1.
+    fn live_share(&self, member: usize) -> f64 {
+        let others = self.alive.iter().filter(|other| **other != member);
+        let live = others.clone().filter(|other| self.views[**other].contains(&member));
+        live.count() as f64 / others.count() as f64
+    }
+
+    /// Returns the processes of a member. Ifrit's agent is the child of a supervisor.
+    fn pids(&self, member: usize) -> Result<Vec<Pid>> {
+        let mut pids = vec![Pid::from_raw(self.processes[member].id().try_into()?)];
+        if self.kind == ifrit::AGENT {
+            let lock = fs::read_to_string(self.dir.path().join(format!("{member}/lock")))?;
+            pids.push(Pid::from_raw(lock.trim().parse()?));
+        }
+        Ok(pids)
+    }
+
+    fn signal(&self, member: usize, signal: Signal) -> Result<()> {
+        Ok(self.pids(member)?.into_iter().try_for_each(|pid| kill(pid, signal))?)
+    }
+
     fn usage(&self) -> Result<Usage> {
         // The times in `/proc/PID/stat` are rounded down to 10 ms, which is most of a start.
         let mut cpu = Duration::ZERO;
         for member in &self.alive {
-            let pid = Pid::from_raw(self.processes[*member].id().try_into()?);
-            cpu += Duration::from(clock_getcpuclockid(pid)?.now()?);
+            for pid in self.pids(*member)? {
+                cpu += Duration::from(clock_getcpuclockid(pid)?.now()?);
+            }
         }
 
         let interfaces = fs::read_to_string("/proc/net/dev")?;
@@ -218,14 +308,17 @@ impl Network {
         Ok(rate)
     }
 
-    /// Returns the mean proportional set size (PSS) per process.
+    /// Returns the mean proportional set size (PSS) per member.
     fn memory(&self) -> Result<u64> {
         let mut total = 0;
-        for process in &self.processes {
-            let maps = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.id()))?;
-            let share =
-                maps.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next());
-            total += share.context("missing Pss field")?.parse::<u64>()?;
+        for member in 0..self.count {
+            for pid in self.pids(member)? {
+                let maps = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+                let share = maps
+                    .lines()
+                    .find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next());
+                total += share.context("missing Pss field")?.parse::<u64>()?;
+            }
         }
         Ok(total / self.count as u64)
     }
@@ -284,18 +377,86 @@ impl Network {
         Ok(())
     }
 
-    fn kill(&mut self) -> Result<()> {
+    /// Measures the time to detect a crash, and its price: the longest pause that is not taken for a crash.
+    fn timeouts(&mut self, label: &str) -> Result<()> {
+        let mut earliest = TIMEOUT;
         let mut delays = Vec::new();
         for _ in 0..KILLS {
-            let victim = self.alive.remove(self.alive.len() / 2);
-            let began = Instant::now();
-            self.processes[victim].kill()?;
-            let is_seen =
-                |now: &Self| now.alive.iter().all(|member| !now.views[*member].contains(&victim));
-            delays.push((self.until("crash detection", is_seen)? - began).as_secs_f64());
+            let (first, last) = self.crash()?;
+            earliest = earliest.min(first);
+            delays.push(last.as_secs_f64());
             self.run_for(GAP);
         }
-        self.report("kill -9: detection time, s", spread(delays));
+        self.report(&format!("{label}: crash detection time, s"), spread(delays));
+
+        // Until it ends, a pause looks like a crash. The earliest report of a crash is thus an upper bound.
+        let mut pause = PAUSE_STEP * earliest.div_duration_f64(PAUSE_STEP) as u32;
+        while !self.survives(pause)? {
+            pause = pause
+                .checked_sub(PAUSE_STEP)
+                .context("members are reported down without a pause")?;
+        }
+        self.report(&format!("{label}: {LONGEST_PAUSE}"), format!("{:.1}", pause.as_secs_f64()));
+        Ok(())
+    }
+
+    /// Crashes a member's machine, and returns the times until the first and the last member report it.
+    fn crash(&mut self) -> Result<(Duration, Duration)> {
+        self.until("convergence", Self::is_complete)?;
+        let victim = self.alive.remove(self.alive.len() / 2);
+        let began = Instant::now();
+
+        // Stop all its processes first, so that none can announce the end of another.
+        self.signal(victim, Signal::SIGSTOP)?;
+        self.signal(victim, Signal::SIGKILL)?;
+
+        let first = self.until("crash detection", |now| now.live_share(victim) < 1.0)?;
+        let last = self.until("crash detection", |now| now.live_share(victim) == 0.0)?;
+        Ok((first - began, last - began))
+    }
+
+    /// Pauses [`PAUSES`] members in turn, and returns `true` if no peer reports any of them down.
+    fn survives(&mut self, pause: Duration) -> Result<bool> {
+        for _ in 0..PAUSES {
+            self.until("recovery from a pause", Self::is_complete)?;
+            self.alive.rotate_left(1);
+            let victim = self.alive[0];
+            let is_reported = |now: &Self| now.live_share(victim) < 1.0;
+
+            self.signal(victim, Signal::SIGSTOP)?;
+            self.listen(pause, is_reported);
+            self.signal(victim, Signal::SIGCONT)?;
+
+            if self.listen(AFTER_PAUSE, is_reported).is_some() {
+                self.run_for(AFTER_PAUSE);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Drops most packets that one member sends from its port, and measures how many peers keep that member.
+    fn loss(&mut self) -> Result<()> {
+        let victim = self.count / 2;
+        let rules = format!(
+            "add table ip loss; \
+             add chain ip loss input {{ type filter hook input priority 0; }}; \
+             add rule ip loss input th sport {} numgen random mod 100 < {LOSS_PERCENT} drop",
+            addr(victim).port()
+        );
+        ensure!(succeeds(&["nft", &rules]), "nft refused the rules: {rules}");
+        self.run_for(SPAN);
+
+        let began = Instant::now();
+        let mut shares = Vec::new();
+        while began.elapsed() < SPAN * 2 {
+            self.run_for(Duration::from_millis(100));
+            shares.push(self.live_share(victim) * 100.0);
+        }
+
+        let mean = shares.iter().sum::<f64>() / shares.len() as f64;
+        let label = format!("member with {LOSS_PERCENT} % loss: still live, % of views");
+        self.report(&label, format!("{mean:.0}"));
         Ok(())
     }
 
@@ -328,8 +489,11 @@ fn spread(mut samples: Vec<f64>) -> String {
 
 impl Drop for Network {
     fn drop(&mut self) {
+        // The processes may already have exited.
+        for member in &self.alive {
+            _ = self.signal(*member, Signal::SIGKILL);
+        }
         for process in &mut self.processes {
-            // The process may already have exited.
             _ = process.kill();
             _ = process.wait();
         }
