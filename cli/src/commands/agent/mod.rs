@@ -332,11 +332,7 @@ async fn stop_for_restart(
     let has_left = tokio::select! {
         _ = client.stop() => false,
         () = signals.next(), if settings.leave_on_stop => {
-            let left = client.leave().drain_timeout(Duration::ZERO).await;
-            if let Err(error @ ShutdownError::Unheard) = &left {
-                tracing::warn!("{error}");
-            }
-            matches!(left, Ok(()) | Err(ShutdownError::Unfinished(_) | ShutdownError::Unheard))
+            check_left(client.leave().drain_timeout(Duration::ZERO).await).is_ok()
         }
     };
     if !has_left {
@@ -481,7 +477,12 @@ fn print_started(
 /// Leaves the network. Work that was cut off and a missing acknowledgement are only logged, because
 /// the member has stopped regardless.
 async fn leave(client: &Client) -> Result<(), ShutdownError> {
-    match client.leave().await {
+    check_left(client.leave().await)
+}
+
+/// Ignores the errors after which the member has left nevertheless.
+fn check_left(result: Result<(), ShutdownError>) -> Result<(), ShutdownError> {
+    match result {
         Err(ShutdownError::Unfinished(_)) => Ok(()),
         Err(error @ ShutdownError::Unheard) => {
             tracing::warn!("{error}");
