@@ -132,9 +132,11 @@ impl Synced {
         let links = world.linked(newcomer);
         let has_joined = facts[newcomer].joined.is_some();
         let is_known = |member: &usize| {
-            world
-                .sees(newcomer, *member)
-                .is_some_and(|seen| seen.epoch >= facts[*member].first_epoch)
+            // A member that has lost its disk stays below its earlier epochs if nobody remembers them.
+            let latest = snapshot.view(*member).map(|view| view.epoch());
+            world.sees(newcomer, *member).is_some_and(|seen| {
+                seen.epoch >= facts[*member].first_epoch || Some(seen.epoch) == latest
+            })
         };
 
         contacts(snapshot, newcomer, at).find_map(|contact| {
