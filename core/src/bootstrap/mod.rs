@@ -371,6 +371,19 @@ impl Bootstrap {
         should_report
     }
 
+    /// Schedules a dial to `member` if it is a seed, because it may return without its saved view. A member that is
+    /// killed while it leaves does not close its links, so this cannot wait for the link to end.
+    pub(crate) fn on_left(
+        &mut self,
+        member: &MemberId,
+        members: &Membership,
+        rng: &mut Rng,
+        now: Mono,
+    ) {
+        self.seeds.on_lost(member, self.seed_backoff(members), rng, now);
+        self.wake(now);
+    }
+
     /// Dials the seeds that are due, and returns the time at which the next seed is due. A seed
     /// that is unknown or skippable is retried indefinitely, because it may have started a cluster
     /// of its own.

@@ -125,7 +125,7 @@ impl Seeds {
         }
     }
 
-    /// Handles the loss of the link to a seed that is still needed.
+    /// Handles the loss of a seed that is still needed.
     pub(super) fn on_lost(
         &mut self,
         member: &MemberId,

@@ -80,6 +80,8 @@ impl Protocol {
             // An owner that is still alive needs the link to receive its will and rebut it (R21).
             self.messages.outgoing().fail_in_flight(*member, &mut self.out);
             self.start_keep_alive(*member, self.now.mono);
+        } else if let Notification::Left { member, .. } = notification {
+            self.bootstrap.on_left(member, &self.membership, &mut self.rng, self.now.mono);
         }
     }
 
