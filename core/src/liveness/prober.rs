@@ -248,7 +248,8 @@ impl Prober {
         if needs_relays && check.schedule.latest_round() >= TRAIN_ROUNDS {
             let guesses = shared.relays.guess(member, ctx);
             if self.relay.is_some() && check.backup_relay.is_none() {
-                check.backup_relay = guesses.last().copied();
+                check.backup_relay =
+                    guesses.iter().copied().rfind(|relay| Some(*relay) != self.relay);
             }
             relays.extend(guesses.into_iter().chain(check.backup_relay));
         }
