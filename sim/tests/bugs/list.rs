@@ -18,4 +18,15 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::EpochRepeats, &["generated:15"]),
     (Bug::OneContact, &["generated:18"]),
     (Bug::ForgedList, &["../../scenarios/revoked.toml"]),
+    (
+        Bug::NoBackupRelay,
+        &[
+            "generated:relays:0",
+            "generated:relays:1",
+            "generated:relays:2",
+            "generated:relays:3",
+            "generated:relays:4",
+            "generated:relays:5",
+        ],
+    ),
 ];

@@ -80,6 +80,7 @@ names! {
         AlarmsDropped: "R16: an alarm that comes during the cooldown is dropped",
         NoAlarmCooldown: "R16: every alarm causes an audit",
         NoIndirectProbes: "R17: an audit fails without trying relays",
+        NoBackupRelay: "R17: a check keeps no relay in use but the remembered one",
         NoRelaying: "R17: probes for other members are ignored",
         StallerKept: "R9: a contact that sends nothing useful is kept",
         DeadLinkKept: "R35: a link that has failed its keep-alive stays open",

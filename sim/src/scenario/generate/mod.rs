@@ -187,6 +187,7 @@ const NEWER_STRATEGIES: &[&str] = &[
     "late-answerer",
     "outcast",
     "ring-stripper",
+    "stingy-relay",
     "twin-jammer",
     "two-faced",
 ];

@@ -363,61 +363,18 @@ fn r16_alarm_waits_for_one_cooldown_although_a_periodic_audit_intervenes() {
 /// The tag of a datagram that carries a probe or an answer.
 const PROBE_DATAGRAM: u8 = 4;
 
-/// A relay that returns just enough of a target's answers to remain the observer's choice.
+/// A relay that drops the answers of `target` to `observer`.
 #[derive(Debug)]
-struct StingyRelay {
+struct SilentRelay {
     observer: MemberId,
     target: MemberId,
-    /// Whether it returns the first answer of each burst at once, and the third when the check is about to end.
-    returns_some: bool,
-    last_answer: Mono,
-    burst: u32,
-    held: Vec<(Mono, Vec<u8>)>,
 }
 
-impl StingyRelay {
-    fn new(observer: MemberId, target: MemberId, returns_some: bool) -> Box<Self> {
-        Box::new(Self {
-            observer,
-            target,
-            returns_some,
-            last_answer: Mono(0),
-            burst: 0,
-            held: Vec::new(),
-        })
-    }
-}
-
-impl Interceptor for StingyRelay {
-    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let Message::Datagram(datagram @ [PROBE_DATAGRAM, packet @ ..]) = message else {
-            return true;
-        };
-        let is_from_target =
-            wire::read_answer(packet).is_some_and(|from| from == self.target.0[..8]);
-        if to != self.observer || !is_from_target {
-            return true;
-        }
-
-        let now = ctx.now.mono;
-        self.burst = if now.since(self.last_answer) > ms(200) { 1 } else { self.burst + 1 };
-        self.last_answer = now;
-
-        if self.returns_some && self.burst == 3 {
-            self.held.push((now + ms(2220), datagram.to_vec()));
-            ctx.wake_at(self.held[0].0);
-        }
-        self.returns_some && self.burst == 1
-    }
-
-    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        let now = ctx.now.mono;
-        for (_, datagram) in self.held.extract_if(.., |(due, _)| *due <= now) {
-            ctx.send_datagram(self.observer, datagram);
-        }
-        if let Some((due, _)) = self.held.first() {
-            ctx.wake_at(*due);
-        }
+impl Interceptor for SilentRelay {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        let Message::Datagram([PROBE_DATAGRAM, packet @ ..]) = message else { return true };
+        to != self.observer
+            || wire::read_answer(packet).is_none_or(|from| from != self.target.0[..8])
     }
 }
 
@@ -438,7 +395,10 @@ fn r17_relayed_member_stays_live_if_its_relay_fails_during_an_unrebutted_accusat
         let mut world = World::converged(shipped(10, seed));
         let [relay, accomplice, target, observer] = [0, 1, 2, 5].map(|at| world.ring(7)[at]);
         rely_on(&mut world, relay, observer, target);
-        world.corrupt(relay, StingyRelay::new(world.id(observer), world.id(target), false));
+        world.corrupt(
+            relay,
+            Box::new(SilentRelay { observer: world.id(observer), target: world.id(target) }),
+        );
         world.mark_byzantine(accomplice);
 
         // Only the observer believes that the accomplice has left, so the target sees no valid accusation.
@@ -467,7 +427,8 @@ fn r17_one_relay_cannot_keep_a_member_from_returning_through_the_others() {
         world.run_for(ms(5990));
         assert!(!world.sees_live(0, 1));
 
-        world.corrupt(9, StingyRelay::new(world.id(0), world.id(1), true));
+        let strategy = adversary::strategy("stingy-relay").unwrap();
+        world.corrupt_all(strategy, &[9], &toml::Table::new()).unwrap();
         let returned = world.run_until_condition(s(30), |world| world.sees_live(0, 1));
         assert!(returned.is_some(), "seed {seed}");
     }

@@ -107,3 +107,22 @@ fn relay_flooder() {
     assert!(stats(&world).sent > 100_000);
     assert_crash_detected(&mut world, 2);
 }
+
+#[test]
+fn stingy_relay() {
+    let mut world = converged();
+    corrupt(&mut world, "stingy-relay", &super::ATTACKERS, "victim = 1");
+    for member in (2..world.len()).filter(|member| !super::ATTACKERS.contains(member)) {
+        world.net.conditions.member_delay[member] = s(1) / 200;
+    }
+    world.net.conditions.cut(0, 1);
+    world.net.conditions.cut(1, 0);
+    world.run_for(world.params().audit_period(true) * world.len() as u32);
+
+    world.pause(1, s(6));
+    world.run_for(s(5));
+    assert!(!world.sees_live(0, 1));
+
+    assert!(world.run_until_condition(s(30), |world| world.sees_live(0, 1)).is_some());
+    assert!(stats(&world).withheld > 0);
+}

@@ -25,6 +25,8 @@ const COLLUDING: &[&str] = &[
 ];
 /// Strategies that hinder crash detection.
 const HIDING: &[&str] = &["ring-stripper", "mute-monitor", "late-answerer", "traffic-maker"];
+/// This strategy has no effect outside the theme [`relays`].
+const STINGY_RELAY: &str = "stingy-relay";
 
 pub(super) type Theme = fn(&mut Draft);
 
@@ -46,6 +48,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("recovery-of-clients", recovery::clients),
     ("recovery-without-packets", recovery::without_packets),
     ("regions", regions),
+    ("relays", relays),
     ("small", small),
     ("sparse", sparse),
     ("twins", twins),
@@ -144,7 +147,11 @@ impl Draft {
     }
 
     fn any_strategy(&mut self, favourites: &[&'static str]) -> &'static str {
-        let strategies: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
+        let strategies: Vec<_> = STRATEGIES
+            .iter()
+            .map(|strategy| strategy.name)
+            .filter(|name| *name != STINGY_RELAY)
+            .collect();
         let is_favourite = self.rng.below(2) == 0;
         self.rng.pick(if is_favourite { favourites } else { &strategies })
     }
@@ -420,6 +427,31 @@ fn sparse(draft: &mut Draft) {
     let at = from + draft.rng.below(10);
     draft.at(at, "{ join = { count = 1, contacts = \"all\" } }");
     draft.crash(from + 12);
+}
+
+/// Theme: members 0 and 1 reach each other only through relays, of which the attacker is the fastest. Member 1 pauses
+/// until it is down, and must then return through the other relays.
+fn relays(draft: &mut Draft) {
+    draft.size(8, 14);
+    draft.preset = Preset::Lan;
+    draft.spec = NetworkSpec::default();
+
+    let slow = Vec::from_iter(3..draft.members);
+    draft.at(0, &format!("{{ latency = {{ members = {{ ids = {slow:?} }}, add = \"5ms\" }} }}"));
+    draft.at(1, "{ cut = { between = [{ ids = [0] }, { ids = [1] }] } }");
+
+    // By then, an audit has found a relay.
+    let pause_at = draft.members * 10 + draft.rng.below(20);
+    draft.at(pause_at, "{ pause = { members = { ids = [1] }, for = \"6s\" } }");
+    draft.until_s = pause_at + 40;
+
+    let from = draft.rng.pick(&[0, pause_at]);
+    let delay = draft.rng.pick(&[10, 1000, 2100, 2220, 2220, 2250]);
+    let tables = &mut draft.tables;
+    line(tables, format_args!("\n[[adversary]]\nstrategy = \"{STINGY_RELAY}\""));
+    line(tables, format_args!("members = {{ ids = [2] }}\nfrom = \"{from}s\""));
+    line(tables, format_args!("params = {{ delay = \"{delay}ms\" }}"));
+    line(tables, format_args!("\n[expect]\nview_min = 1.0"));
 }
 
 /// Theme: members that enrolled together cannot renew their certificates, and one of them crashes.
