@@ -574,8 +574,8 @@ impl Client {
     ///   its last clean stop. These include its own broadcasts. It can recognise a duplicate by its author,
     ///   generation, topic and sequence number.
     ///
-    /// A stop does not count as clean if its deadline cuts off a broadcast handler. The handler then gets its
-    /// unprocessed broadcasts after the restart, along with those duplicates.
+    /// If the deadline of a stop cuts off a broadcast handler, the handler gets its unprocessed broadcasts after the
+    /// restart, beginning with the one that it was processing.
     ///
     /// # Old broadcasts
     /// A member normally receives no broadcasts from before its first start, unless it asks for

@@ -247,6 +247,25 @@ impl<T: Publish> Subscription<T> {
     }
 }
 
+impl Subscription<Broadcast> {
+    /// Returns the unread items. Broadcasts that were dropped, but not reported yet, appear as a gap before the first
+    /// item of their source.
+    pub(super) fn unread(&self) -> Vec<Broadcast> {
+        let mut unread = Vec::new();
+        for SourceQueue { missed, items, .. } in lock(&self.0).sources.values() {
+            if *missed > 0
+                && let Some(Broadcast::Message { author, generation, topic, sequence, .. }) =
+                    items.front().cloned()
+            {
+                let from = sequence.saturating_sub(*missed);
+                unread.push(Broadcast::Missed { author, generation, topic, from, to: sequence });
+            }
+            unread.extend(items.iter().cloned());
+        }
+        unread
+    }
+}
+
 /// The queues of all subscribers. The event loop publishes, and clients subscribe.
 #[derive(Clone, Debug)]
 pub(crate) struct Publisher<T> {
@@ -362,7 +381,7 @@ impl<T: Publish> Subscribers<T> {
 }
 
 /// Locks `mutex`, ignoring poisoning: no code in this module can panic in the middle of an update.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

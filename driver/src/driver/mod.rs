@@ -80,7 +80,7 @@ use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
     Broadcast, CaRequest, CaResponse, Code, Event, Failure, Node, NodeEvent, NodeInput, NodeOutput,
-    Notice, Problem, ProblemKind, RequestError, Save, StreamError, Topic, Unfinished,
+    Notice, Problem, ProblemKind, RequestError, StreamError, Topic, Unfinished,
 };
 use std::{
     pin::Pin,
@@ -507,11 +507,6 @@ impl<R: Runtime> Driver<R> {
                     self.lookups.resolve(&self.tasks, seed, name.to_owned())
                 }
                 NodeOutput::Ca(request) => self.call_ca(request),
-                // These positions would skip broadcasts that a handler has not processed. With the previous
-                // positions, the next generation receives those broadcasts again.
-                NodeOutput::Persist { what: Save::Delivered(_), .. }
-                    if matches!(self.phase, Phase::Stopping(_))
-                        && self.registry.broadcast_backlog() > 0 => {}
                 NodeOutput::Persist { seq, what: data } => {
                     if let Some(seq) = self.persister.save(&self.tasks, seq, data) {
                         self.feed(now, NodeInput::Persisted { seq });
@@ -897,6 +892,10 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn close(&mut self, now: Now) {
+        for broadcast in self.registry.unprocessed_broadcasts() {
+            self.node.redeliver_after_restart(&broadcast);
+        }
+
         self.node.stop(now);
         self.phase = Phase::Stopping(now.mono + STOP_TIMEOUT);
         self.node_state = NodeState::Busy;

@@ -62,11 +62,12 @@ impl Registry {
 
     /// Returns the number of broadcasts and messages that are queued or being handled.
     pub(super) fn backlog(&self) -> usize {
-        self.broadcast_backlog() + self.messages.as_ref().map_or(0, MessageWorker::len)
+        let broadcasts: usize = self.broadcasts.values().map(BroadcastWorker::len).sum();
+        broadcasts + self.messages.as_ref().map_or(0, MessageWorker::len)
     }
 
-    pub(super) fn broadcast_backlog(&self) -> usize {
-        self.broadcasts.values().map(BroadcastWorker::len).sum()
+    pub(super) fn unprocessed_broadcasts(&self) -> impl Iterator<Item = Broadcast> {
+        self.broadcasts.values().flat_map(BroadcastWorker::unprocessed)
     }
 }
 

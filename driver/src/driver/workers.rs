@@ -2,7 +2,7 @@
 //! at most one task, which ends when its input does, so the event loop knows when it is idle.
 
 use super::{
-    events::Subscription,
+    events::{Subscription, lock},
     inbox::{AsyncFn, Message, TaskResult},
     pause::yield_now,
     runtime::Runtime,
@@ -15,7 +15,7 @@ use std::{
     future::Future,
     panic::AssertUnwindSafe,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -29,16 +29,25 @@ const ITEMS_PER_YIELD: usize = 32;
 pub(super) struct BroadcastWorker {
     handler: AsyncFn<Broadcast>,
     queue: Subscription<Broadcast>,
+    /// The broadcast that is being handled. It is locked while it is taken from the queue.
+    current: Arc<Mutex<Option<Broadcast>>>,
     is_running: bool,
 }
 
 impl BroadcastWorker {
     pub(super) fn new(handler: AsyncFn<Broadcast>, queue: Subscription<Broadcast>) -> Self {
-        Self { handler, queue, is_running: false }
+        Self { handler, queue, current: Arc::default(), is_running: false }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.queue.len() + usize::from(self.is_running)
+        let current = lock(&self.current);
+        self.queue.len() + usize::from(current.is_some())
+    }
+
+    /// Returns the broadcasts that are queued or being handled.
+    pub(super) fn unprocessed(&self) -> Vec<Broadcast> {
+        let current = lock(&self.current);
+        current.iter().cloned().chain(self.queue.unread()).collect()
     }
 
     pub(super) fn on_idle(&mut self) {
@@ -53,7 +62,13 @@ impl BroadcastWorker {
 
         self.is_running = true;
         let queue = self.queue.clone();
-        let broadcasts = std::iter::from_fn(move || queue.try_next());
+        let current = self.current.clone();
+        let broadcasts = std::iter::from_fn(move || {
+            let mut current = lock(&current);
+            *current = queue.try_next();
+            current.clone()
+        });
+
         let handling = handle_each(self.handler.clone(), broadcasts);
         spawn(tasks, handling, TaskResult::BroadcastsHandled(topic.clone()));
     }

@@ -257,6 +257,10 @@ impl App {
         self.parts.disseminator.delivered()
     }
 
+    pub(crate) fn redeliver_after_restart(&mut self, broadcast: &crate::Broadcast) {
+        self.parts.disseminator.redeliver_after_restart(broadcast);
+    }
+
     pub(crate) fn counters(&self) -> AppCounters {
         self.counters
     }

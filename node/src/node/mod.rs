@@ -712,6 +712,13 @@ impl Node {
         self.problems.refused_as_duplicate_by().filter(|_| !self.view().joined())
     }
 
+    /// Has the member's next generation deliver `broadcast` again, along with the later broadcasts of its series.
+    ///
+    /// Call this just before [`Node::stop`], for each broadcast that the application has received but not processed.
+    pub fn redeliver_after_restart(&mut self, broadcast: &crate::Broadcast) {
+        self.app.redeliver_after_restart(broadcast);
+    }
+
     /// Closes all links and cancels all requests. The view is saved, so that the member can find
     /// other members without seeds after a restart. Call [`Node::poll`] until it returns
     /// [`NodeOutput::Wait`], then drop the node.

@@ -251,6 +251,42 @@ pub(crate) async fn clean_restart_does_not_redeliver_broadcasts<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
+pub(crate) async fn restart_resumes_at_the_broadcast_that_was_cut_off<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(3).await;
+    let (began, beginnings) = bounded(8);
+    let hang_at = |last: u64| {
+        let began = began.clone();
+        Handlers::new().on_broadcast(move |_, broadcast| {
+            let Broadcast::Message { sequence, .. } = broadcast else { panic!("{broadcast:?}") };
+            _ = began.try_send(sequence);
+            async move {
+                if sequence == last {
+                    pending::<()>().await;
+                }
+            }
+        })
+    };
+
+    cluster.members[2].register(hang_at(2)).await.expect("topic is free");
+    for _ in 0..6 {
+        cluster.members[0].broadcast("").await.expect("broadcast succeeds");
+    }
+
+    for (expected, next_hang) in [(0..=2, 4), (2..=4, u64::MAX)] {
+        for sequence in expected {
+            assert_eq!(D::within("broadcast", beginnings.recv()).await, Ok(sequence));
+        }
+        let stopped = cluster.members.remove(2).stop().drain_timeout(Duration::ZERO).await;
+        assert!(matches!(stopped, Err(ShutdownError::Unfinished(_))), "{stopped:?}");
+
+        let builder = cluster.builder::<D>(2).handlers(hang_at(next_hang));
+        cluster.members.push(builder.start().await.expect("member restarts"));
+    }
+
+    assert_eq!(D::within("broadcast", beginnings.recv()).await, Ok(4));
+    cluster.stop::<D>().await;
+}
+
 pub(crate) async fn value_update_reports_its_delay<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let set = |n: u8| cluster.members[0].values().set("key", vec![n; 3000]);

@@ -60,6 +60,7 @@ on_both_drivers![
     broadcast::broadcast_handler_runs_sequentially_despite_panics,
     completion::broadcast_followed_by_leave_or_stop_is_delivered,
     completion::leave_waits_for_running_handlers,
+    completion::restart_resumes_at_the_broadcast_that_was_cut_off,
     completion::unfinished_work_omits_messages_that_were_handled,
     completion::handler_that_leaves_runs_to_its_end_and_responds,
     completion::stop_reports_work_that_was_cut_off,

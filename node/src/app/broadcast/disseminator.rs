@@ -22,7 +22,9 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    BROADCAST_MAX, MemberId, Mono, Now, params::NetworkParams, records::BroadcastMessage,
+    BROADCAST_MAX, MemberId, Mono, Now,
+    params::NetworkParams,
+    records::{BroadcastMessage, SeriesId},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,6 +71,8 @@ pub(crate) struct Disseminator {
     ring_neighbours: BTreeSet<MemberId>,
     refresh_at: Mono,
     draining: Option<Draining>,
+    /// The first broadcast of each series that was delivered, but that the application has not processed.
+    unprocessed: BTreeMap<SeriesId, u64>,
     signer: AppSigner,
     gossip_time: Duration,
 }
@@ -83,6 +87,7 @@ impl Disseminator {
             ring_neighbours: BTreeSet::new(),
             refresh_at: Mono::default(),
             draining: None,
+            unprocessed: BTreeMap::new(),
             gossip_time: signer.network().gossip_time(),
             signer,
         }
@@ -142,14 +147,30 @@ impl Disseminator {
 
     /// Returns the encoded positions up to which broadcasts have been delivered.
     pub(crate) fn delivered(&self) -> Vec<u8> {
-        match &self.draining {
+        let mut positions = match &self.draining {
             // The member may still broadcast while it drains, and must not receive those broadcasts
             // after a restart.
             Some(draining) => {
                 draining.delivered.iter().copied().chain(self.broadcasts.own_positions()).collect()
             }
             None => self.broadcasts.positions(),
-        }
+        };
+        positions.extend(self.broadcasts.rewound_positions(&self.unprocessed));
+        positions
+    }
+
+    /// See [`Node::redeliver_after_restart`](crate::Node::redeliver_after_restart).
+    pub(crate) fn redeliver_after_restart(&mut self, broadcast: &Broadcast) {
+        let (Broadcast::Message { author, generation, topic, sequence, .. }
+        | Broadcast::Missed { author, generation, topic, from: sequence, .. }) = broadcast
+        else {
+            return;
+        };
+
+        let topic = SeriesId::topic_hash(topic.as_str());
+        let series_id = SeriesId { author: *author, generation: *generation, topic };
+        let first = self.unprocessed.entry(series_id).or_insert(*sequence);
+        *first = (*first).min(*sequence);
     }
 
     /// Broadcasts `bytes` to all members.

@@ -6,7 +6,10 @@ use super::{
     store::{Position, Stamp},
 };
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::SeriesId};
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 /// The local member's broadcasts to one topic.
 #[derive(Debug, Default)]
@@ -174,6 +177,19 @@ impl BroadcastState {
     pub(crate) fn own_positions(&self) -> impl Iterator<Item = u8> {
         let is_own = |position: &Position| self.published.contains_key(&position.series_id);
         self.store.positions().filter(is_own).flat_map(encode)
+    }
+
+    /// Encodes the position `next` for each of the given series that is still tracked. Like
+    /// [`Self::own_positions`], these replace earlier positions.
+    pub(crate) fn rewound_positions(
+        &self,
+        next: &BTreeMap<SeriesId, u64>,
+    ) -> impl Iterator<Item = u8> {
+        let rewind = |position: Position| {
+            let next = position.next.min(*next.get(&position.series_id)?);
+            Some(Position { next, ..position })
+        };
+        self.store.positions().filter_map(rewind).flat_map(encode)
     }
 
     /// Skips the broadcasts that an earlier generation has delivered, given its
