@@ -78,7 +78,7 @@ pub(super) struct MessageWorker {
     handler: AsyncFn<Message>,
     queue: Vec<Message>,
     queued_bytes: usize,
-    /// If a task is running, the number of its messages that it has not begun to handle.
+    /// If a task is running, the number of its messages that it has not finished.
     running: Option<Arc<AtomicUsize>>,
 }
 
@@ -89,7 +89,7 @@ impl MessageWorker {
 
     pub(super) fn len(&self) -> usize {
         let in_task =
-            self.running.as_ref().map_or(0, |waiting| waiting.load(Ordering::Relaxed) + 1);
+            self.running.as_ref().map_or(0, |unfinished| unfinished.load(Ordering::Relaxed));
         self.queue.len() + in_task
     }
 
@@ -107,12 +107,14 @@ impl MessageWorker {
     /// should be in.
     pub(super) fn run<R: Runtime>(&mut self, tasks: &Tasks<R>) -> Inbox {
         if self.running.is_none() && !self.queue.is_empty() {
-            let batch = std::mem::take(&mut self.queue);
-            let waiting = self.running.insert(Arc::new(batch.len().into())).clone();
+            let mut batch = std::mem::take(&mut self.queue).into_iter();
+            let unfinished = self.running.insert(Arc::new(batch.len().into())).clone();
             self.queued_bytes = 0;
 
-            let messages =
-                batch.into_iter().inspect(move |_| _ = waiting.fetch_sub(1, Ordering::Relaxed));
+            let messages = std::iter::from_fn(move || {
+                unfinished.store(batch.len(), Ordering::Relaxed);
+                batch.next()
+            });
             let handling = handle_each(self.handler.clone(), messages);
             spawn(tasks, handling, TaskResult::MessagesHandled);
         }
