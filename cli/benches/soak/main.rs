@@ -56,6 +56,11 @@ const QUIET: Duration = Duration::from_secs(20);
 const MINUTE: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
 
+/// The agent that suffers no fault of its own, because a restart would hide a leak.
+const OLDEST: usize = 0;
+/// The capacity of an agent's history, and of its log of events.
+const LOG_ENTRIES: usize = 4096;
+
 /// Every agent's CPU limit, in thousandths of a core.
 const CPU_LIMIT: u32 = 100;
 /// The limit during [`Fault::Throttle`]: the lowest that the kernel allows.
@@ -73,7 +78,8 @@ const STATS: [(&str, f64, f64); 5] = [
     ("kB on disk", 1.0, 512.0),
     ("bytes logged without a fault", 1.5, 1024.0),
 ];
-const SUBJECTS: [&str; 4] = ["median agent", "largest agent", "CA", "embedded member"];
+const SUBJECTS: [&str; 5] =
+    ["median agent", "largest agent", "oldest agent", "CA", "embedded member"];
 type Stats = [f64; STATS.len()];
 
 #[derive(Parser)]
@@ -87,6 +93,9 @@ struct Args {
     /// Seed for choosing faults and the affected agents.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// First restart agents until the in-memory logs of the oldest agent are full, so that any later growth is a leak.
+    #[arg(long)]
+    fill_logs: bool,
     /// Inject faults of the environment instead: all, or those whose name contains this text.
     #[arg(long, value_name = "FAULT", num_args = 0..=1, default_missing_value = "")]
     environment: Option<String>,
@@ -199,6 +208,10 @@ fn main() -> ExitCode {
     }
 
     let mut soak = Soak::begin(&args);
+    if args.fill_logs {
+        soak.fill_logs();
+    }
+
     let (began, mut faults) = (Instant::now(), Vec::new());
     while began.elapsed() < args.span {
         if faults.is_empty() {
@@ -305,6 +318,28 @@ impl Soak {
         soak
     }
 
+    /// Kills and restarts the other agents until the history of [`OLDEST`] is full. Its log of events fills sooner.
+    fn fill_logs(&mut self) {
+        loop {
+            let history = self.site.agents[OLDEST].api("GET history", "").json();
+            let entries = history.as_array().expect("history is a list").len();
+            println!("history: {entries} of {LOG_ENTRIES} entries");
+            if entries >= LOG_ENTRIES {
+                break;
+            }
+
+            for agent in OLDEST + 1..self.site.agents.len() {
+                kill(&["-KILL", &pid(&self.site.agents[agent])]);
+                self.site.agents[agent].process.wait();
+                self.restart(agent);
+            }
+        }
+
+        self.recover();
+        self.read_logs();
+        self.reports.clear();
+    }
+
     fn below(&mut self, bound: usize) -> usize {
         self.rng.below(bound as u64) as usize
     }
@@ -318,7 +353,7 @@ impl Soak {
     /// Injects two faults, then runs fault-free for the rest of the minute.
     fn minute(&mut self, fault: Fault, overlap: Overlap) {
         let (began, agents) = (Instant::now(), self.site.agents.len());
-        let mut unaffected: Vec<_> = (0..agents).collect();
+        let mut unaffected: Vec<_> = (OLDEST + 1..agents).collect();
         let [one, other, third] = from_fn(|_| unaffected.swap_remove(self.below(unaffected.len())));
         self.sent = 0;
         let received = self.received();
@@ -353,6 +388,7 @@ impl Soak {
         let minute = [
             from_fn(|at| median(of_agents(at))),
             from_fn(|at| of_agents(at).fold(0.0, f64::max)),
+            from_fn(|at| of(OLDEST, at)),
             from_fn(|at| of(agents, at)),
             from_fn(|at| of(agents + 1, at)),
         ];
