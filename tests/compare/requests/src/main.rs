@@ -15,6 +15,7 @@ mod workloads;
 use anyhow::{Context, Result, bail};
 use certs::Certs;
 use comfy_table::Table;
+use nix::unistd::Pid;
 use std::{
     env,
     io::{self, BufRead, BufReader, Read},
@@ -45,11 +46,12 @@ impl Stack {
         })
     }
 
-    async fn round(&self) -> Result<[f64; ROWS.len()]> {
+    async fn round(&self, server: &Child) -> Result<[f64; ROWS.len()]> {
+        let server = Pid::from_raw(server.id().try_into()?);
         match self {
-            Self::Ours(client) => round(client).await,
-            Self::Bare(client) => round(client).await,
-            Self::Grpc(client) => round(client).await,
+            Self::Ours(client) => round(client, server).await,
+            Self::Bare(client) => round(client, server).await,
+            Self::Grpc(client) => round(client, server).await,
         }
     }
 }
@@ -112,16 +114,16 @@ async fn main() -> Result<()> {
     let mut stacks = Vec::new();
     for name in names {
         let (server, addr) = spawn_server(name, &certs)?;
-        servers.push(server);
-
         let stack = Stack::connect(name, addr, &certs).await?;
-        stack.round().await?;
+        stack.round(&server).await?;
+
+        servers.push(server);
         stacks.push((stack, Vec::new()));
     }
 
     for _ in 0..rounds {
-        for (stack, samples) in &mut stacks {
-            samples.push(stack.round().await?);
+        for ((stack, samples), server) in stacks.iter_mut().zip(&servers) {
+            samples.push(stack.round(server).await?);
         }
     }
 

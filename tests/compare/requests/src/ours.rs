@@ -3,14 +3,18 @@
 use crate::workloads::{self, Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::{Builder, Client, Context, Failure, Handlers, MemberId, MessageStream, builder, identity::Identity, low_level::ifrit_node::{
+use ifrit_tokio::{
+    Builder, Client, Context, Failure, Handlers, MemberId, MessageStream, builder,
+    identity::Identity,
+    low_level::ifrit_node::{
         ifrit_core::{
             NetworkId, Wall,
             crypto::{P256Signer, Signer},
             params::{NetworkSpec, Preset},
         },
         pki::{Authority, generate_key},
-    }};
+    },
+};
 use std::{net::SocketAddr, time::Duration};
 
 /// The certificates are valid from 2026 on, for this long.

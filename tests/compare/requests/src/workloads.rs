@@ -2,15 +2,17 @@
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use nix::{time::clock_getcpuclockid, unistd::Pid};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 /// The results of [`round`].
-pub const ROWS: [&str; 7] = [
+pub const ROWS: [&str; 8] = [
     "requests/s of 64 B, 1 concurrent",
     "requests/s of 64 B, 16 concurrent",
     "requests/s of 64 B, 64 concurrent",
     "MB/s of a stream, 64 KiB messages",
+    "CPU time of that stream at both ends, in µs per MB",
     "MB/s of 8 concurrent downloads of 1 MiB",
     "median of small requests beside them, in µs",
     "99th percentile of those, in µs",
@@ -45,21 +47,40 @@ pub fn respond(body: Bytes) -> Bytes {
 }
 
 /// Runs each workload once.
-pub async fn round(client: &impl Contender) -> Result<[f64; ROWS.len()]> {
+pub async fn round(client: &impl Contender, server: Pid) -> Result<[f64; ROWS.len()]> {
     let one = requests(client, SMALL, 1).await?;
     let some = requests(client, SMALL, 16).await?;
     let many = requests(client, SMALL, 64).await?;
 
+    let cpu_before = cpu_time(server)?;
     let began = Instant::now();
     client.send(BULK).await?;
     let stream = BULK as f64 / 1e6 / began.elapsed().as_secs_f64();
+    let stream_cpu = (cpu_time(server)? - cpu_before).as_micros() as f64 / (BULK as f64 / 1e6);
 
     let (downloads, mut latencies) =
         tokio::try_join!(requests(client, DOWNLOAD, 8), latencies(client))?;
     latencies.sort();
     let percentile = |n: usize| latencies[latencies.len() * n / 100].as_secs_f64() * 1e6;
 
-    Ok([one, some, many, stream, downloads * BODY_MAX as f64 / 1e6, percentile(50), percentile(99)])
+    Ok([
+        one,
+        some,
+        many,
+        stream,
+        stream_cpu,
+        downloads * BODY_MAX as f64 / 1e6,
+        percentile(50),
+        percentile(99),
+    ])
+}
+
+/// Returns the CPU time that this process and the server have used together.
+fn cpu_time(server: Pid) -> Result<Duration> {
+    [Pid::this(), server]
+        .into_iter()
+        .map(|pid| Ok(Duration::from(clock_getcpuclockid(pid)?.now()?)))
+        .sum()
 }
 
 /// Measures round trips per second.
