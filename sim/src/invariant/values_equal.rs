@@ -56,7 +56,9 @@ impl ValuesEqual {
             return;
         }
 
+        // An owner that has lost its disk may continue with lower numbers. Its earlier sets are obsolete (R32).
         let signed = self.signed.entry(owner).or_default();
+        signed.retain(|(number, _)| *number <= latest);
         if signed.last().is_none_or(|(last, _)| *last < latest) {
             signed.push((latest, now));
         }
