@@ -579,6 +579,10 @@ impl Runner<'_> {
         }
 
         if span > self.state.params.patience {
+            let RunState { world, truth, .. } = &mut self.state;
+            for member in &paused {
+                truth.history.record_pause(*member, world.now(), until + truth.grace);
+            }
             self.disturb(Some(paused.clone()), DisturbanceKind::Pause, Some(span));
         } else {
             // A shorter pause is not a disturbance (R5), so these members stay eligible for other actions.

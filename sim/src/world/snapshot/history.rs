@@ -144,6 +144,8 @@ pub struct ConditionHistory {
     saturated_at: Vec<Option<Mono>>,
     /// Per member, the time until which severed links may have cut it off.
     cut_until: Vec<Option<Mono>>,
+    /// Per member, the start of its last long pause, and the time by which it has replaced any dead links afterwards.
+    pauses: Vec<Option<(Mono, Mono)>>,
     round_trip_max: Duration,
 }
 
@@ -154,6 +156,7 @@ impl ConditionHistory {
             periods: Vec::new(),
             saturated_at: vec![None; members],
             cut_until: vec![None; members],
+            pauses: vec![None; members],
             round_trip_max,
         }
     }
@@ -166,6 +169,18 @@ impl ConditionHistory {
     /// Records that `member` has only dead links, and may not have replaced them before `until`.
     pub(crate) fn record_cut(&mut self, member: usize, until: Mono) {
         self.cut_until[member] = Some(until);
+    }
+
+    /// Records a pause that begins at `from`, after which `member` may keep severed links until `until`.
+    pub(crate) fn record_pause(&mut self, member: usize, from: Mono, until: Mono) {
+        self.pauses[member] = Some((from, until));
+    }
+
+    /// Returns the time until which a severed link may separate two members. A pause of either prolongs it.
+    fn severed_until(&self, a: usize, b: usize) -> Option<Mono> {
+        let cut = self.cut_until[a].max(self.cut_until[b])?;
+        let pauses = [self.pauses[a], self.pauses[b]].into_iter().flatten();
+        Some(pauses.filter(|(from, _)| *from <= cut).map(|(_, until)| until).fold(cut, Mono::max))
     }
 
     /// Records the conditions that apply from `now` on.
@@ -186,7 +201,7 @@ impl ConditionHistory {
         let excuse = |period: &Period| period.excuse(observer, subject, self.round_trip_max);
         let saturated_at = self.saturated_at[observer].max(self.saturated_at[subject]);
         let bandwidth = (saturated_at >= Some(since)).then_some(Excuse::Bandwidth);
-        let cut_until = self.cut_until[observer].max(self.cut_until[subject]);
+        let cut_until = self.severed_until(observer, subject);
         let cut = (cut_until >= Some(since)).then_some(Excuse::Cut);
 
         self.since(since).filter_map(excuse).min().or(cut).or(bandwidth)
