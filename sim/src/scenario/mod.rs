@@ -426,6 +426,7 @@ impl Scenario {
             loss_ppm: ppm(self.links.loss),
             // Members with TLS always use real signatures.
             crypto: if self.stack == Stack::Core { self.crypto } else { Crypto::Real },
+            contacts: self.contacts.clone(),
             stack: self.stack,
             has_packets: self.links.packets,
             has_idle_timeout: self.links.idle_timeout,
@@ -445,11 +446,6 @@ impl Scenario {
             Start::Converged => self.converged_world(seed, newcomers)?,
             Start::Bootstrap => World::bootstrap(self.setup(seed, newcomers)),
         };
-
-        for member in (0..self.members).filter(|_| !self.contacts.is_empty()) {
-            let others = self.contacts.iter().copied().filter(|contact| *contact != member);
-            world.set_seeds(member, others.collect());
-        }
 
         world.net.conditions.latency = self.links.latency;
         world.net.conditions.loss_ppm = ppm(self.links.loss);

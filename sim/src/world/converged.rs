@@ -70,7 +70,9 @@ impl World {
         let origin = KNOWN + Duration::from_nanos(self.rng.bits(Decision::Clock, 0, 0, 1) >> 20);
         for node in 0..self.setup.members {
             self.processes[node].clock = Clock::new(origin);
-            self.processes[node].seeds = self.random_peer(node).into_iter().collect();
+            if self.setup.contacts.is_empty() {
+                self.processes[node].seeds = self.random_peer(node).into_iter().collect();
+            }
         }
 
         let view = self.first_view();

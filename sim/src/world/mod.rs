@@ -110,6 +110,8 @@ pub struct Setup {
     pub members: usize,
     /// Number of members that can start later. They are numbered after the initial members.
     pub newcomers: usize,
+    /// The members through which the initial members join. If this is empty, the world chooses one for each member.
+    pub contacts: Vec<usize>,
     /// Seed for all random decisions.
     pub seed: u64,
     /// Network parameters set by the CA. The expected member count defaults to `members`.
@@ -149,6 +151,7 @@ impl Setup {
         Self {
             members,
             newcomers: 0,
+            contacts: Vec::new(),
             seed,
             spec: NetworkSpec { members: expected, ..default_spec() },
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
@@ -343,6 +346,7 @@ impl World {
         let number = u32::try_from(index).expect("at most 2²⁴ members");
         let addr = SocketAddr::from((Ipv4Addr::from(0x0a00_0000 | number), 7000));
         let origin = Duration::from_nanos(self.rng.bits(Decision::Clock, index, 0, 0) >> 20);
+        let contacts = if self.setup.contacts.is_empty() { &[0][..] } else { &self.setup.contacts };
 
         self.by_id.insert(credentials.id, index);
         self.by_addr.insert(addr, index);
@@ -358,7 +362,7 @@ impl World {
             disk: Disk::default(),
             had_records: false,
             remembered: Vec::new(),
-            seeds: if index == 0 { Vec::new() } else { vec![0] },
+            seeds: contacts.iter().copied().filter(|contact| *contact != index).collect(),
             clock: Clock::new(origin),
             timer: WakeTimer::default(),
             idle_wakeups: IdleWakeups::default(),
