@@ -65,6 +65,8 @@ struct LinkState {
     is_unproven: bool,
     /// The peer's generation, once it has sent its own note.
     generation: Option<u64>,
+    /// The generation of the latest note that has arrived since then, from any source.
+    latest_generation: Option<u64>,
     /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
 }
@@ -98,6 +100,7 @@ impl Links {
             last_heard: opened,
             is_unproven: false,
             generation: None,
+            latest_generation: None,
             last_message: None,
         };
         self.links.insert(member, link);
@@ -229,7 +232,7 @@ impl Links {
     }
 
     fn is_unproven(&self, member: &MemberId) -> bool {
-        self.links.get(member).is_some_and(|link| link.is_unproven)
+        self.links.get(member).is_some_and(|link| link.is_unproven) || self.is_outdated(member)
     }
 
     /// Returns the generation of the process at the other end, if the peer is connected and has
@@ -238,9 +241,18 @@ impl Links {
         self.links.get(member)?.generation
     }
 
-    /// Returns `true` if the link to the member leads to a generation before `current`.
-    pub(crate) fn is_outdated(&self, member: &MemberId, current: u64) -> bool {
-        self.generation(member).is_some_and(|generation| generation < current)
+    /// Records the generation in a member's new note. Returns `true` if that makes its link outdated.
+    pub(crate) fn on_note(&mut self, member: &MemberId, generation: u64) -> bool {
+        let was_outdated = self.is_outdated(member);
+        if let Some(link) = self.links.get_mut(member).filter(|link| link.generation.is_some()) {
+            link.latest_generation = Some(generation);
+        }
+        !was_outdated && self.is_outdated(member)
+    }
+
+    /// Returns `true` if a note has shown that the link leads to an earlier generation of the member.
+    pub(crate) fn is_outdated(&self, member: &MemberId) -> bool {
+        self.links.get(member).is_some_and(|link| link.generation < link.latest_generation)
     }
 
     /// Records the generation in a note that the peer has sent about itself. A process can begin a

@@ -20,8 +20,10 @@ impl Protocol {
             return false;
         }
 
-        self.probes.keep_alives().end(&peer);
-        self.serve_waiters(peer);
+        if !self.links.is_outdated(&peer) {
+            self.probes.keep_alives().end(&peer);
+            self.serve_waiters(peer);
+        }
         true
     }
 
@@ -52,7 +54,11 @@ impl Protocol {
     pub(super) fn poll_keep_alives(&mut self, now: Mono) {
         let due = self.probes.keep_alives().poll(self.membership.params(), now);
         for peer in due.to_ping {
-            self.send_datagram(peer, Kind::Ping, 0);
+            if self.links.is_outdated(&peer) {
+                self.disconnect(peer, DisconnectReason::Outdated);
+            } else {
+                self.send_datagram(peer, Kind::Ping, 0);
+            }
         }
 
         self.disconnect_all(due.failed, DisconnectReason::Unresponsive);
@@ -85,11 +91,21 @@ impl Protocol {
         }
     }
 
-    /// Closes the link to a member if its new note shows that the link leads to an earlier
-    /// generation.
+    /// Closes the link to a member if its new note shows that the link leads to an earlier generation.
+    ///
+    /// A link that is in use stays open until the first ping of a keep-alive times out, so that responses can arrive.
+    /// The process may still be running, because a note from before the loss of its disk can look newer (R19).
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();
-        if self.links.is_outdated(&member, note.generation()) {
+        if !self.links.on_note(&member, note.generation()) {
+            return;
+        }
+
+        let recently = self.now.mono - self.membership.params().max_round_trip;
+        if self.messages.has_pending(&member) || self.links.last_heard(&member) > Some(recently) {
+            self.probes.keep_alives().end(&member);
+            self.start_keep_alive(member, self.now.mono);
+        } else {
             self.disconnect(member, DisconnectReason::Outdated);
         }
     }

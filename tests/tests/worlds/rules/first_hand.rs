@@ -423,3 +423,22 @@ fn r35_tolerated_pause_and_loss_end_no_link() {
         assert_eq!(lost, None, "round {round}");
     }
 }
+
+#[test]
+fn r35_note_from_before_a_lost_disk_loses_no_message_in_flight() {
+    let mut world = World::converged(Setup::new(4, 1));
+    world.run_for(s(1));
+    world.net.conditions.member_delay[1] = ms(20);
+
+    let forgotten = world.note(1, 60_000, |note| note.generation = Some(note.epoch));
+    let records = ifrit_sim::wire::records(&[Bundle::of(world.id(1)).note(&forgotten)]);
+    world.send_message(0, 1, b"hello").unwrap();
+    world.inject_frame(2, 0, ifrit_core::Lane::Urgent, &records);
+    world.run_for(s(2));
+
+    let outcome = world.observations().iter().find_map(|seen| match &seen.notice {
+        Notification::Sent { result, .. } => Some(*result),
+        _ => None,
+    });
+    assert_eq!(outcome, Some(Ok(())));
+}
