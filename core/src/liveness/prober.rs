@@ -244,14 +244,16 @@ impl Prober {
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
         let needs_relays = self.relay.is_some() || !(is_decisive || is_accused);
 
+        // The backup takes part from the first round, because the budget may not last until the second train.
+        if self.relay.is_some() && check.backup_relay.is_none() {
+            let mut guesses = shared.relays.guess(member, ctx).into_iter();
+            check.backup_relay = guesses.rfind(|relay| Some(*relay) != self.relay);
+        }
+
         let mut relays = BTreeSet::from_iter(self.relay);
+        relays.extend(check.backup_relay);
         if needs_relays && check.schedule.latest_round() >= TRAIN_ROUNDS {
-            let guesses = shared.relays.guess(member, ctx);
-            if self.relay.is_some() && check.backup_relay.is_none() {
-                check.backup_relay =
-                    guesses.iter().copied().rfind(|relay| Some(*relay) != self.relay);
-            }
-            relays.extend(guesses.into_iter().chain(check.backup_relay));
+            relays.extend(shared.relays.guess(member, ctx));
         }
         routes.extend(relays.into_iter().map(Route::Relay));
 

@@ -433,3 +433,24 @@ fn r17_one_relay_cannot_keep_a_member_from_returning_through_the_others() {
         assert!(returned.is_some(), "seed {seed}");
     }
 }
+
+#[test]
+fn r17_member_returns_promptly_after_its_only_relay_has_drained_the_probe_budget() {
+    for seed in 1..=4 {
+        let mut world = World::converged(shipped(10, seed));
+        rely_on(&mut world, 9, 0, 1);
+        let strategy = adversary::strategy("stingy-relay").unwrap();
+        let params = "delay = '2220ms'".parse().unwrap();
+        world.corrupt_all(strategy, &[9], &params).unwrap();
+
+        separate(&mut world, 1..2, 2..9);
+        world.pause(1, s(6));
+        world.run_for(s(30));
+        assert!(!world.sees_live(0, 1));
+
+        world.heal();
+        separate(&mut world, 0..1, 1..2);
+        let returned = world.run_until_condition(s(20), |world| world.sees_live(0, 1));
+        assert!(returned.is_some(), "seed {seed}");
+    }
+}
