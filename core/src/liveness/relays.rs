@@ -82,3 +82,10 @@ pub(super) fn reachable_successors(of: &MemberId, ctx: &Context<'_>) -> Vec<Memb
     let reachable = successors.filter(|ix| !members.peer(*ix).note.addrs().is_empty());
     reachable.map(|ix| members.id(ix)).filter(|successor| *successor != ctx.me).collect()
 }
+
+/// Returns the relay for the given turn of a search through all members.
+pub(super) fn in_turn(turn: u16, target: &MemberId, ctx: &Context<'_>) -> Option<MemberId> {
+    let count = ctx.members.len().saturating_sub(2).max(1);
+    let others = ctx.members.successors(0, &ctx.me).map(|ix| ctx.members.id(ix));
+    others.filter(|relay| ![target, &ctx.me].contains(&relay)).nth(usize::from(turn) % count)
+}

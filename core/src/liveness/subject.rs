@@ -16,6 +16,7 @@ use super::{
     audit::{self, Audit},
     packet::{ANY_GENERATION, Nonce},
     prober::{Failed, Matched, Prober},
+    relays,
     route::{Route, SentProbe, direct_routes},
 };
 use crate::{
@@ -84,6 +85,8 @@ pub(super) struct Subject {
     /// Time at which the next reprobe is due, and the unanswered probes of the last reprobe (R13).
     reprobe_at: Option<Mono>,
     reprobe_probes: Vec<SentProbe>,
+    /// Number of reprobes so far, which selects the next relay to try.
+    reprobes: u16,
     /// Whether the member was skippable at its last review. Only tracked while the member is not
     /// live.
     is_skippable: bool,
@@ -111,6 +114,7 @@ impl Subject {
             audit_at: None,
             reprobe_at: None,
             reprobe_probes: Vec::new(),
+            reprobes: 0,
             is_skippable: false,
             returned: None,
             is_accused: false,
@@ -486,6 +490,8 @@ impl Subject {
         let mut routes = direct_routes(note, ctx);
         routes.extend(self.prober.relay().map(Route::Relay));
         routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
+        routes.extend(relays::in_turn(self.reprobes, &member, ctx).map(Route::Relay));
+        self.reprobes = self.reprobes.wrapping_add(1);
 
         let probes =
             routes.into_iter().map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx));

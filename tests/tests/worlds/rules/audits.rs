@@ -454,3 +454,21 @@ fn r17_member_returns_promptly_after_its_only_relay_has_drained_the_probe_budget
         assert!(returned.is_some(), "seed {seed}");
     }
 }
+
+#[test]
+fn r17_member_returns_through_a_relay_that_neighbours_neither_side() {
+    let mut world = super::converged(10, 1, 1);
+    let [observer, target, bridge] = [0, 3, 7].map(|at| world.ring(0)[at]);
+    world.run_for(s(30));
+
+    // This strategy relays nothing.
+    let strategy = adversary::strategy("relay-flooder").unwrap();
+    let others = (0..10).filter(|other| ![observer, target, bridge].contains(other));
+    world.corrupt_all(strategy, &Vec::from_iter(others), &"rate = 0".parse().unwrap()).unwrap();
+
+    separate(&mut world, observer..observer + 1, target..target + 1);
+    world.pause(target, s(6));
+    world.run_for(ms(5990));
+    assert!(!world.sees_live(observer, target));
+    assert!(world.run_until_condition(s(60), |world| world.sees_live(observer, target)).is_some());
+}
