@@ -3,11 +3,11 @@
 
 use super::limits::{EVENT_BYTES_MAX, EVENTS_MAX, Limits};
 use ifrit_core::MemberId;
-use ifrit_node::{Broadcast, Event, Topic};
+use ifrit_node::{Broadcast, Event, Topic, internals::BROADCAST_GENERATIONS_MAX};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
-    ops::Bound,
+    ops::{Bound, Range},
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     task::{Context, Poll, Waker},
 };
@@ -18,6 +18,11 @@ pub(crate) trait Publish: Clone {
     fn bytes(&self) -> usize;
 
     fn source(&self) -> Source {
+        None
+    }
+
+    /// Returns the generation of the item's source, and the sequence numbers that the item covers.
+    fn position(&self) -> Option<(u64, Range<u64>)> {
         None
     }
 
@@ -55,6 +60,16 @@ impl Publish for Broadcast {
             return None;
         };
         Some((*author, topic.clone()))
+    }
+
+    fn position(&self) -> Option<(u64, Range<u64>)> {
+        match *self {
+            Self::Message { generation, sequence, .. } => {
+                Some((generation, sequence..sequence.saturating_add(1)))
+            }
+            Self::Missed { generation, from, to, .. } => Some((generation, from..to)),
+            _ => None,
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -115,6 +130,8 @@ struct EventQueue<T> {
 struct SourceQueue<T> {
     /// Number of dropped items that have not been reported yet.
     missed: u64,
+    /// The sequence numbers of those items, in each generation that members may still store.
+    gaps: BTreeMap<u64, Range<u64>>,
     items: VecDeque<T>,
     bytes: usize,
 }
@@ -137,6 +154,7 @@ impl<T: Publish> EventQueue<T> {
     fn source(&mut self, source: Source) -> &mut SourceQueue<T> {
         self.sources.entry(source).or_insert(SourceQueue {
             missed: 0,
+            gaps: BTreeMap::new(),
             items: VecDeque::new(),
             bytes: 0,
         })
@@ -150,7 +168,9 @@ impl<T: Publish> EventQueue<T> {
         self.served = source.clone();
 
         // Dropped items are older than the queued ones, so they are reported first.
-        let missed = std::mem::take(&mut self.sources.get_mut(&source)?.missed);
+        let queue = self.sources.get_mut(&source)?;
+        let missed = std::mem::take(&mut queue.missed);
+        queue.gaps.clear();
         let item = if missed > 0 { Some(T::lagged(missed, &source)) } else { self.pop(&source) };
 
         if self.sources[&source].items.is_empty() {
@@ -199,7 +219,13 @@ impl<T: Publish> EventQueue<T> {
 
     /// Drops the oldest item of `source`, and counts it as missed.
     fn drop_oldest(&mut self, source: Source) {
-        self.pop(&source);
+        if let Some((generation, dropped)) = self.pop(&source).and_then(|item| item.position()) {
+            let gaps = &mut self.source(source.clone()).gaps;
+            gaps.entry(generation).and_modify(|gap| gap.end = dropped.end).or_insert(dropped);
+            if gaps.len() > BROADCAST_GENERATIONS_MAX {
+                gaps.pop_first();
+            }
+        }
 
         // The counts of missed items take memory too. Beyond a limit, they are merged into one count without a
         // source.
@@ -248,20 +274,23 @@ impl<T: Publish> Subscription<T> {
 }
 
 impl Subscription<Broadcast> {
-    /// Returns the unread items. Broadcasts that were dropped, but not reported yet, appear as a gap before the first
-    /// item of their source.
-    pub(super) fn unread(&self) -> Vec<Broadcast> {
+    /// Empties the queue. Returns the ranges that were dropped but not reported yet, and then the unread items.
+    pub(super) fn take_unread(&self) -> Vec<Broadcast> {
+        let mut queue = lock(&self.0);
         let mut unread = Vec::new();
-        for SourceQueue { missed, items, .. } in lock(&self.0).sources.values() {
-            if *missed > 0
-                && let Some(Broadcast::Message { author, generation, topic, sequence, .. }) =
-                    items.front().cloned()
-            {
-                let from = sequence.saturating_sub(*missed);
-                unread.push(Broadcast::Missed { author, generation, topic, from, to: sequence });
-            }
-            unread.extend(items.iter().cloned());
+
+        for (source, SourceQueue { gaps, .. }) in &queue.sources {
+            let Some((author, topic)) = source else { continue };
+            unread.extend(gaps.iter().map(|(&generation, gap)| Broadcast::Missed {
+                author: *author,
+                generation,
+                topic: topic.clone(),
+                from: gap.start,
+                to: gap.end,
+            }));
         }
+
+        unread.extend(std::iter::from_fn(|| queue.next()));
         unread
     }
 }
@@ -322,7 +351,9 @@ impl<T: Publish> Publisher<T> {
             let mut queue = lock(&subscription.0);
             let sources = backlog.queue.sources.iter().filter(|(source, _)| is_for(source, &topic));
             for (source, stored) in sources {
-                queue.source(source.clone()).missed = stored.missed;
+                let copy = queue.source(source.clone());
+                copy.missed = stored.missed;
+                copy.gaps = stored.gaps.clone();
                 for item in &stored.items {
                     queue.push(item.clone());
                 }
@@ -458,6 +489,24 @@ mod tests {
             topic: Topic::new(topic).expect("topic is valid"),
             body: vec![0; len].into(),
         }
+    }
+
+    #[test]
+    fn unread_broadcasts_include_those_dropped_in_each_generation() {
+        let publisher = Publisher::new(Limits { events: 1, ..Limits::default() });
+        let subscription = publisher.subscribe();
+        for position in [(1, 7), (1, 8), (2, 0), (2, 1)] {
+            let mut broadcast = message(1, "", 0);
+            if let Broadcast::Message { generation, sequence, .. } = &mut broadcast {
+                (*generation, *sequence) = position;
+            }
+            publisher.publish(&broadcast);
+        }
+
+        let unread =
+            Vec::from_iter(subscription.take_unread().iter().filter_map(Publish::position));
+        assert_eq!(unread, [(1, 7..9), (2, 0..1), (2, 1..2)]);
+        assert_eq!(subscription.try_next(), None, "the handler must not process them as well");
     }
 
     #[test]

@@ -892,7 +892,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn close(&mut self, now: Now) {
-        for broadcast in self.registry.unprocessed_broadcasts() {
+        for broadcast in self.registry.take_unprocessed_broadcasts() {
             self.node.redeliver_after_restart(&broadcast);
         }
 

@@ -66,8 +66,8 @@ impl Registry {
         broadcasts + self.messages.as_ref().map_or(0, MessageWorker::len)
     }
 
-    pub(super) fn unprocessed_broadcasts(&self) -> impl Iterator<Item = Broadcast> {
-        self.broadcasts.values().flat_map(BroadcastWorker::unprocessed)
+    pub(super) fn take_unprocessed_broadcasts(&self) -> impl Iterator<Item = Broadcast> {
+        self.broadcasts.values().flat_map(BroadcastWorker::take_unprocessed)
     }
 }
 

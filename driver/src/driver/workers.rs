@@ -44,10 +44,10 @@ impl BroadcastWorker {
         self.queue.len() + usize::from(current.is_some())
     }
 
-    /// Returns the broadcasts that are queued or being handled.
-    pub(super) fn unprocessed(&self) -> Vec<Broadcast> {
+    /// Empties the queue, and returns its broadcasts after the one that is being handled.
+    pub(super) fn take_unprocessed(&self) -> Vec<Broadcast> {
         let current = lock(&self.current);
-        current.iter().cloned().chain(self.queue.unread()).collect()
+        current.iter().cloned().chain(self.queue.take_unread()).collect()
     }
 
     pub(super) fn on_idle(&mut self) {

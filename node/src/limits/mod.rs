@@ -99,7 +99,7 @@ pub(crate) const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
 pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of generations tracked per author, in case an author restarts before all members
 /// have caught up.
-pub(crate) const BROADCAST_GENERATIONS_MAX: usize = 4;
+pub const BROADCAST_GENERATIONS_MAX: usize = 4;
 /// Maximum number of topics to which a member broadcasts in one generation. Every receiver keeps a
 /// position for each topic.
 pub(crate) const BROADCAST_TOPICS_MAX: usize = 64;
