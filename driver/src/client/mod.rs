@@ -561,9 +561,12 @@ impl Client {
     /// [`Broadcast::Missed`], and does not delay other members.
     ///
     /// # Restarts and crashes
-    /// Broadcasts are stored only in memory, for ten minutes and up to 4 MiB per author. A member that is draining or
-    /// stopped fetches them after its restart, and gets [`Broadcast::Missed`] for those beyond these limits. A
-    /// broadcast is lost if all members that have it stop before the other members have fetched it.
+    /// A member that is draining or stopped fetches broadcasts after its restart, from the members that still store
+    /// them. Members store broadcasts in memory for ten minutes, up to 4 MiB and four generations per author, and
+    /// lose them when they restart.
+    ///
+    /// If no member stores a broadcast any more, [`Broadcast::Missed`] reports the gap when a later broadcast of the
+    /// same generation and topic arrives. If there is no such broadcast, the loss is not reported.
     ///
     /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's broadcasts. They
     /// also save which broadcasts this member has received from other members. **A crash skips both steps**, with
@@ -575,7 +578,7 @@ impl Client {
     ///   generation, topic and sequence number.
     ///
     /// If the deadline of a stop cuts off a broadcast handler, the handler gets its unprocessed broadcasts after the
-    /// restart, beginning with the one that it was processing.
+    /// restart, beginning with the one that it was processing. These too are fetched from other members.
     ///
     /// # Old broadcasts
     /// A member normally receives no broadcasts from before its first start, unless it asks for
