@@ -409,12 +409,13 @@ impl Bootstrap {
 
     fn seed_backoff(&self, members: &Membership) -> Backoff {
         let params = members.params();
-        let max = params.heal_period.max(params.seed_backoff) * params.slowdown;
+        let max = params.heal_period.max(params.seed_backoff);
         if !self.has_joined() || !self.is_confirmed {
-            return Backoff { first: params.seed_backoff, max };
+            return Backoff { first: params.seed_backoff, max: max * params.slowdown };
         }
 
-        // One link suffices to merge two clusters, so the members share the work.
+        // One link suffices to merge two clusters, so the members share the work. That is too little work to need
+        // the slowdown, which is high just after a pause.
         let max = max * members.non_skippable().div_ceil(SEED_DIALERS) as u32;
         Backoff { first: max, max }
     }
