@@ -49,7 +49,9 @@
 //! * **Never block for long.** If the loop stalls for longer than the *patience* (2 s by default), other
 //!   members may report this member down.
 //! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's roots and revocation
-//!   lists. The core does not contact the CA; `ifrit_driver::enrol` does.
+//!   lists. The core does not contact the CA; `ifrit_driver::enrol` does. Whenever
+//!   [`View::own_certificate`](view::View::own_certificate) changes, save it and use it for new links. After a
+//!   restore from a backup, a later certificate may come from a peer.
 //!
 //! ## What a transport of links must do
 //! The core decides whom to dial, at which address and for how long, and it closes links that no longer

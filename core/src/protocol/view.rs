@@ -348,6 +348,9 @@ impl View<'_> {
     }
 
     /// Returns the local member's certificate.
+    ///
+    /// A member that was restored from a backup may receive a later certificate from its peers. Whenever the result
+    /// changes, save it and use it for new links.
     pub fn own_certificate(&self) -> &Certificate {
         &self.0.membership.peer(self.0.local.ix()).certificate
     }

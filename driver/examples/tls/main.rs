@@ -78,6 +78,8 @@ struct Host {
     store: Store,
     ca: Option<Ca>,
     tls: TlsConfigs,
+    /// The certificate that is on disk and in `tls`.
+    certificate: Vec<u8>,
     seeds: Vec<SocketAddr>,
     poll: Poll,
     listener: TcpListener,
@@ -119,6 +121,7 @@ impl Host {
             clock,
             store,
             tls: TlsConfigs::new(&saved.identity)?,
+            certificate: saved.identity.certificate.der().to_vec(),
             ca: saved.ca.map(|ca| Ca::new(ca, saved.identity, addr)),
             seeds,
             poll,
@@ -137,7 +140,13 @@ impl Host {
             for id in Vec::from_iter(self.connections.keys().copied()) {
                 self.serve(id);
             }
-            self.poll_ca()?;
+            self.poll_ca();
+
+            // A new certificate comes from the CA or, after a restore from a backup, from a peer.
+            if self.adapter.view().own_certificate().der() != self.certificate {
+                self.update_identity()?;
+                println!("{} has renewed its certificate", self.adapter.view().me());
+            }
 
             if self.is_signalled.swap(false, Ordering::Relaxed) {
                 self.adapter.command(self.clock.now(), Command::Leave)?;
@@ -297,32 +306,27 @@ impl Host {
         self.adapter.on_closed(id, link_error(error));
     }
 
-    fn poll_ca(&mut self) -> Result<(), Error> {
-        let Some(ca) = &mut self.ca else { return Ok(()) };
+    fn poll_ca(&mut self) {
+        let Some(ca) = &mut self.ca else { return };
 
         for command in ca.poll(&self.adapter.view(), self.clock.now()) {
             let is_root = matches!(command, Command::SetRoot(_));
-            let is_renewal = matches!(command, Command::SetCertificate(_));
 
             match self.adapter.command(self.clock.now(), command) {
-                Ok(()) if is_renewal => {
-                    self.update_identity()?;
-                    println!("{} has renewed its certificate", self.adapter.view().me());
-                }
                 Ok(()) | Err(Refused::Left) => {}
                 // The CA also sends the roots that this member knows already.
                 Err(Refused::WrongCertificate) if is_root => {}
                 Err(refused) => eprintln!("the CA's response was rejected: {refused}"),
             }
         }
-        Ok(())
     }
 
     /// Saves the current root and certificate, and uses them for new connections.
     fn update_identity(&mut self) -> Result<(), Error> {
         let view = self.adapter.view();
         self.store.save(&Save::Root(view.root().bundle()))?;
-        self.store.save(&Save::Certificate(view.own_certificate().der().to_vec()))?;
+        self.certificate = view.own_certificate().der().to_vec();
+        self.store.save(&Save::Certificate(self.certificate.clone()))?;
         Ok(self.tls.update(&view)?)
     }
 

@@ -81,6 +81,8 @@ pub struct Node {
     app: App,
     seeds: Seeds,
     ca: CaSchedule,
+    /// The certificate that was last saved, and that new links use.
+    certificate: Vec<u8>,
     awaited: Awaited,
     /// Time of the latest request to the CA.
     ca_requested: Wall,
@@ -258,6 +260,7 @@ impl Node {
             app,
             seeds,
             ca,
+            certificate: config.identity.certificate.der().to_vec(),
             awaited: Awaited::default(),
             ca_requested: now.wall,
             messages: BTreeMap::new(),

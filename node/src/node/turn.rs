@@ -88,11 +88,8 @@ impl Node {
 
     /// Passes a command to the core, and applies its effects on the rest of the node.
     pub(super) fn command(&mut self, now: Now, command: Command) -> Result<(), Refused> {
-        let certificate = match &command {
-            Command::SetCertificate(der) => Some(der.clone()),
-            _ => None,
-        };
-        if certificate.is_some() {
+        let is_certificate = matches!(command, Command::SetCertificate(_));
+        if is_certificate {
             // The certificate may be issued by a root that the core has only just learned. That
             // root must be saved and installed first.
             self.execute_actions(now);
@@ -110,14 +107,14 @@ impl Node {
         }
         result?;
 
-        if let Some(der) = certificate {
-            self.on_certificate_accepted(now, &der, was_expired);
+        if is_certificate {
+            self.on_certificate_accepted(now, was_expired);
         }
         Ok(())
     }
 
-    /// Saves a certificate that the core has accepted, and uses it for links.
-    fn on_certificate_accepted(&mut self, now: Now, der: &[u8], was_expired: bool) {
+    /// Handles a renewal that the core has accepted.
+    fn on_certificate_accepted(&mut self, now: Now, was_expired: bool) {
         if was_expired {
             // The member rejoins, so the core needs contacts and a current member count.
             self.ca.check_in_soon(now.mono);
@@ -125,6 +122,19 @@ impl Node {
         }
 
         self.resolve(ProblemKind::RenewalFailed);
+        self.follow_certificate();
+    }
+
+    /// Saves the core's certificate and uses it for links, if it has changed. After a restore from a backup, the
+    /// latest certificate comes from a peer instead of the CA.
+    fn follow_certificate(&mut self) {
+        let view = self.protocol.view();
+        let der = view.own_certificate().der();
+        if der == self.certificate {
+            return;
+        }
+
+        self.certificate = der.to_vec();
         self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.to_vec())));
 
         // The core accepted the certificate, so the key and id are unchanged. If TLS still rejects
@@ -407,6 +417,8 @@ impl Node {
                 }
             }
         }
+
+        self.follow_certificate();
         true
     }
 

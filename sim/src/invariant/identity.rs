@@ -272,6 +272,8 @@ impl Invariant for ProblemsEnd {
 struct StillOperable {
     /// Number of refusals that have been judged.
     judged: usize,
+    /// The members whose certificate was not on their disk a second ago. The write may have been in progress.
+    unsaved: BTreeSet<usize>,
 }
 
 impl Invariant for StillOperable {
@@ -285,10 +287,21 @@ impl Invariant for StillOperable {
         }
         self.judged = refusals.len();
 
+        let was_unsaved = core::mem::take(&mut self.unsaved);
         if !snapshot.has_been_calm_for(BOUND) {
             return;
         }
         for (member, view) in snapshot.owed_views() {
+            if !snapshot.world.has_saved_certificate(member, view.own_certificate().der()) {
+                self.unsaved.insert(member);
+                if was_unsaved.contains(&member) {
+                    findings.violation(
+                        Some(member),
+                        format!("member {member} has not saved its certificate"),
+                    );
+                }
+            }
+
             if view.own_certificate().not_after < snapshot.world.wall() {
                 findings.violation(
                     Some(member),

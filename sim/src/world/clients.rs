@@ -220,6 +220,13 @@ impl World {
         self.processes[node].program.is_some()
     }
 
+    /// Returns `true` if `der` is the certificate on a client's disk.
+    pub(crate) fn has_saved_certificate(&self, node: usize, der: &[u8]) -> bool {
+        let path = Path::new(DATA_DIR).join(CERTIFICATE_FILE);
+        let saved = self.clients.disks.get(&node).and_then(|disk| disk.read(&path).ok());
+        saved == Some(ifrit_node::pki::pem("CERTIFICATE", der).into_bytes())
+    }
+
     /// Returns the problems that a member's node has open.
     pub(crate) fn problems(&self, node: usize) -> impl Iterator<Item = &ifrit_node::OpenProblem> {
         self.processes[node].node().into_iter().flat_map(|node| node.problems().iter())

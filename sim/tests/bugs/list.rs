@@ -29,4 +29,8 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
             "generated:relays:5",
         ],
     ),
+    (
+        Bug::PeerCertificateUnsaved,
+        &["../../../tests/regressions/restored-member-gets-its-certificate-from-peers.toml"],
+    ),
 ];

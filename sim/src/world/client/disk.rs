@@ -156,7 +156,7 @@ impl Disk {
         Ok(state.describe(state.find(path)?))
     }
 
-    pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+    pub(crate) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let state = self.state();
         Ok(state.inodes[&state.find(path)?].current.clone())
     }
