@@ -161,6 +161,26 @@ fn roles_change_on_a_running_agent() {
 }
 
 #[test]
+fn role_that_arrives_before_the_join_activates_its_service() {
+    let site = Site::new(0);
+    let mut agent = site.ca.admit(&site.world, "node", &["--name", "node"]);
+    agent.wait_for_live(&site.world, 2);
+    agent.process.kill();
+
+    let certificate = || fs::read(agent.dir.join("cert.pem")).unwrap();
+    let without_role = certificate();
+    fs::write(agent.dir.join("ifrit.toml"), "service = [{ name = 'web', port = 80 }]").unwrap();
+    site.world.ok(&["ca", "roles", "--dir", &site.ca.dir, "node", "--add", "web"]);
+
+    site.front.process.signal("-STOP");
+    let _restarted = site.world.agent("node", &[]).started();
+    wait_for("the renewal", || (certificate() != without_role).then_some(()));
+
+    site.front.process.signal("-CONT");
+    site.front.wait_for_ports("web", &[80]);
+}
+
+#[test]
 fn api_and_library_agree_on_owners() {
     let site = Site::new(3);
     let library = Attacker::hijack(&site);
