@@ -119,7 +119,7 @@ impl Messages {
         }
 
         // A message to a member that is gone fails at once, so it needs no capacity.
-        let has_capacity = self.has_capacity(&to.id, to.is_link_stale, out);
+        let has_capacity = self.has_capacity(&to.id, out);
         if to.is_gone() || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
     }
 
@@ -147,10 +147,9 @@ impl Messages {
         }
     }
 
-    fn has_capacity(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
-        let is_immediate = *to == self.me || self.can_transmit(to, is_stale, out);
+    fn has_capacity(&self, to: &MemberId, out: &Outbox) -> bool {
         // A response may arrive before `Input::Written`, and a full lane would drop frames.
-        self.outgoing.has_capacity(to, is_immediate) && out.queued(to, Lane::App) < MESSAGE_WINDOW
+        self.outgoing.has_capacity(to) && out.queued(to, Lane::App) < MESSAGE_WINDOW
     }
 
     /// Returns `true` if there is a link to `peer` that takes new messages.
@@ -160,11 +159,9 @@ impl Messages {
 
     /// Returns `true` if a message to `to` is sent at once, and `false` if it is queued.
     ///
-    /// A stale link must first pass a keep-alive (R35). The exception is a link with messages in
-    /// flight, because the queue and the link together would otherwise hold more than one window.
+    /// A stale link must first pass a keep-alive (R35).
     fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
-        let needs_keep_alive = is_stale && !self.outgoing.has_in_flight(to);
-        self.is_open(to, out) && !needs_keep_alive && !self.outgoing.has_queued(to)
+        self.is_open(to, out) && !is_stale && !self.outgoing.has_queued(to)
     }
 
     /// Sends the queued messages over a link that has just come up, or has shown that it works.

@@ -64,15 +64,15 @@ struct Channel {
 }
 
 impl OutgoingMessages {
-    /// Returns `true` if another message to `to` is within the limits.
-    pub(crate) fn has_capacity(&self, to: &MemberId, is_connected: bool) -> bool {
-        if is_connected {
-            return self.channels.get(to).is_none_or(|channel| channel.cost < MESSAGE_WINDOW);
-        }
+    /// Returns `true` if another message to `to` can be accepted. Queued messages share the window with those in
+    /// flight, because they may follow on the same link.
+    pub(crate) fn has_capacity(&self, to: &MemberId) -> bool {
+        let in_flight = self.channels.get(to).map_or(0, |channel| channel.cost);
+        let queued = self.queued.get(to).map_or(0, |queue| queue.cost);
 
         // A recipient without a queue may always start one, so that others cannot block it.
-        let is_full = self.queued_cost >= MESSAGES_QUEUED_MAX;
-        self.queued.get(to).is_none_or(|queue| queue.cost < MESSAGE_WINDOW && !is_full)
+        let may_queue = queued == 0 || self.queued_cost < MESSAGES_QUEUED_MAX;
+        may_queue && in_flight + queued < MESSAGE_WINDOW
     }
 
     /// Queues a message until there is a link to its recipient.
@@ -254,8 +254,8 @@ mod tests {
     fn r34_full_queues_do_not_block_another_recipient() {
         let mut outgoing = OutgoingMessages::default();
         for to in (0..100).map(|n| MemberId([n; 32])) {
-            assert!(outgoing.has_capacity(&to, false));
-            while outgoing.has_capacity(&to, false) {
+            assert!(outgoing.has_capacity(&to));
+            while outgoing.has_capacity(&to) {
                 outgoing.enqueue(to, 0, &[0; PAGE]);
             }
         }

@@ -442,3 +442,31 @@ fn r35_note_from_before_a_lost_disk_loses_no_message_in_flight() {
     });
     assert_eq!(outcome, Some(Ok(())));
 }
+
+#[test]
+fn r35_outdated_link_carries_no_new_message() {
+    let mut world = World::converged(Setup::new(10, 1).rings(1));
+    let peer = world.along(0, 0, 5);
+    world.send_message(0, peer, b"first").unwrap();
+    world.run_for(s(2));
+
+    let generation =
+        |world: &World| world.member(0).view().member(&world.id(peer)).unwrap().generation;
+    let earlier = generation(&world);
+    world.crash(peer);
+    world.erase_disk(peer);
+    world.change_address(peer);
+    world.set_seeds(peer, vec![world.along(0, 0, 4)]);
+    world.send_message(0, peer, b"lost").unwrap();
+
+    world.restart(peer);
+    world.run_until_condition(s(2), |world| generation(world) > earlier).unwrap();
+    world.send_message(0, peer, b"after the restart").unwrap();
+    world.run_for(s(2));
+
+    let outcomes = world.observations().iter().filter_map(|seen| match &seen.notice {
+        Notification::Sent { result, .. } => Some(result.is_ok()),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(outcomes), [true, false, true]);
+}
