@@ -119,6 +119,8 @@ struct EventQueue<T> {
     shares: Shares,
     /// The source that was served last.
     served: Source,
+    /// If the last item was a lag report, the gaps behind it. The subscriber may still be processing that report.
+    reported_gaps: BTreeMap<u64, Range<u64>>,
     len: usize,
     bytes: usize,
     ended: bool,
@@ -143,6 +145,7 @@ impl<T: Publish> EventQueue<T> {
             sources: BTreeMap::new(),
             shares: Shares::default(),
             served: None,
+            reported_gaps: BTreeMap::new(),
             len: 0,
             bytes: 0,
             ended,
@@ -161,6 +164,8 @@ impl<T: Publish> EventQueue<T> {
     }
 
     fn next(&mut self) -> Option<T> {
+        self.reported_gaps.clear();
+
         // Continue after the source that was served last, wrapping around.
         let later = self.sources.range((Bound::Excluded(&self.served), Bound::Unbounded));
         let (source, _) = later.chain(&self.sources).next()?;
@@ -170,7 +175,7 @@ impl<T: Publish> EventQueue<T> {
         // Dropped items are older than the queued ones, so they are reported first.
         let queue = self.sources.get_mut(&source)?;
         let missed = std::mem::take(&mut queue.missed);
-        queue.gaps.clear();
+        self.reported_gaps = std::mem::take(&mut queue.gaps);
         let item = if missed > 0 { Some(T::lagged(missed, &source)) } else { self.pop(&source) };
 
         if self.sources[&source].items.is_empty() {
@@ -274,12 +279,13 @@ impl<T: Publish> Subscription<T> {
 }
 
 impl Subscription<Broadcast> {
-    /// Empties the queue. Returns the ranges that were dropped but not reported yet, and then the unread items.
+    /// Empties the queue. Returns the ranges whose loss the subscriber has not processed, and then the unread items.
     pub(super) fn take_unread(&self) -> Vec<Broadcast> {
         let mut queue = lock(&self.0);
         let mut unread = Vec::new();
 
-        for (source, SourceQueue { gaps, .. }) in &queue.sources {
+        let unreported = queue.sources.iter().map(|(source, queue)| (source, &queue.gaps));
+        for (source, gaps) in unreported.chain([(&queue.served, &queue.reported_gaps)]) {
             let Some((author, topic)) = source else { continue };
             unread.extend(gaps.iter().map(|(&generation, gap)| Broadcast::Missed {
                 author: *author,
@@ -494,7 +500,7 @@ mod tests {
     #[test]
     fn unread_broadcasts_include_those_dropped_in_each_generation() {
         let publisher = Publisher::new(Limits { events: 1, ..Limits::default() });
-        let subscription = publisher.subscribe();
+        let subscriptions = [publisher.subscribe(), publisher.subscribe()];
         for position in [(1, 7), (1, 8), (2, 0), (2, 1)] {
             let mut broadcast = message(1, "", 0);
             if let Broadcast::Message { generation, sequence, .. } = &mut broadcast {
@@ -502,11 +508,14 @@ mod tests {
             }
             publisher.publish(&broadcast);
         }
+        assert!(matches!(subscriptions[1].try_next(), Some(Broadcast::Lagged { missed: 3, .. })));
 
-        let unread =
-            Vec::from_iter(subscription.take_unread().iter().filter_map(Publish::position));
-        assert_eq!(unread, [(1, 7..9), (2, 0..1), (2, 1..2)]);
-        assert_eq!(subscription.try_next(), None, "the handler must not process them as well");
+        for subscription in subscriptions {
+            let unread =
+                Vec::from_iter(subscription.take_unread().iter().filter_map(Publish::position));
+            assert_eq!(unread, [(1, 7..9), (2, 0..1), (2, 1..2)]);
+            assert_eq!(subscription.try_next(), None, "the handler must not process them as well");
+        }
     }
 
     #[test]
