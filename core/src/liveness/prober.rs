@@ -55,9 +55,9 @@ struct LivenessCheck {
     /// Otherwise, the values of a previous generation would reappear (R33).
     generation: u64,
     addrs: Vec<SocketAddr>,
-    /// A random relay that stays in use until the check ends. An attacker can displace any remembered relay with a
-    /// late answer, which would otherwise break every streak of answers (R14).
-    backup_relay: Option<MemberId>,
+    /// The member's relay and a random backup, which stay in use until the check ends. An attacker can displace the
+    /// remembered relay with a late answer, which would otherwise break every streak of answers (R14).
+    relays: BTreeSet<MemberId>,
     schedule: Schedule,
     outstanding: Vec<Matched>,
     rounds_sent: u8,
@@ -133,7 +133,7 @@ impl Prober {
             generation: if accusation.is_some() { ANY_GENERATION } else { note.generation() },
             accusation,
             addrs: note.addrs(),
-            backup_relay: None,
+            relays: BTreeSet::new(),
             schedule: Schedule::new(at),
             outstanding: Vec::new(),
             rounds_sent: 0,
@@ -245,13 +245,14 @@ impl Prober {
         let needs_relays = self.relay.is_some() || !(is_decisive || is_accused);
 
         // The backup takes part from the first round, because the budget may not last until the second train.
-        if self.relay.is_some() && check.backup_relay.is_none() {
-            let mut guesses = shared.relays.guess(member, ctx).into_iter();
-            check.backup_relay = guesses.rfind(|relay| Some(*relay) != self.relay);
+        if let Some(relay) = self.relay
+            && check.relays.len() < 2
+        {
+            let backup = shared.relays.guess(member, ctx).pop();
+            check.relays = backup.into_iter().chain([relay]).collect();
         }
 
-        let mut relays = BTreeSet::from_iter(self.relay);
-        relays.extend(check.backup_relay);
+        let mut relays = check.relays.clone();
         if needs_relays && check.schedule.latest_round() >= TRAIN_ROUNDS {
             relays.extend(shared.relays.guess(member, ctx));
         }
