@@ -261,6 +261,15 @@ impl App {
         self.parts.disseminator.redeliver_after_restart(broadcast);
     }
 
+    /// Leaves the broadcasts that the event loop has not polled yet to the member's next generation.
+    pub(crate) fn withhold_broadcasts(&mut self) {
+        self.events.retain(|event| {
+            let NodeEvent::Broadcast(broadcast) = event else { return true };
+            self.parts.disseminator.redeliver_after_restart(broadcast);
+            false
+        });
+    }
+
     pub(crate) fn counters(&self) -> AppCounters {
         self.counters
     }

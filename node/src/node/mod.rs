@@ -718,6 +718,7 @@ impl Node {
     /// Has the member's next generation deliver `broadcast` again, along with the later broadcasts of its series.
     ///
     /// Call this just before [`Node::stop`], for each broadcast that the application has received but not processed.
+    /// The node does the same for the broadcasts that [`Node::poll`] has not returned by then.
     pub fn redeliver_after_restart(&mut self, broadcast: &crate::Broadcast) {
         self.app.redeliver_after_restart(broadcast);
     }
@@ -729,6 +730,7 @@ impl Node {
         let now = self.advance(now);
         if !self.stopped {
             self.pending.push_back(PendingOutput::Persist(None, Save::Records(self.snapshot())));
+            self.app.withhold_broadcasts();
             self.save_delivered();
             // Report the outcomes that the core already knows before giving up on the rest.
             self.execute_actions(now);

@@ -30,6 +30,8 @@ pub(crate) struct NodeHost {
 
 #[derive(Default)]
 pub(crate) struct Environment {
+    /// The sequence number of a broadcast whose recipient stops as soon as it has polled it.
+    stop_at: Option<u64>,
     disks: BTreeMap<u8, PersistedState>,
     /// The root bundle saved by each member.
     roots: BTreeMap<u8, Vec<u8>>,
@@ -108,6 +110,10 @@ impl Host for NodeHost {
                     }
                 }
                 NodeOutput::Ca(_) => {} // this loop deliberately reports no result
+                NodeOutput::Notify(NodeEvent::Broadcast(crate::Broadcast::Message {
+                    sequence,
+                    ..
+                })) if env.stop_at == Some(sequence) => self.node.stop(now),
                 NodeOutput::Notify(event) => self.events.push(event),
                 NodeOutput::Wait { until, .. } => {
                     self.deadline = until;
@@ -416,6 +422,20 @@ fn stopped_node_accepts_no_link() {
     for _ in 0..200 {
         world.run(Duration::from_millis(10));
         assert_eq!(world.ends[&2].view().links().count(), 0);
+    }
+}
+
+#[test]
+fn stop_saves_only_polled_broadcasts_as_delivered() {
+    for last in 0..6 {
+        let mut world = World::joined(2);
+        world.shared.stop_at = Some(last);
+        world.call(1, |node, now| (0..20).for_each(|_| _ = node.broadcast(now, b"").unwrap()));
+        world.until(|world| world.end(2).stopped);
+
+        // A position ends with the next sequence number and the topic.
+        let saved = world.end(2).app.delivered_broadcasts();
+        assert_eq!(saved.rchunks(8).nth(1).unwrap(), (last + 1).to_be_bytes());
     }
 }
 
