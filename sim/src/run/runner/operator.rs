@@ -32,7 +32,8 @@ pub(super) struct Operator {
     is_patience_in_backup: bool,
     /// Whether the CA has ever been restored, so that it may lack what the ledger has.
     has_restored: bool,
-    member_backups: BTreeMap<usize, Backup>,
+    /// Each backup comes with the end of the certificate in it.
+    member_backups: BTreeMap<usize, (Backup, Option<Wall>)>,
     /// Why the last command has had no effect.
     pub(super) failure: Option<String>,
 }
@@ -288,7 +289,8 @@ impl Runner<'_> {
                 DiskAction::Fill(_) => disk.fill_after(self.room(occurrence)),
                 DiskAction::Free(_) => disk.free(),
                 DiskAction::Backup(_) => {
-                    _ = self.operator.member_backups.insert(member, disk.backup())
+                    let expires = self.ledger().members[member].expires;
+                    self.operator.member_backups.insert(member, (disk.backup(), expires));
                 }
                 DiskAction::PowerLoss(_) => {
                     self.crash(member, now);
@@ -296,7 +298,10 @@ impl Runner<'_> {
                 }
                 DiskAction::Restore(_) => {
                     self.crash(member, now);
-                    disk.restore(&self.operator.member_backups[&member]);
+                    let (backup, expires) = &self.operator.member_backups[&member];
+                    disk.restore(backup);
+                    self.state.truth.ledger.members[member].expires = *expires;
+                    self.excuse_past_grace();
                 }
             }
         }
@@ -313,10 +318,17 @@ impl Runner<'_> {
         self.ledger().calm_since = None;
         self.attempt(SimulatedCa::start);
 
-        // An invite lasts an hour, and a certificate can be renewed until the end of its grace period.
-        let grace = self.ca().setup().grace.unwrap_or(GRACE);
+        // An invite lasts only an hour.
+        self.excuse(|entry| entry.expires.is_none());
+        self.excuse_past_grace();
+    }
+
+    /// Records that a certificate can be renewed only until the end of its grace period.
+    fn excuse_past_grace(&mut self) {
+        let Some(ca) = self.state.world.ca() else { return };
+        let grace = ca.setup().grace.unwrap_or(GRACE);
         let wall = self.state.world.wall();
-        self.excuse(|entry| entry.expires.is_none_or(|at| at + grace < wall));
+        self.excuse(|entry| entry.expires.is_some_and(|at| at + grace < wall));
     }
 
     /// Records that the members which have an invite of their own and match `is_affected` may need a new one.
