@@ -501,6 +501,11 @@ impl Node {
         };
 
         self.pending.push_back(PendingOutput::Notify(event));
+
+        // A member that starts alone learns that its seeds are unreachable just as it becomes ready.
+        if self.view().is_ready() {
+            self.resolve(ProblemKind::SeedsUnreachable);
+        }
     }
 
     /// Records a notification, and updates the parts of the node that it affects.
