@@ -46,14 +46,15 @@ enum StoreState {
 
 impl Persister {
     pub(crate) fn new(store: Option<Store>) -> Self {
-        let store = store.map_or(StoreState::None, |store| StoreState::Idle(Box::new(store)));
-        Self {
-            store,
-            pending: Default::default(),
-            failed: [false; KINDS],
-            retry_at: None,
-            failure: None,
+        // These saves begin along with the node's first save.
+        let mut pending: [_; KINDS] = Default::default();
+        for data in store.iter().flat_map(Store::unsaved) {
+            let kind = slot(&data);
+            pending[kind] = Some(SaveRequest { seqs: Vec::new(), data });
         }
+
+        let store = store.map_or(StoreState::None, |store| StoreState::Idle(Box::new(store)));
+        Self { store, pending, failed: [false; KINDS], retry_at: None, failure: None }
     }
 
     /// Queues a save. If there is no store, returns `seq` so that it can be confirmed immediately.

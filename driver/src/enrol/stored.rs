@@ -405,7 +405,8 @@ fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment
         store.files().save(&identity).map_err(StoreError::from),
     ];
     if let Some(error) = saved.into_iter().find_map(Result::err) {
-        tracing::warn!(%error, "failed to save the new certificate; the next start will need the CA again");
+        tracing::warn!(%error, "failed to save the new certificate; until it is saved, a restart will need the CA again");
+        store.set_unsaved(ca, identity.clone());
     }
     identity
 }

@@ -74,6 +74,8 @@ pub struct Store {
     loaded: SavedState,
     /// The identity that was obtained for this generation. It may be missing from a read-only directory.
     identity: Option<Identity>,
+    /// The CA's address and the identity from an enrolment or a renewal at startup, if saving them has failed.
+    unsaved: Option<(String, Identity)>,
     _lock: Box<dyn Lock>,
 }
 
@@ -296,6 +298,7 @@ impl Store {
             is_ceiling_written: false,
             loaded: SavedState::default(),
             identity: None,
+            unsaved: None,
             _lock: lock,
             host,
         };
@@ -376,6 +379,18 @@ impl Store {
         self.loaded.admission = admission;
     }
 
+    pub(crate) fn set_unsaved(&mut self, ca: &str, identity: Identity) {
+        self.unsaved = Some((ca.to_owned(), identity));
+    }
+
+    /// Returns the saves that have failed at startup, and must be retried.
+    #[cfg(feature = "driver")]
+    pub(crate) fn unsaved(&self) -> impl Iterator<Item = Save> {
+        self.unsaved.iter().flat_map(|(_, Identity { root, certificate, .. })| {
+            [Save::Root(root.bundle()), Save::Certificate(certificate.der().to_vec())]
+        })
+    }
+
     /// Reserves the first epochs for a member that starts at `now`, so that epochs never repeat (R19).
     ///
     /// If you save state concurrently with your event loop, call this method before the member sends anything.
@@ -421,7 +436,15 @@ impl Store {
             }
             Save::Records(records) => self.records.write(records),
             Save::Delivered(positions) => self.delivered.write(positions),
-            Save::Certificate(der) => Ok(self.files().save_certificate(der)?),
+            Save::Certificate(der) => {
+                // A member that has a certificate but no address of the CA could not renew.
+                if let Some((ca, _)) = self.unsaved.clone() {
+                    self.save_ca(&ca)?;
+                }
+                self.files().save_certificate(der)?;
+                self.unsaved = None;
+                Ok(())
+            }
             Save::Root(bundle) => Ok(self.files().save_root(bundle)?),
             Save::Wills(wills) => {
                 self.wills.save(&*self.host, &self.dir, wills).map_err(StoreError::io(&self.dir))
