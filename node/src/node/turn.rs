@@ -234,7 +234,7 @@ impl Node {
         if self.is_blocked {
             return false;
         }
-        let Some(event) = self.transport.events().pop() else { return false };
+        let Some(event) = self.transport.next_event() else { return false };
 
         let result = self.forward_to_core(now, &event);
         if result == Err(Refused::Backpressure) {

@@ -104,7 +104,7 @@ impl EventQueue {
         self.events.push_front(event);
     }
 
-    pub(crate) fn pop(&mut self) -> Option<LinkEvent> {
+    pub(super) fn pop(&mut self) -> Option<LinkEvent> {
         let event = self.events.pop_front()?;
         self.pings -= usize::from(matches!(event, LinkEvent::Datagram { .. }));
         Some(event)

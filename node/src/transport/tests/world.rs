@@ -137,7 +137,7 @@ impl Host for End {
                 sent.extend(packets(packet.to, &packet.bytes, packet.segment));
                 busy = true;
             }
-            while let Some(event) = self.transport.events().pop() {
+            while let Some(event) = self.transport.next_event() {
                 self.session(now).on_link_event(&event);
                 if let LinkEvent::DialFailed { member, error, .. } = event {
                     self.session(now).on_link_result(member, Err(error));
