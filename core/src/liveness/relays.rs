@@ -83,9 +83,13 @@ pub(super) fn reachable_successors(of: &MemberId, ctx: &Context<'_>) -> Vec<Memb
     reachable.map(|ix| members.id(ix)).filter(|successor| *successor != ctx.me).collect()
 }
 
-/// Returns the relay for the given turn of a search through all members.
-pub(super) fn in_turn(turn: u16, target: &MemberId, ctx: &Context<'_>) -> Option<MemberId> {
-    let count = ctx.members.len().saturating_sub(2).max(1);
-    let others = ctx.members.successors(0, &ctx.me).map(|ix| ctx.members.id(ix));
-    others.filter(|relay| ![target, &ctx.me].contains(&relay)).nth(usize::from(turn) % count)
+/// Returns the relay that follows `previous` in a cyclic search through all members.
+pub(super) fn next_in_turn(
+    previous: Option<MemberId>,
+    target: &MemberId,
+    ctx: &Context<'_>,
+) -> Option<MemberId> {
+    let start = previous.unwrap_or(ctx.me);
+    let later = ctx.members.successors(0, &start);
+    later.map(|ix| ctx.members.id(ix)).find(|relay| relay != target && *relay != ctx.me)
 }

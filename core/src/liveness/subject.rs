@@ -85,8 +85,8 @@ pub(super) struct Subject {
     /// Time at which the next reprobe is due, and the unanswered probes of the last reprobe (R13).
     reprobe_at: Option<Mono>,
     reprobe_probes: Vec<SentProbe>,
-    /// Number of reprobes so far, which selects the next relay to try.
-    reprobes: u16,
+    /// The relay whose turn it was in the last reprobe.
+    relay_in_turn: Option<MemberId>,
     /// Whether the member was skippable at its last review. Only tracked while the member is not
     /// live.
     is_skippable: bool,
@@ -114,7 +114,7 @@ impl Subject {
             audit_at: None,
             reprobe_at: None,
             reprobe_probes: Vec::new(),
-            reprobes: 0,
+            relay_in_turn: None,
             is_skippable: false,
             returned: None,
             is_accused: false,
@@ -490,8 +490,9 @@ impl Subject {
         let mut routes = direct_routes(note, ctx);
         routes.extend(self.prober.relay().map(Route::Relay));
         routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
-        routes.extend(relays::in_turn(self.reprobes, &member, ctx).map(Route::Relay));
-        self.reprobes = self.reprobes.wrapping_add(1);
+
+        self.relay_in_turn = relays::next_in_turn(self.relay_in_turn, &member, ctx);
+        routes.extend(self.relay_in_turn.map(Route::Relay));
 
         let probes =
             routes.into_iter().map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx));
