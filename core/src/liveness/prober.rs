@@ -7,6 +7,7 @@
 use super::{
     Context, Shared,
     packet::{ANY_GENERATION, Nonce},
+    relays,
     route::{Route, SentProbe},
     schedule::{Schedule, Step},
 };
@@ -248,7 +249,7 @@ impl Prober {
         if let Some(relay) = self.relay
             && check.relays.len() < 2
         {
-            let backup = shared.relays.guess(member, ctx).pop();
+            let backup = relays::random(member, Some(relay), ctx);
             check.relays = backup.into_iter().chain([relay]).collect();
         }
 

@@ -22,31 +22,11 @@ impl RelayChoice {
         self.latest.filter(|relay| relay != target)
     }
 
-    /// Returns up to two relays to try for a member that is not live.
-    ///
-    /// The first is the relay that returned the latest answer. The second is chosen at random:
-    /// either a peer of the observer, or a successor of the member, which probably has a link to
-    /// the member.
+    /// Returns up to two relays to try for a member that is not live: the relay that returned the
+    /// latest answer, and a [random] one.
     pub(super) fn guess(&self, target: &MemberId, ctx: &mut Context<'_>) -> Vec<MemberId> {
-        let successors = reachable_successors(target, ctx);
-        let other = if ctx.rng.below(2) == 0 {
-            let linked: Vec<MemberId> = ctx.out.peers().copied().collect();
-            ctx.rng.choose(&linked).copied().filter(|peer| peer != target)
-        } else if own_addrs(&ctx.me, ctx.members).is_empty() {
-            // Relays ignore packets from an observer without an address. Such an observer dials the
-            // same successor each time, so that a later attempt can use that link.
-            let successor = successors.first().copied();
-            if let Some(successor) = successor {
-                ctx.dialer.maintain(successor, ctx.members, ctx.out, ctx.now.mono);
-            }
-            successor
-        } else {
-            ctx.rng.choose(&successors).copied()
-        };
-
-        let mut relays: Vec<MemberId> = self.latest_for(target).into_iter().chain(other).collect();
-        relays.dedup();
-        relays
+        let latest = self.latest_for(target);
+        latest.into_iter().chain(random(target, latest, ctx)).collect()
     }
 
     /// Returns the relays for the indirect stage of an audit, most promising first. In a cluster of
@@ -72,6 +52,33 @@ impl RelayChoice {
             .take(INDIRECT_RELAYS_MAX)
             .collect()
     }
+}
+
+/// Returns a random relay other than `excluded`. It is either a peer of the observer, or a successor
+/// of the target, which probably has a link to the target.
+pub(super) fn random(
+    target: &MemberId,
+    excluded: Option<MemberId>,
+    ctx: &mut Context<'_>,
+) -> Option<MemberId> {
+    let is_candidate = |relay: &MemberId| relay != target && Some(*relay) != excluded;
+    let peers: Vec<MemberId> = ctx.out.peers().copied().filter(is_candidate).collect();
+    let mut successors = reachable_successors(target, ctx);
+    successors.retain(is_candidate);
+
+    let prefers_peer = ctx.rng.below(2) == 0 || successors.is_empty();
+    if prefers_peer && !peers.is_empty() {
+        return ctx.rng.choose(&peers).copied();
+    }
+    if !own_addrs(&ctx.me, ctx.members).is_empty() {
+        return ctx.rng.choose(&successors).copied();
+    }
+
+    // Relays ignore packets from an observer without an address. Such an observer dials the same
+    // successor each time, so that a later attempt can use that link.
+    let successor = *successors.first()?;
+    ctx.dialer.maintain(successor, ctx.members, ctx.out, ctx.now.mono);
+    Some(successor)
 }
 
 /// Returns the member's successor on each ring, if that successor has an address. The member has
