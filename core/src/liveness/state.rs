@@ -123,13 +123,13 @@ impl Liveness {
 
     /// Returns `true` if the application receives this notification. Before the join, it learns nothing about the
     /// state of other members.
-    pub(crate) fn should_report(&self, notification: &Notification) -> bool {
-        let is_about_records = matches!(
-            notification,
+    pub(crate) fn should_report(&self, notification: &Notification, me: &MemberId) -> bool {
+        match notification {
             Notification::Revoked { .. }
-                | Notification::Equivocation { .. }
-                | Notification::AccusedMyself { .. }
-        );
-        self.has_view || is_about_records
+            | Notification::Equivocation { .. }
+            | Notification::AccusedMyself { .. } => true,
+            Notification::Updated { member, .. } if member == me => true,
+            _ => self.has_view,
+        }
     }
 }

@@ -200,7 +200,7 @@ impl Protocol {
         }
 
         for notification in notifications {
-            if self.liveness.should_report(&notification) {
+            if self.liveness.should_report(&notification, &self.me) {
                 self.out.notify(notification.clone());
             }
 

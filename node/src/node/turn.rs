@@ -529,11 +529,6 @@ impl Node {
             (Notification::Joined { .. }, _) => {
                 // Members that were already down produce no notification.
                 self.index_member_addrs();
-
-                // Neither does a role change that arrived before the join.
-                if self.last_role_change().is_some() {
-                    self.ca.check_renewal(now.mono);
-                }
             }
             (Notification::Expired { member }, _) if *member == self.view().me() => {
                 tracing::error!(

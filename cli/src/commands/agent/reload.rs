@@ -63,9 +63,7 @@ impl Live {
     /// Follows a change of this member's roles or addresses, and retries the configured services.
     async fn on_event(&self, event: &Event, roles: &mut BTreeSet<String>) {
         let is_own = matches!(event, Event::Updated { member } if member.id == self.client.id());
-        // Changes before the join cause no `Updated`.
-        let may_have_changed =
-            is_own || matches!(event, Event::Joined { .. } | Event::Lagged { .. });
+        let may_have_changed = is_own || matches!(event, Event::Lagged { .. });
         if !may_have_changed {
             return;
         }
