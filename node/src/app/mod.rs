@@ -266,7 +266,9 @@ impl App {
         self.events.retain(|event| {
             let NodeEvent::Broadcast(broadcast) = event else { return true };
             self.parts.disseminator.redeliver_after_restart(broadcast);
-            false
+
+            // The next generation may never see both messages.
+            matches!(broadcast, crate::Broadcast::Equivocation { .. })
         });
     }
 
