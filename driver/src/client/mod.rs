@@ -606,6 +606,9 @@ impl Client {
     ///
     /// A subscription receives the broadcasts that arrive after it was created. The first subscription or handler
     /// for a topic also receives all broadcasts since startup, provided that it is created within 60 s of startup.
+    ///
+    /// A broadcast counts as delivered once it is in the buffer, so read the subscription to its end after a stop. Only
+    /// a handler receives its unprocessed broadcasts again after a restart.
     pub fn broadcasts(&self) -> Broadcasts {
         self.default_topic().broadcasts()
     }
