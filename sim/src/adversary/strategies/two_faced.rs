@@ -127,6 +127,11 @@ impl TwoFaced {
     /// Signs and sends a new note for one side: the members to which the attacker must appear live,
     /// or all other members.
     fn send_note(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles, live: bool) {
+        // An attacker that only accuses must stay live, or members would close its links.
+        if roles.fooled.is_empty() {
+            return;
+        }
+
         // The first rounds only exhaust the rate limits.
         let is_leaving = !live && (self.round > 2 || !self.ahead.is_zero());
         let ahead = if live { self.ahead } else { Duration::ZERO };

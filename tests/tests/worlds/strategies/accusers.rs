@@ -76,9 +76,8 @@ fn two_faced() {
         assert_unharmed(&world);
         is_fooled && is_valid
     };
-    // With `camp`, only about one attempt in ten has an effect.
     for params in ["", "camp = true"] {
-        assert!((1..=64).any(|seed| has_effect(params, seed)), "{params}: no valid accusation");
+        assert!((1..=8).any(|seed| has_effect(params, seed)), "{params}: no valid accusation");
     }
 }
 
