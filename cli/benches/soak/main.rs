@@ -320,6 +320,7 @@ impl Soak {
 
     /// Kills and restarts the other agents until the history of [`OLDEST`] is full. Its log of events fills sooner.
     fn fill_logs(&mut self) {
+        let mut previous = 0;
         loop {
             let history = self.site.agents[OLDEST].api("GET history", "").json();
             let entries = history.as_array().expect("history is a list").len();
@@ -327,6 +328,9 @@ impl Soak {
             if entries >= LOG_ENTRIES {
                 break;
             }
+
+            assert!(entries > previous, "the history has stopped growing before it is full");
+            previous = entries;
 
             for agent in OLDEST + 1..self.site.agents.len() {
                 kill(&["-KILL", &pid(&self.site.agents[agent])]);
