@@ -15,6 +15,7 @@ mod promises;
 mod recorded;
 mod replay;
 mod report;
+mod restarts;
 mod rules;
 mod scenario;
 mod strategies;
