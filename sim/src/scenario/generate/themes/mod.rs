@@ -44,6 +44,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("paths", paths),
     ("pauses", pauses),
     ("recovery", recovery::cores),
+    ("recovery-after-lease", recovery::after_lease),
     ("recovery-at-scale", recovery::at_scale),
     ("recovery-of-clients", recovery::clients),
     ("recovery-without-packets", recovery::without_packets),

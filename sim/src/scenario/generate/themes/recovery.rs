@@ -5,34 +5,42 @@
 
 use super::{Draft, ScenarioRng, line};
 use crate::invariant::recovery::{BOUND, OUTCOME_TIMEOUT};
-use core::ops::Range;
+use core::{ops::Range, time::Duration};
 use ifrit_core::params::{NetworkSpec, Preset};
 
 /// Number of members, counted from 0, that all members have as seeds. They never stop for good.
 const CONTACTS: u64 = 2;
 /// Time in which a leaving core tells its peers, in milliseconds.
 const LEAVE_MS: u64 = 100;
+/// A lease that a fault of a few minutes outlasts, in milliseconds.
+const SHORT_LEASE_MS: u64 = 80_000;
 const MINUTE_MS: i64 = 60_000;
 
 /// Theme: bare cores recover, on a transport that never ends a link by itself.
 pub(super) fn cores(draft: &mut Draft) {
-    history(draft, &[2, 3, 4, 5, 8, 12, 20], "idle_timeout = false");
+    history(draft, faults, &[2, 3, 4, 5, 8, 12, 20], "idle_timeout = false");
 }
 
 /// Theme: bare cores recover in a large cluster.
 pub(super) fn at_scale(draft: &mut Draft) {
-    history(draft, &[50, 100], "idle_timeout = false");
+    history(draft, faults, &[50, 100], "idle_timeout = false");
+}
+
+/// Theme: bare cores recover from a fault during which they may have forgotten each other.
+pub(super) fn after_lease(draft: &mut Draft) {
+    history(draft, long_fault, &[2, 3, 5, 8], "idle_timeout = false");
+    draft.spec.lease = Some(Duration::from_millis(SHORT_LEASE_MS));
 }
 
 /// Theme: bare cores recover on a transport that has only links.
 pub(super) fn without_packets(draft: &mut Draft) {
-    history(draft, &[2, 3, 5, 8], "idle_timeout = false\npackets = false");
+    history(draft, faults, &[2, 3, 5, 8], "idle_timeout = false\npackets = false");
 }
 
 /// Theme: complete members recover, with their requests, streams and broadcasts.
 pub(super) fn clients(draft: &mut Draft) {
     line(&mut draft.keys, format_args!("stack = \"client\""));
-    history(draft, &[2, 3, 4, 6, 8], "");
+    history(draft, faults, &[2, 3, 4, 6, 8], "");
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +78,10 @@ enum Restart {
 /// The actions of a history, each with its time in milliseconds.
 type Steps = Vec<(u64, String)>;
 
-fn history(draft: &mut Draft, sizes: &[u64], links: &str) {
+/// Given the number of members, returns the steps of the faults, and the time at which the last fault ends.
+type Faults = fn(&mut ScenarioRng, u64) -> (Steps, u64);
+
+fn history(draft: &mut Draft, faults: Faults, sizes: &[u64], links: &str) {
     draft.members = draft.rng.pick(sizes);
     draft.preset = Preset::Lan;
     draft.spec = NetworkSpec::default();
@@ -108,7 +119,7 @@ fn history(draft: &mut Draft, sizes: &[u64], links: &str) {
     draft.until_s = calm / 1_000 + (BOUND + OUTCOME_TIMEOUT).as_secs() + 1;
 }
 
-/// Returns the steps of the faults, and the time at which the last fault ends.
+/// Picks up to three faults, which may overlap and repeat.
 fn faults(rng: &mut ScenarioRng, members: u64) -> (Steps, u64) {
     // Returns between half and one and a half times `seconds`.
     let around =
@@ -139,6 +150,16 @@ fn faults(rng: &mut ScenarioRng, members: u64) -> (Steps, u64) {
         }
     }
     (steps, last)
+}
+
+/// Picks a single fault that lasts between half a short lease and two.
+fn long_fault(rng: &mut ScenarioRng, members: u64) -> (Steps, u64) {
+    let crash = Fault::Outage { exit: "crash", restart: Restart::InPlace };
+    let fault = rng.pick(&[Fault::Pause, Fault::Pause, Fault::Cut, crash]);
+    let victims = victims(rng, fault, members);
+
+    let end = SHORT_LEASE_MS / 2 + rng.below(SHORT_LEASE_MS * 3 / 2);
+    (episode(fault, &victims, members, 0..end), end)
 }
 
 fn fault(rng: &mut ScenarioRng) -> Fault {
