@@ -1,6 +1,6 @@
 //! Selects every live member in turn for a periodic audit, regardless of its records (R15).
 
-use super::Context;
+use super::{Context, turns::Turns};
 use crate::{MemberId, Mono, Rng};
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -15,6 +15,7 @@ pub(super) struct Lap {
     /// member.
     position: MemberId,
     next: Mono,
+    turns: Turns,
 }
 
 impl Lap {
@@ -23,7 +24,7 @@ impl Lap {
         position.0[..8].copy_from_slice(&rng.next_u64().to_be_bytes());
 
         let phase = Duration::from_nanos(rng.below(period.as_nanos() as u64));
-        Self { position, next: now + phase }
+        Self { position, next: now + phase, turns: Turns::default() }
     }
 
     pub(super) fn next(&self) -> Mono {
@@ -42,7 +43,10 @@ impl Lap {
             return None;
         }
 
-        self.next = now + params.stretch(params.audit_period(ctx.has_packets));
+        self.next = now + params.audit_period(ctx.has_packets);
+        if !self.turns.take(params) {
+            return None;
+        }
 
         let successors = ctx.members.successors(0, &self.position).map(|ix| ctx.members.id(ix));
         let is_live =

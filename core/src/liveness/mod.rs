@@ -562,3 +562,4 @@ impl Liveness {
 
 #[cfg(test)]
 mod tests;
+mod turns;

@@ -18,6 +18,7 @@ use super::{
     prober::{Failed, Matched, Prober},
     relays,
     route::{Route, SentProbe, direct_routes},
+    turns::Turns,
 };
 use crate::{
     MemberId, Mono,
@@ -85,6 +86,7 @@ pub(super) struct Subject {
     /// Time at which the next reprobe is due, and the unanswered probes of the last reprobe (R13).
     reprobe_at: Option<Mono>,
     reprobe_probes: Vec<SentProbe>,
+    reprobe_turns: Turns,
     /// The relay whose turn it was in the last reprobe.
     relay_in_turn: Option<MemberId>,
     /// Whether the member was skippable at its last review. Only tracked while the member is not
@@ -114,6 +116,7 @@ impl Subject {
             audit_at: None,
             reprobe_at: None,
             reprobe_probes: Vec::new(),
+            reprobe_turns: Turns::default(),
             relay_in_turn: None,
             is_skippable: false,
             returned: None,
@@ -370,6 +373,7 @@ impl Subject {
             // partition has healed. The member then has no reason to sign a new note, so only a
             // reprobe can find it.
             self.reprobe_at = Some(now);
+            self.reprobe_turns = Turns::default();
         } else {
             self.reprobe_at.get_or_insert_with(|| now + REPROBE_DELAY);
         }
@@ -477,9 +481,14 @@ impl Subject {
         let member = note.id();
         let now = ctx.now.mono;
 
-        self.reprobe_at = None;
-        self.reprobe_probes = Vec::new();
         if ctx.members.is_skippable(ix) {
+            self.reprobe_at = None;
+            self.reprobe_probes = Vec::new();
+            return;
+        }
+
+        self.reprobe_at = Some(now + REPROBE_DELAY);
+        if !self.reprobe_turns.take(ctx.members.params()) {
             return;
         }
 
@@ -497,7 +506,6 @@ impl Subject {
         let probes =
             routes.into_iter().map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx));
         self.reprobe_probes = probes.collect();
-        self.reprobe_at = Some(now + ctx.members.params().stretch(REPROBE_DELAY));
     }
 
     /// Finds out whether a live member still needs its relay (R17). This cannot wait for the

@@ -94,6 +94,13 @@ impl Observer {
         }
     }
 
+    fn run_with_audits(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.call(|liveness, ctx| liveness.poll_audit(ctx));
+            self.run(1);
+        }
+    }
+
     fn answer(&mut self, member: MemberId, nonce: &packet::Nonce) {
         self.call(|liveness, ctx| {
             liveness.update(member, ctx.now.mono, |subject, shared| {
@@ -286,4 +293,31 @@ fn r14_member_returns_without_a_streak_if_it_answers_most_probes() {
     // This is the share of probes that are answered at 20 % loss in each direction.
     observer.pattern = alloc::vec![true, true, false];
     observer.wait_for(1, |verdict| verdict == Verdict::Up);
+}
+
+#[test]
+fn r25_audits_and_reprobes_resume_their_pace_when_a_slowdown_ends() {
+    for has_down_member in [false, true] {
+        let mut observer = Observer::new();
+        if has_down_member {
+            observer.silent.insert(id(1));
+            observer.run_with_audits(u64::from(MEMBERS) * 10 + 20);
+            assert_eq!(observer.verdict(1), Verdict::Down);
+        }
+
+        let mut probes_in = |seconds, slowdown| {
+            observer.members.set_slowdown(slowdown);
+            observer.probes = 0;
+            observer.run_with_audits(seconds);
+            observer.probes
+        };
+
+        // One audit, and two reprobes of a down member.
+        let normal = if has_down_member { 3 } else { 1 };
+        for _ in 0..2 {
+            assert_eq!(probes_in(80, 8), normal);
+            probes_in(10, 8);
+            assert_eq!(probes_in(10, 1), normal);
+        }
+    }
 }
