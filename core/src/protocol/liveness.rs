@@ -121,7 +121,7 @@ impl Protocol {
             self.host.outcomes_mut().on_action(Unreported::Packet, now.mono);
         }
 
-        self.values.expect(member, answer.values, &self.membership, now.mono);
+        self.values.expect(member, answer.values, now.mono);
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
         }

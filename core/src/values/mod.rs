@@ -753,11 +753,10 @@ impl Values {
 
     /// Waits for the set that a live member has named in a note or an answer (R31). It is overdue
     /// after the detection bound.
-    pub(crate) fn expect(&mut self, owner: MemberId, number: u64, members: &Membership, now: Mono) {
+    pub(crate) fn expect(&mut self, owner: MemberId, number: u64, now: Mono) {
         if number > self.number(&owner) {
-            let deadline = now + members.params().slow_detection();
             self.completeness.expect(owner, number);
-            self.overdue.expect(owner, number, deadline);
+            self.overdue.expect(owner, number, now);
         }
     }
 
@@ -774,13 +773,15 @@ impl Values {
         out: &mut Outbox,
         now: Mono,
     ) {
+        let timeout = members.params().slow_detection();
+
         // A member that is alone has no evidence of what others have published.
         if !self.is_complete() && liveness.has_live_peers(members) {
             let may_grow = || liveness.has_unchecked(members);
-            self.completeness.poll(may_grow, members.params().slow_detection(), now);
+            self.completeness.poll(may_grow, timeout, now);
         }
 
-        while let Some(member) = self.overdue.poll(now) {
+        while let Some(member) = self.overdue.poll(timeout, now) {
             if !liveness.not_live().contains(&member) {
                 out.notify(Notification::ValuesMissing { member });
             }
@@ -819,7 +820,7 @@ impl Values {
             let is_restart = matches!(notification, Notification::Restarted { .. });
             let grace = if is_restart { members.params().patience } else { Duration::ZERO };
             self.on_returned(&peer.note, now + grace);
-            self.expect(*member, peer.note.values(), members, now);
+            self.expect(*member, peer.note.values(), now);
         } else if let Some((member, false)) = notification.liveness() {
             self.on_gone(&member);
         }
@@ -939,7 +940,7 @@ impl Values {
         let timeout = ctx.members.params().slow_detection();
         let complete = self.completeness.deadline(timeout).filter(|at| *at > ctx.now);
 
-        [local, requests, sync, complete, self.overdue.next()].into_iter().flatten().min()
+        [local, requests, sync, complete, self.overdue.next(timeout)].into_iter().flatten().min()
     }
 
     /// Checks this component's invariants in debug builds. Call it at the end of a turn.

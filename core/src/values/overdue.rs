@@ -5,26 +5,28 @@
 
 use crate::{MemberId, Mono};
 use alloc::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use core::time::Duration;
 
 #[derive(Debug, Default)]
 pub(super) struct Overdue {
-    /// The first missing set of each owner. Later ones do not extend its deadline.
+    /// The first missing set of each owner. Later ones do not extend the wait.
     missing: BTreeMap<MemberId, Missing>,
-    deadlines: BTreeSet<(Mono, MemberId)>,
+    /// The sets that are not overdue yet, oldest first. Their timeout changes with the slowdown (R25).
+    waiting: BTreeSet<(Mono, MemberId)>,
 }
 
 #[derive(Debug)]
 struct Missing {
     number: u64,
-    /// `None` once it has passed.
-    deadline: Option<Mono>,
+    /// Time at which the set was named, or `None` once it is overdue.
+    named: Option<Mono>,
 }
 
 impl Overdue {
-    pub(super) fn expect(&mut self, owner: MemberId, number: u64, deadline: Mono) {
+    pub(super) fn expect(&mut self, owner: MemberId, number: u64, named: Mono) {
         if let Entry::Vacant(entry) = self.missing.entry(owner) {
-            self.deadlines.insert((deadline, owner));
-            entry.insert(Missing { number, deadline: Some(deadline) });
+            self.waiting.insert((named, owner));
+            entry.insert(Missing { number, named: Some(named) });
         }
     }
 
@@ -34,37 +36,37 @@ impl Overdue {
             return;
         }
 
-        if let Some(deadline) = missing.deadline {
-            let was_pending = self.deadlines.remove(&(deadline, *owner));
+        if let Some(named) = missing.named {
+            let was_pending = self.waiting.remove(&(named, *owner));
             debug_assert!(was_pending, "a set that is not overdue yet must have a timer");
         }
         self.missing.remove(owner);
     }
 
     pub(super) fn contains(&self, owner: &MemberId) -> bool {
-        self.missing.get(owner).is_some_and(|missing| missing.deadline.is_none())
+        self.missing.get(owner).is_some_and(|missing| missing.named.is_none())
     }
 
-    pub(super) fn next(&self) -> Option<Mono> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+    pub(super) fn next(&self, timeout: Duration) -> Option<Mono> {
+        self.waiting.first().map(|(named, _)| *named + timeout)
     }
 
     /// Returns an owner whose set has just become overdue.
-    pub(super) fn poll(&mut self, now: Mono) -> Option<MemberId> {
-        if self.next()? > now {
+    pub(super) fn poll(&mut self, timeout: Duration, now: Mono) -> Option<MemberId> {
+        if self.next(timeout)? > now {
             return None;
         }
 
-        let (_, owner) = self.deadlines.pop_first()?;
+        let (_, owner) = self.waiting.pop_first()?;
         debug_assert!(self.missing.contains_key(&owner), "a timer must belong to a missing set");
-        self.missing.get_mut(&owner)?.deadline = None;
+        self.missing.get_mut(&owner)?.named = None;
         Some(owner)
     }
 
     /// See [`Values::assert_invariants`](super::Values::assert_invariants).
     pub(super) fn assert_invariants(&self) {
         debug_assert!(
-            self.deadlines.len() <= self.missing.len(),
+            self.waiting.len() <= self.missing.len(),
             "a missing set must have at most one timer"
         );
     }
@@ -75,19 +77,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r31_set_is_overdue_from_its_first_deadline_until_it_arrives() {
+    fn r31_set_is_overdue_from_its_first_timeout_until_it_arrives() {
         let mut overdue = Overdue::default();
         let owner = MemberId([1; 32]);
+        let timeout = Duration::from_secs(1);
 
         for number in [10, 20] {
-            overdue.expect(owner, number, Mono(number));
-            overdue.expect(owner, number + 1, Mono(number + 5));
+            let named = Mono(0) + Duration::from_secs(number);
+            let due = named + timeout;
+            overdue.expect(owner, number, named);
+            overdue.expect(owner, number + 1, named + timeout / 2);
             overdue.on_set(&owner, number - 1);
-            assert_eq!((overdue.poll(Mono(number - 1)), overdue.contains(&owner)), (None, false));
-            assert_eq!((overdue.poll(Mono(number)), overdue.contains(&owner)), (Some(owner), true));
+
+            assert_eq!(overdue.poll(timeout, Mono(due.0 - 1)), None);
+            assert_eq!(overdue.poll(timeout * 2, due), None, "a slow member waits longer");
+            assert!(!overdue.contains(&owner));
+            assert_eq!((overdue.poll(timeout, due), overdue.contains(&owner)), (Some(owner), true));
 
             overdue.on_set(&owner, number);
-            assert_eq!((overdue.next(), overdue.contains(&owner)), (None, false));
+            assert_eq!((overdue.next(timeout), overdue.contains(&owner)), (None, false));
         }
     }
 }
