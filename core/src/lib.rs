@@ -238,6 +238,10 @@ mod protocol;
 mod rebuttal;
 mod rings;
 #[cfg(any(test, feature = "testing"))]
+#[cfg_attr(
+    not(feature = "testing"),
+    expect(unreachable_pub, reason = "only the feature exports it")
+)]
 mod testing;
 #[cfg(test)]
 mod tests;
