@@ -13,6 +13,7 @@ use crate::{
     store,
 };
 use choice::Choice;
+use futures_util::FutureExt;
 use ifrit_core::ADDRS_MAX;
 use ifrit_node::internals::own_addrs;
 use std::{
@@ -115,7 +116,9 @@ impl AutoAddress {
         let save = move || {
             store::save_proven_addresses(&machine, &dir, &proven).map(|()| Saved { dir, proven })
         };
-        match runtime.spawn_blocking(save).await {
+
+        // Without the box, Rust 1.90 cannot prove that the future is `Send`.
+        match runtime.spawn_blocking(save).boxed().await {
             Some(Ok(saved)) => self.targets().saved = Some(saved),
             Some(Err(error)) => tracing::debug!(%error, "failed to save the proven addresses"),
             None => {}

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::internals::dialable;
 use async_channel::{Receiver, Sender};
+use futures_util::FutureExt;
 use ifrit_core::MemberId;
 use ifrit_node::internals::canonical;
 use std::{
@@ -148,7 +149,9 @@ impl Lookups {
             let runtime = tasks.runtime.clone();
             let results = tasks.results.clone();
             tasks.spawn(async move {
-                let addrs = runtime.spawn_lookup(in_span(look_up)).await.unwrap_or_default();
+                // Without the box, Rust 1.90 cannot prove that the future is `Send`.
+                let addrs =
+                    runtime.spawn_lookup(in_span(look_up)).boxed().await.unwrap_or_default();
                 // The result is not needed if the event loop has exited.
                 drop(results.send(TaskResult::Resolved { seed, addrs }).await);
             });
