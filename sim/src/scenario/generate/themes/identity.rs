@@ -263,7 +263,7 @@ impl<'a> History<'a> {
             Kind::Network => {
                 let cut = format!("ca = {{ cut = {who} }}");
                 let partition = format!("partition = {{ groups = [{who}] }}");
-                let fault = rng.pick(&[&cut, &partition, "ca = \"lose-responses\""]);
+                let fault = rng.pick(&[cut.as_str(), &partition, "ca = \"lose-responses\""]);
                 self.begin(fault, &["heal = {}"]);
             }
             Kind::CaProcess => {
