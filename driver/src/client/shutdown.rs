@@ -71,6 +71,10 @@ impl Client {
     /// 3. The member closes its links, completes pending saves, and releases the socket and the data directory.
     ///    This step takes at most 5 s.
     ///
+    /// # Calls to the member itself
+    /// Such a call starts a handler, so a task that keeps calling could prolong the first step. Once the work for other
+    /// members is done, only handlers can therefore call their own member. Other tasks get `Stopped`.
+    ///
     /// # Work that draining does not wait for
     /// A stream that this member has opened may be idle, so draining waits for such a stream only if it is being
     /// finished. Complete your own transfers before you stop the member.

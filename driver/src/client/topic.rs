@@ -4,7 +4,10 @@ use super::{
     BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, PendingCall, RequestError,
     Responses, Stopped, StreamError, Topic, error::TopicTooLong,
 };
-use crate::{driver::inbox::Call, internals::dialable};
+use crate::{
+    driver::{inbox::Call, tasks::is_handler_of},
+    internals::dialable,
+};
 use futures_channel::oneshot;
 use ifrit_core::BROADCAST_MAX;
 use ifrit_node::Target;
@@ -71,7 +74,16 @@ impl TopicClient {
     ) -> PendingCall<Result<T, RequestError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
-            let call = |ticket, reply| Call::Request { ticket, to, topic, body, timeout, reply };
+            let is_from_handler = is_handler_of(client.id());
+            let call = |ticket, reply| Call::Request {
+                ticket,
+                to,
+                topic,
+                body,
+                timeout,
+                is_from_handler,
+                reply,
+            };
             let outcome =
                 client.cancellable_call(call).await.map_err(|Stopped| RequestError::Stopped)?;
             outcome.unwrap_or(Err(RequestError::Cancelled)).map(output)
@@ -96,7 +108,15 @@ impl TopicClient {
     pub fn open_stream(&self, to: MemberId) -> PendingCall<Result<MessageStream, StreamError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
-            let call = |ticket, reply| Call::OpenStream { ticket, to, topic, timeout, reply };
+            let is_from_handler = is_handler_of(client.id());
+            let call = |ticket, reply| Call::OpenStream {
+                ticket,
+                to,
+                topic,
+                timeout,
+                is_from_handler,
+                reply,
+            };
             let outcome = client.cancellable_call(call).await.ok().flatten();
             outcome.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
         })

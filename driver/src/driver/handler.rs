@@ -61,6 +61,10 @@ impl HandlerPool {
         self.jobs.len()
     }
 
+    pub(super) fn serves_others_than(&self, member: MemberId) -> bool {
+        self.jobs.values().any(|((_, from), _)| *from != member)
+    }
+
     /// Starts a job as soon as its topic and sender have a share of the limit.
     pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) {
         let (peer, _) = &job.message;

@@ -701,15 +701,19 @@ impl<R: Runtime> Driver<R> {
             Call::OpenStream { reply, .. } if self.phase == Phase::Unannounced => {
                 _ = reply.send(Err(StreamError::UnknownMember))
             }
-            Call::Request { reply, .. } if self.is_winding_down() => {
+            Call::Request { to, is_from_handler, reply, .. }
+                if self.rejects_call(to.member(), is_from_handler) =>
+            {
                 _ = reply.send(Err(RequestError::Stopped))
             }
-            Call::OpenStream { reply, .. } if self.is_winding_down() => {
+            Call::OpenStream { to, is_from_handler, reply, .. }
+                if self.rejects_call(Some(to), is_from_handler) =>
+            {
                 _ = reply.send(Err(StreamError::Stopped))
             }
             // Dropping the reply channel reports that the member has stopped.
             Call::Send(..) | Call::Broadcast(..) if self.is_winding_down() => {}
-            Call::Request { ticket, to, topic, body, timeout, reply } => {
+            Call::Request { ticket, to, topic, body, timeout, reply, .. } => {
                 let id = self.node.requests(now).send_on_topic(to, topic, body, timeout);
                 self.requests.add(id, ticket, reply);
             }
@@ -719,7 +723,7 @@ impl<R: Runtime> Driver<R> {
                 }
                 self.mux.cancel(now, &mut self.node, ticket);
             }
-            Call::OpenStream { ticket, to, topic, timeout, reply } => {
+            Call::OpenStream { ticket, to, topic, timeout, reply, .. } => {
                 let id = self.node.open_stream_on_topic(now, to, topic, timeout);
                 self.mux.add_opening(id, ticket, to, reply);
             }
@@ -845,6 +849,20 @@ impl<R: Runtime> Driver<R> {
             }
             Phase::Leaving(_) | Phase::Stopping(_) | Phase::Aborted(_) => true,
         }
+    }
+
+    /// Returns `true` if a new request or stream fails because of the shutdown. A call to the local member starts a
+    /// handler, so it is allowed only while it may be part of work that was already accepted.
+    fn rejects_call(&self, to: Option<MemberId>, is_from_handler: bool) -> bool {
+        let me = self.node.view().me();
+        if !matches!(self.phase, Phase::Draining(..)) || to != Some(me) || is_from_handler {
+            return self.is_winding_down();
+        }
+
+        let serves_peers = self.handlers.serves_others_than(me)
+            || self.registry.backlog() > 0
+            || self.node.unfinished().streams > 0;
+        !serves_peers
     }
 
     fn running_handlers(&self) -> usize {

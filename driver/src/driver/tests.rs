@@ -139,6 +139,7 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     // writable.
     let (reply, _response) = oneshot::channel();
     let request = Call::Request {
+        is_from_handler: false,
         ticket: 0,
         to: Target::Addr(PEER),
         topic: Topic::default(),
@@ -230,7 +231,15 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
     let (reply, _response) = oneshot::channel();
     let to = Target::Addr(PEER);
     let (topic, body) = Default::default();
-    let request = Call::Request { ticket: 0, to, topic, body, timeout: Duration::MAX, reply };
+    let request = Call::Request {
+        is_from_handler: false,
+        ticket: 0,
+        to,
+        topic,
+        body,
+        timeout: Duration::MAX,
+        reply,
+    };
     assert!(calls.try_send(request).is_ok());
     for _ in 0..100 {
         driver.turn(WakeReason::Ready);

@@ -4,7 +4,7 @@
 use futures_util::future::{join, join_all, pending, select};
 use ifrit_driver::{
     Builder, Bytes, Client, Handlers, REQUEST_MAX,
-    error::{BroadcastError, StreamError},
+    error::{BroadcastError, RequestError, StreamError},
 };
 use ifrit_sim::{
     Options,
@@ -175,4 +175,68 @@ fn finished_stream_can_be_read_after_a_stateless_reset() {
     net.restart(1);
     assert!(net.run(me.request(peer.id(), vec![7; 1000])).is_err());
     assert_eq!(net.run(stream.recv()), Ok(Some("last".into())));
+}
+
+#[test]
+fn calls_to_the_local_member_do_not_prolong_a_stop() {
+    const HANDLING_TIME: Duration = Duration::from_millis(50);
+
+    let (mut net, me, _peer) = pair(|| {
+        Handlers::new()
+            .on_request(|context, body| async move {
+                sleep(HANDLING_TIME).await;
+                if body == "nested" {
+                    return Ok(body);
+                }
+
+                let me = context.client()?;
+                Ok(me.request(me.id(), "nested").await?)
+            })
+            .on_stream(|_, _| async {
+                sleep(HANDLING_TIME).await;
+                Ok(())
+            })
+    });
+
+    // The callers are staggered, so that some handler is always running.
+    let me = &me;
+    let callers = join_all((0..4).map(|caller| async move {
+        sleep(HANDLING_TIME / 4 * caller).await;
+        loop {
+            _ = me.open_stream(me.id()).await;
+            if let Err(error) = me.request(me.id(), "").await {
+                return error;
+            }
+        }
+    }));
+    let stop = async {
+        sleep(Duration::from_secs(1)).await;
+        me.stop().await
+    };
+
+    let (errors, stopped) = net.run(join(callers, stop));
+    assert_eq!(stopped, Ok(()));
+    assert!(errors.iter().all(|error| *error == RequestError::Stopped), "{errors:?}");
+}
+
+#[test]
+fn task_that_serves_a_peer_can_call_the_local_member_during_a_stop() {
+    let (mut net, me, peer) = pair(|| {
+        Handlers::new().on_request(|context, body| async move {
+            if body == "nested" {
+                return Ok(body);
+            }
+
+            let me = context.client()?;
+            me.stopping().await;
+            Ok(tokio::spawn(async move { me.request(me.id(), "nested").await }).await.unwrap()?)
+        })
+    });
+
+    let stop = async {
+        sleep(Duration::from_secs(1)).await;
+        me.stop().await
+    };
+    let request = async { peer.request(me.id(), "").await };
+    assert_eq!(net.run(join(request, stop)), (Ok("nested".into()), Ok(())));
 }
