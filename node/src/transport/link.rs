@@ -411,8 +411,7 @@ impl Link {
 
     /// Sets the maximum number of unacknowledged bytes, excluding the reserve for lanes.
     pub(super) fn set_send_window(&mut self, window: u64) {
-        self.send_queue.set_window(window);
-        self.conn.set_send_window(window);
+        self.send_queue.set_window_max(&mut self.conn, window);
     }
 
     fn flush_lanes(&mut self, mut on_written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
