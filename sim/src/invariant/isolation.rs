@@ -31,6 +31,8 @@ const ROUND_TRIPS: u32 = 6;
 const DIAL: Duration = Duration::from_secs(1);
 /// Bytes that a link carries per round trip: a quarter of its send window, which allows for slow start.
 const BYTES_PER_ROUND_TRIP: usize = 64 * 1024;
+/// Bytes of messages that a sender may have in flight to one recipient (R34).
+const MESSAGE_BYTES_PER_ROUND_TRIP: u64 = 128 * 1024;
 /// Bytes that each call counts in addition to its bodies.
 const CALL_OVERHEAD: usize = 256;
 /// Bytes, and number, of one sender's calls that a recipient handles at once, at least.
@@ -161,10 +163,11 @@ fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings
         return;
     }
 
-    // The departure waits for the slowest call of which the member is an end.
+    // The departure waits for the member's queued messages, and for the slowest call of which the member is an end.
     let mut bound =
         round_trip(snapshot).map(|rtt| snapshot.params.gossip_time + LEAVE_MARGIN + rtt * 2);
-    let mut slowest = Duration::ZERO;
+    let mut slowest =
+        messages_confirmed(snapshot, member).map_or(Duration::ZERO, |at| at.since(began));
     for flow in &world.loads.flows {
         let is_over = flow.began + flow.load.span + flow.load.timeout < began;
         let is_involved = flow.from == member || flow.to.is_none_or(|to| to == member);
@@ -186,6 +189,19 @@ fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings
             format!("member {member} took {took:.1?} to leave, but needs at most {bound:.1?}");
         findings.violation(Some(member), detail);
     }
+}
+
+/// Returns the time by which all of a member's messages must be confirmed, if there is one.
+fn messages_confirmed(snapshot: &WorldSnapshot<'_>, member: usize) -> Option<Mono> {
+    let round_trip = round_trip(snapshot)?;
+
+    let mut ends = BTreeMap::<usize, Mono>::new();
+    for batch in snapshot.world.loads.messages.iter().filter(|batch| batch.from == member) {
+        let round_trips = ROUND_TRIPS + (batch.bytes / MESSAGE_BYTES_PER_ROUND_TRIP) as u32;
+        let end = ends.entry(batch.to).or_default();
+        *end = batch.queued.max(*end) + round_trip * round_trips;
+    }
+    ends.into_values().max()
 }
 
 /// Returns the time for which the handler of a stream has nothing to do, and does not delay a departure.

@@ -1,6 +1,6 @@
 //! Sends the messages of `send` entries, and checks what arrives (R34).
 
-use crate::world::World;
+use crate::world::{World, loads::MessageBatch};
 use ifrit_core::{Mono, Refused};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -55,6 +55,10 @@ impl Messages {
         bytes: usize,
         count: u32,
     ) {
+        let (from, to) = pair;
+        let total = bytes as u64 * u64::from(count);
+        world.loads.messages.push(MessageBatch { from, to, queued: world.now(), bytes: total });
+
         self.last_send = world.now();
         self.totals.requested += u64::from(count);
         self.pairs.entry(pair).or_default().backlog.push_back(Batch { len: bytes, count });

@@ -99,10 +99,20 @@ pub(crate) struct Departure {
     pub(crate) result: Result<(), String>,
 }
 
+/// Messages that one member has queued for another at once.
+#[derive(Clone, Debug)]
+pub(crate) struct MessageBatch {
+    pub(crate) from: usize,
+    pub(crate) to: usize,
+    pub(crate) queued: Mono,
+    pub(crate) bytes: u64,
+}
+
 /// Everything is in the order in which it happened.
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     pub(crate) flows: Vec<Flow>,
     pub(crate) calls: Vec<Call>,
     pub(crate) departures: Vec<Departure>,
+    pub(crate) messages: Vec<MessageBatch>,
 }
