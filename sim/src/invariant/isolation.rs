@@ -237,6 +237,13 @@ fn call_time(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize) -> Option<Dur
     let bytes: usize = ahead.iter().map(|flow| in_flight(&flow.load)).sum();
     let calls: usize = ahead.iter().map(|flow| flow.load.concurrency).sum();
 
+    // The small request of a download is ahead too, although its response is not.
+    let downloads = same_topic.clone().filter(on_link).filter(|other| {
+        !is_ahead(other) && other.load.call == CallKind::Request && other.load.bytes <= SMALL
+    });
+    let bytes =
+        bytes + downloads.map(|flow| flow.load.concurrency * flow.load.bytes).sum::<usize>();
+
     // A busy handler is not free. Slow calls of any size and sender may occupy it.
     let to_recipient = same_topic.filter(|other| other.to.is_none_or(|recipient| recipient == to));
     let delays = to_recipient.clone().map(|other| other.load.delay + other.load.unread);
