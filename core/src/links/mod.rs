@@ -252,7 +252,20 @@ impl Links {
 
     /// Returns `true` if a note has shown that the link leads to an earlier generation of the member.
     pub(crate) fn is_outdated(&self, member: &MemberId) -> bool {
-        self.links.get(member).is_some_and(|link| link.generation < link.latest_generation)
+        self.outdated_by(member).is_some()
+    }
+
+    /// Returns the generation that has made the link outdated.
+    pub(crate) fn outdated_by(&self, member: &MemberId) -> Option<u64> {
+        let link = self.links.get(member)?;
+        link.latest_generation.filter(|latest| link.generation < Some(*latest))
+    }
+
+    /// Records that the process at the other end of an outdated link is running after all.
+    pub(crate) fn clear_outdated(&mut self, member: &MemberId) {
+        if let Some(link) = self.links.get_mut(member) {
+            link.latest_generation = None;
+        }
     }
 
     /// Records the generation in a note that the peer has sent about itself. A process can begin a

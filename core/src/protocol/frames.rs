@@ -146,6 +146,8 @@ impl Protocol {
     }
 
     fn on_pong(&mut self, from: MemberId, pong: &Datagram, now: Now) {
+        self.keep_outdated_link(from, pong, now.mono);
+
         let params = self.membership.params();
         let (is_response, round_trip) = self.monitor.on_pong(&from, pong.token, now, params);
         if let Some(round_trip) = round_trip {

@@ -9,7 +9,7 @@ use crate::{
         link_error::LinkError,
     },
     records::note::Note,
-    wire::Kind,
+    wire::{Datagram, Kind},
 };
 
 impl Protocol {
@@ -27,6 +27,14 @@ impl Protocol {
         true
     }
 
+    /// Keeps an outdated link if a pong answers its keep-alive. Anything else may have been sent before the process ended.
+    pub(super) fn keep_outdated_link(&mut self, peer: MemberId, pong: &Datagram, now: Mono) {
+        if self.links.outdated_by(&peer) == Some(pong.token) {
+            self.links.clear_outdated(&peer);
+            self.on_heard(peer, now);
+        }
+    }
+
     /// Starts a keep-alive on the link to `peer`, if there is such a link.
     pub(super) fn start_keep_alive(&mut self, peer: MemberId, now: Mono) {
         if !self.links.contains(&peer) {
@@ -35,7 +43,9 @@ impl Protocol {
 
         let has_started = self.probes.keep_alives().start(peer, self.membership.params(), now);
         if has_started {
-            self.send_datagram(peer, Kind::Ping, 0);
+            // No ping from before the link became outdated can have had the new generation as its token.
+            let token = self.links.outdated_by(&peer).unwrap_or(0);
+            self.send_datagram(peer, Kind::Ping, token);
         }
     }
 
@@ -93,7 +103,7 @@ impl Protocol {
 
     /// Closes the link to a member if its new note shows that the link leads to an earlier generation.
     ///
-    /// A link that is in use stays open until the first ping of a keep-alive times out, so that responses can arrive.
+    /// A link that is in use is closed only if the first ping of a keep-alive times out.
     /// The process may still be running, because a note from before the loss of its disk can look newer (R19).
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();

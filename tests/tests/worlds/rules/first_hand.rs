@@ -470,3 +470,27 @@ fn r35_outdated_link_carries_no_new_message() {
     });
     assert_eq!(Vec::from_iter(outcomes), [true, false, true]);
 }
+
+#[test]
+fn r35_outdated_link_is_kept_if_its_peer_responds() {
+    let mut world = World::converged(Setup::new(10, 1).rings(1));
+    let peer = world.along(0, 0, 5);
+    let neighbour = world.along(0, 0, 1);
+    world.net.conditions.member_delay[peer] = ms(20);
+
+    let forgotten = world.note(peer, 60_000, |note| note.generation = Some(note.epoch));
+    let records = ifrit_sim::wire::records(&[Bundle::of(world.id(peer)).note(&forgotten)]);
+    for count in 0..300 {
+        if count == 100 {
+            world.inject_frame(neighbour, 0, ifrit_core::Lane::Urgent, &records);
+        }
+        world.send_message(peer, 0, b"hello").unwrap();
+        world.run_for(ms(10));
+    }
+    world.run_for(s(2));
+
+    let observations = world.observations().iter();
+    let confirmed = observations
+        .filter(|seen| matches!(seen.notice, Notification::Sent { result: Ok(()), .. }));
+    assert_eq!(confirmed.count(), 300);
+}
