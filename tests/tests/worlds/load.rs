@@ -240,3 +240,37 @@ fn task_that_serves_a_peer_can_call_the_local_member_during_a_stop() {
     let request = async { peer.request(me.id(), "").await };
     assert_eq!(net.run(join(request, stop)), (Ok("nested".into()), Ok(())));
 }
+
+#[test]
+fn uploads_on_a_lossy_path_do_not_hold_up_small_requests() {
+    let (mut net, me, peer) = pair(|| {
+        Handlers::new().on_request(|_, _| async { Ok("") }).on_stream(|_, mut stream| async move {
+            while stream.recv().await?.is_some() {}
+            Ok(())
+        })
+    });
+    net.set_loss(0.02);
+
+    // Streams that have been granted credit raise the limit of the send window.
+    let body = Bytes::from(vec![7; 100 * 1024]);
+    let _streams = net.run(join_all((0..4).map(|_| async {
+        let mut stream = me.open_stream(peer.id()).await.unwrap();
+        stream.send(body.clone()).await.unwrap();
+        stream
+    })));
+    net.run_for(Duration::from_secs(2));
+
+    let uploads = join_all((0..40).map(|_| async {
+        me.request(peer.id(), body.clone()).timeout(Duration::from_secs(60)).await.unwrap()
+    }));
+    let heartbeats = async {
+        let began = tokio::time::Instant::now();
+        for _ in 0..50 {
+            me.request(peer.id(), "").await.unwrap();
+        }
+        began.elapsed() / 50
+    };
+
+    let (_, mean) = net.run(join(uploads, heartbeats));
+    assert!(mean < Duration::from_millis(40), "a request takes {mean:?}, or over two round trips");
+}
