@@ -124,12 +124,14 @@ impl Liveness {
     /// Returns `true` if the application receives this notification. Before the join, it learns nothing about the
     /// state of other members.
     pub(crate) fn should_report(&self, notification: &Notification, me: &MemberId) -> bool {
-        match notification {
+        let is_about_records = matches!(
+            notification,
             Notification::Revoked { .. }
-            | Notification::Equivocation { .. }
-            | Notification::AccusedMyself { .. } => true,
-            Notification::Updated { member, .. } if member == me => true,
-            _ => self.has_view,
-        }
+                | Notification::Equivocation { .. }
+                | Notification::AccusedMyself { .. }
+        );
+        let is_own_update =
+            matches!(notification, Notification::Updated { member, .. } if member == me);
+        self.has_view || is_about_records || is_own_update
     }
 }
