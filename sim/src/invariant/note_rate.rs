@@ -52,7 +52,7 @@ impl Invariant for NoteRate {
             let allowed = uptime.as_nanos() / (snapshot.params.gossip_time / 2).as_nanos()
                 + u128::from(NOTE_BUCKET)
                 + 1;
-            let notes = counters.signed - counters.accusations - counters.answer_batches;
+            let notes = counters.notes;
             if u128::from(notes) > allowed {
                 let detail = format!(
                     "member {member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}"
