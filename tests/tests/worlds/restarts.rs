@@ -60,7 +60,11 @@ fn run_history(seed: u64) {
     }
 
     net.run_for(Duration::from_secs(20) + handling_time * BROADCASTS as u32);
-    assert_eq!(*processed.lock().unwrap(), Vec::from_iter(0..BROADCASTS), "seed {seed}");
+    assert_eq!(
+        *processed.lock().expect("no handler has panicked"),
+        Vec::from_iter(0..BROADCASTS),
+        "seed {seed}"
+    );
 }
 
 fn handlers(processed: Arc<Mutex<Vec<u64>>>, handling_time: Duration) -> Handlers {
@@ -69,7 +73,7 @@ fn handlers(processed: Arc<Mutex<Vec<u64>>>, handling_time: Duration) -> Handler
         let processed = processed.clone();
         async move {
             sleep(handling_time).await;
-            processed.lock().unwrap().push(sequence);
+            processed.lock().expect("no handler has panicked").push(sequence);
         }
     })
 }
@@ -79,7 +83,7 @@ fn spawn_load(sender: &Client, receiver: &Client) {
     let author = sender.clone();
     tokio::spawn(async move {
         for _ in 0..BROADCASTS {
-            author.broadcast("").await.unwrap();
+            author.broadcast("").await.expect("the sender is running");
             sleep(Duration::from_millis(50)).await;
         }
     });
