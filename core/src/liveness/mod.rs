@@ -37,6 +37,7 @@ mod route;
 mod schedule;
 mod state;
 mod subject;
+mod turns;
 
 pub(crate) use probes::Probes;
 pub(crate) use route::Route;
@@ -562,4 +563,3 @@ impl Liveness {
 
 #[cfg(test)]
 mod tests;
-mod turns;
