@@ -48,7 +48,7 @@ fn memory_does_not_grow_with_the_faults_of_a_peer() {
     assert!(late < early + 16 * 1024, "a member grew from {early} to {late} bytes");
 }
 
-/// Returns the memory of a member whose peer has suffered every kind of fault `rounds` times.
+/// Returns the memory of a member whose peer has crashed, left and been partitioned `rounds` times each.
 fn memory_after(rounds: usize) -> usize {
     let mut net = Network::new(1);
     let mut members = net.start(2, echo);

@@ -267,7 +267,7 @@ impl App {
             let NodeEvent::Broadcast(broadcast) = event else { return true };
             self.parts.disseminator.redeliver_after_restart(broadcast);
 
-            // The next generation may never see both messages.
+            // An equivocation is reported now, because the next generation may never see both of its messages.
             matches!(broadcast, crate::Broadcast::Equivocation { .. })
         });
     }

@@ -409,7 +409,7 @@ impl Link {
         self.conn.set_receive_window(VarInt::from_u64(window).unwrap_or(VarInt::MAX));
     }
 
-    /// Sets the maximum number of unacknowledged bytes, excluding the reserve for lanes.
+    /// Sets the size to which the send window may grow, excluding the reserve for lanes.
     pub(super) fn set_send_window(&mut self, window: u64) {
         self.send_queue.set_window_max(&mut self.conn, window);
     }
