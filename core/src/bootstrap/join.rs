@@ -261,7 +261,10 @@ impl Bootstrap {
         let is_only = self.seeds.is_only(contact) && self.known.is_empty();
         let gossip_time = exchange.members.slow_gossip_time();
         let timeout = if is_only { gossip_time * KEEP_GOSSIP_TIMES } else { gossip_time * 2 };
-        let is_useless = exchange.links.unproductive_for(contact, now) > timeout;
+
+        let awaited_for = now.since(*self.awaited_since.entry(*contact).or_insert(now));
+        let stalled_for = awaited_for.min(exchange.links.unproductive_for(contact, now));
+        let is_useless = stalled_for > timeout;
         if is_useless {
             return Some(ContactStep::Disconnect);
         }
@@ -279,10 +282,10 @@ impl Bootstrap {
         Some(ContactStep::Sync)
     }
 
-    /// Finds more contacts when none responds. Returns the new substitutes.
-    pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, now: Mono) -> Vec<MemberId> {
+    /// Finds more contacts when none responds.
+    pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, now: Mono) {
         if !self.is_probing_saved_view() || self.next_sample > now {
-            return Vec::new();
+            return;
         }
 
         mark!(R9More);
@@ -290,7 +293,7 @@ impl Bootstrap {
         let is_early =
             self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_gossip_time());
         if !self.is_confirmed && is_early && !self.is_settled(exchange, now) {
-            return Vec::new();
+            return;
         }
 
         let is_candidate = |id: &MemberId| !self.is_direct_contact(id);
@@ -298,10 +301,10 @@ impl Bootstrap {
             exchange.links.peers().copied().filter(is_candidate).collect();
 
         self.referred.retry();
-        for id in &substitutes {
-            self.referred.add(*id, id.prefix());
+        for id in substitutes {
+            self.referred.add(id, id.prefix());
+            self.awaited_since.insert(id, now);
         }
-        substitutes
     }
 
     /// Samples more contacts from the previous view while the join is unconfirmed. Returns `true`

@@ -65,9 +65,7 @@ impl Protocol {
         }
 
         let (bootstrap, exchange, _) = self.joining();
-        for member in bootstrap.find_more(&exchange, now) {
-            self.links.on_useful(&member, now);
-        }
+        bootstrap.find_more(&exchange, now);
 
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);

@@ -181,6 +181,27 @@ fn r9_unconfirmed_member_keeps_trying_other_seeds() {
     assert!(confirmed.is_some(), "syncing with three contacts should confirm the join");
 }
 
+#[test]
+fn r9_peer_that_becomes_a_contact_keeps_its_link() {
+    let mut world = World::converged(Setup::new(30, 1));
+    world.run_for(s(10));
+    for member in 0..30 {
+        world.crash(member);
+    }
+
+    // Too few contacts respond, so each member samples more. Some of those have already dialled it.
+    for member in 0..12 {
+        world.restart(member);
+    }
+    world.run_for(s(10));
+
+    for member in 0..12 {
+        let core = world.member(member);
+        assert!(core.view().joined(), "member {member}");
+        assert_eq!(core.counters().disconnects.idle, 0, "member {member}");
+    }
+}
+
 /// Dials the target members and requests all records from them 20 times per second.
 #[derive(Debug)]
 struct GreedyRequester {
