@@ -114,15 +114,14 @@ impl Protocol {
 
     /// Drains the links that are no longer needed, and closes those that have not drained (R34).
     pub(super) fn close_idle_links(&mut self, now: Mono) {
+        if !self.bootstrap.has_joined() {
+            return;
+        }
+
         let idle =
             self.links.idle(|peer| self.needs_link(peer), self.membership.slow_gossip_time(), now);
         for peer in idle {
-            if self.messages.outgoing().is_draining(&peer) {
-                // The peer has not responded since the last sweep.
-                self.disconnect(peer, DisconnectReason::Idle);
-            } else if self.bootstrap.has_joined() {
-                self.drain_link(peer);
-            }
+            self.drain_link(peer, now);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Protocol;
 use crate::{
     Mono, Rng,
-    api::action::{DisconnectReason, Notification},
+    api::action::Notification,
     bootstrap::{Bootstrap, ContactStep, Exchange, Phase},
 };
 
@@ -134,10 +134,8 @@ impl Protocol {
             let (bootstrap, exchange, _) = self.joining();
             match bootstrap.poll_contact(&contact, &exchange, now) {
                 Some(ContactStep::Sync) => self.reconcile().start_sync(contact),
-                Some(ContactStep::Disconnect) if !self.messages.has_pending(&contact) => {
-                    self.disconnect(contact, DisconnectReason::Idle)
-                }
-                Some(ContactStep::Disconnect) | None => {}
+                Some(ContactStep::Disconnect) => self.drain_link(contact, now),
+                None => {}
             }
         }
     }

@@ -18,9 +18,16 @@ impl Protocol {
         self.messages.admit(self.recipient(*to), len, &self.out)
     }
 
-    /// Closes a link once the messages in both directions have been answered.
-    pub(super) fn drain_link(&mut self, peer: MemberId) {
-        if self.links.contains(&peer) {
+    /// Closes a link once the messages in both directions have been answered. If the peer has had time to agree, and has
+    /// not done so, a repeated call closes the link anyway.
+    pub(super) fn drain_link(&mut self, peer: MemberId, now: Mono) {
+        let Some(started) = self.links.start_drain(&peer, now) else { return };
+
+        // This allows for three round trips.
+        let is_overdue = now.since(started) >= self.membership.slow_gossip_time() / 2;
+        if is_overdue && !self.messages.has_pending(&peer) {
+            self.disconnect(peer, DisconnectReason::Idle);
+        } else {
             self.messages.outgoing().drain(peer, false);
             self.poll_drain(peer);
         }

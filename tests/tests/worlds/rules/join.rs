@@ -202,6 +202,43 @@ fn r9_peer_that_becomes_a_contact_keeps_its_link() {
     }
 }
 
+/// Responds to no sync, like a contact that is overloaded.
+#[derive(Debug)]
+struct StalledContact;
+
+impl Interceptor for StalledContact {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(_, [FRAME_SYNC_RESPONSE, ..]))
+    }
+}
+
+#[test]
+fn r9_giving_up_on_a_contact_loses_no_message() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(4, 1).rings(7) });
+    let (stalled, newcomer) = (1, 4);
+    world.corrupt(stalled, Box::new(StalledContact));
+    world.set_seeds(newcomer, vec![0, stalled]);
+    world.start(newcomer);
+    world.run_until_condition(s(10), |world| world.sees_live(stalled, newcomer)).unwrap();
+
+    // Either end may be the first to close a link that has drained.
+    let closed = |world: &World| {
+        world.member(newcomer).counters().disconnects.idle
+            + world.member(stalled).counters().disconnects.idle
+    };
+    let before = closed(&world);
+    for _ in 0..5_000 {
+        world.send_message(stalled, newcomer, b"hello").unwrap();
+        world.run_for(s(1) / 1000);
+    }
+    assert!(closed(&world) > before, "the newcomer should have given up on the contact");
+
+    let has_failed =
+        |seen: &&Observation| matches!(seen.notice, Notification::Sent { result: Err(_), .. });
+    let failure = world.observations().iter().find(has_failed);
+    assert!(failure.is_none(), "{failure:?}");
+}
+
 /// Dials the target members and requests all records from them 20 times per second.
 #[derive(Debug)]
 struct GreedyRequester {
