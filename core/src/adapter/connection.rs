@@ -5,7 +5,10 @@ use crate::{
     MemberId, Mono, api::link_error::LinkError, limits::PING_LIMIT, util::rate_limit::TokenBucket,
 };
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
+use core::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 /// Identifies a connection of a [`StreamAdapter`](super::StreamAdapter). Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,6 +56,7 @@ pub(super) struct Connection {
     writer: Writer,
     /// Whether the transport is still writing the last chunk.
     is_writing: bool,
+    last_written: Option<Mono>,
     /// Why the transport has lost the connection. The bytes that were received before the loss are
     /// still delivered.
     error: Option<LinkError>,
@@ -68,6 +72,7 @@ impl Connection {
             reader: Reader::default(),
             writer: Writer::default(),
             is_writing: false,
+            last_written: None,
             error: None,
             pings: TokenBucket::default(),
         }
@@ -96,6 +101,12 @@ impl Connection {
 
     pub(super) fn is_candidate(&self) -> bool {
         matches!(self.state, State::Candidate { .. })
+    }
+
+    /// Returns `true` if the connection has just been offered to the peer, whose acceptance may be in flight.
+    pub(super) fn expects_confirmation(&self, now: Mono, round_trip: Duration) -> bool {
+        // A candidate writes nothing but its offer.
+        self.is_candidate() && self.last_written.is_some_and(|at| now < at + round_trip)
     }
 
     /// Returns the peer's host if it has opened the connection, which is not a link yet.
@@ -130,12 +141,13 @@ impl Connection {
     }
 
     /// Returns the next bytes to write, unless the transport is still busy with the previous ones.
-    pub(super) fn take_chunk(&mut self) -> Option<Chunk> {
+    pub(super) fn take_chunk(&mut self, now: Mono) -> Option<Chunk> {
         if self.is_writing || self.error.is_some() || self.writer.is_empty() {
             return None;
         }
 
         self.is_writing = true;
+        self.last_written = Some(now);
         Some(self.writer.take_chunk())
     }
 

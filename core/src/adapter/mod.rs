@@ -407,7 +407,7 @@ impl StreamAdapter {
         } else if core::mem::take(&mut self.is_wake_due) {
             self.handle(now, Input::Wake);
         } else if let Some(id) = self.writable.pop_first() {
-            self.write(id);
+            self.write(id, now.mono);
         } else {
             return false;
         }
@@ -601,13 +601,13 @@ impl StreamAdapter {
         }
     }
 
-    fn write(&mut self, id: ConnectionId) {
+    fn write(&mut self, id: ConnectionId, now: Mono) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         if connection.state == State::Closing && connection.is_flushed() {
             self.close(id);
             return;
         }
-        let Some(chunk) = connection.take_chunk() else { return };
+        let Some(chunk) = connection.take_chunk(now) else { return };
 
         if let State::Link { peer, .. } = connection.state {
             for (lane, bytes) in Lane::ALL.into_iter().zip(chunk.written) {
@@ -621,16 +621,22 @@ impl StreamAdapter {
 
     // ---- closing ----
 
-    /// Performs [`Action::Disconnect`]. A connection that the peer is opening is not affected.
+    /// Performs [`Action::Disconnect`]. A connection that the peer is opening is not affected, and neither is a dial that
+    /// the peer may have just made its link.
     fn disconnect(&mut self, peer: MemberId, now: Mono) {
-        if let Some((id, _)) = self.connections.link(peer) {
+        let link = self.connections.link(peer).map(|(id, _)| id);
+        if let Some(id) = link {
             self.connections.set_state(id, State::Closing);
             self.connections.set_deadline(id, Some(now + CLOSE_TIMEOUT));
             self.writable.insert(id);
         }
 
-        for dial in self.connections.select(peer, |other| matches!(other.origin, Origin::Dial(..)))
-        {
+        let round_trip = self.view().params().max_round_trip;
+        let is_cancelled = |other: &Connection| {
+            let may_be_in_use = link.is_none() && other.expects_confirmation(now, round_trip);
+            matches!(other.origin, Origin::Dial(..)) && !may_be_in_use
+        };
+        for dial in self.connections.select(peer, is_cancelled) {
             self.close(dial);
         }
         self.settle_seeds(peer);

@@ -253,6 +253,27 @@ fn simultaneous_dials_leave_one_link_and_lose_no_message() {
 }
 
 #[test]
+fn cancelling_a_dial_closes_no_link_that_the_peer_has_accepted() {
+    for seed in 0..8 {
+        let mut world = World::pair(seed);
+        world.reset_connections();
+        world.send(2, 1, b"ping").unwrap();
+        while world.adapter(1).connections.link(id(2)).is_none() {
+            assert!(world.deliver());
+        }
+        world.send(1, 2, b"pong").unwrap();
+
+        // Member 1's acceptance is still in flight.
+        let now = world.now.mono;
+        world.adapter(2).disconnect(id(1), now);
+        world.turn(2);
+
+        world.run(Duration::from_millis(100));
+        assert_eq!(world.outcomes(1), [Ok(())], "seed {seed}");
+    }
+}
+
+#[test]
 fn members_that_are_their_own_seeds_join() {
     for seed in 0..8 {
         let mut world = World::new(seed);

@@ -461,7 +461,10 @@ impl Node {
             Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => return,
             // Running requests and streams finish on the retired link.
             Drained => self.transport.retire(now, member),
-            Unresponsive | Outdated => self.transport.abandon(now, member, reason),
+            Unresponsive | Outdated => {
+                let round_trip = self.view().params().max_round_trip;
+                self.transport.abandon(now, member, reason, round_trip);
+            }
             _ => self.transport.close(now, member, reason),
         }
         self.session(now).on_disconnected(member);

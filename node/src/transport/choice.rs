@@ -43,7 +43,7 @@ impl Transport {
             return;
         };
 
-        link.on_authenticated(member, certificate);
+        link.on_authenticated(at, member, certificate);
         if link.is_incoming() {
             self.acceptor.on_finished();
             self.counters.accepts += 1;
@@ -81,7 +81,7 @@ impl Transport {
     }
 
     /// Returns the dial that has authenticated `member`, and awaits its confirmation.
-    fn authenticated_dial(&self, member: &MemberId) -> Option<usize> {
+    pub(super) fn authenticated_dial(&self, member: &MemberId) -> Option<usize> {
         self.peers.dials(member).into_iter().find(|slot| self.connections.member(*slot).is_some())
     }
 

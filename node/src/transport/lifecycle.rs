@@ -113,7 +113,7 @@ impl Transport {
         let Some(key) = self.connections.key(slot) else { return };
         let Some(member) = link.member() else { return };
         let stage = link.stage();
-        if !matches!(stage, Stage::Up | Stage::Unconfirmed | Stage::Retired) {
+        if !matches!(stage, Stage::Up | Stage::Unconfirmed { .. } | Stage::Retired) {
             return;
         }
 
@@ -127,7 +127,7 @@ impl Transport {
         };
 
         // The peer's first lane confirms an outgoing link.
-        if stage == Stage::Unconfirmed {
+        if matches!(stage, Stage::Unconfirmed { .. }) {
             if new_lanes.is_empty() {
                 return;
             }
@@ -192,10 +192,12 @@ impl Transport {
     pub(super) fn on_stage_timeout(&mut self, slot: usize, at: Instant) {
         let Some(link) = self.connections.get(slot) else { return };
         match link.stage() {
-            Stage::Handshake | Stage::Unconfirmed if at >= link.started() + HANDSHAKE_TIMEOUT => {
+            Stage::Handshake | Stage::Unconfirmed { .. }
+                if at >= link.started() + HANDSHAKE_TIMEOUT =>
+            {
                 self.abort(slot, at, CloseReason::Timeout)
             }
-            Stage::Handshake | Stage::Unconfirmed
+            Stage::Handshake | Stage::Unconfirmed { .. }
                 if link.permit_ends().is_some_and(|end| end <= at) =>
             {
                 self.release_permit(slot)
@@ -226,7 +228,7 @@ impl Transport {
         let Some(link) = self.connections.get(slot) else { return };
         self.log.lost(link, at, error);
 
-        if link.stage() == Stage::Unconfirmed
+        if matches!(link.stage(), Stage::Unconfirmed { .. })
             && let Some(member) = link.member()
             && !self.peers.is_connected(&member)
             && let ConnectionError::ApplicationClosed(close) = error
@@ -285,7 +287,7 @@ impl Transport {
 
         match stage {
             Stage::Handshake if link.is_incoming() => self.counters.accepts_failed += 1,
-            Stage::Handshake | Stage::Unconfirmed => {
+            Stage::Handshake | Stage::Unconfirmed { .. } => {
                 self.counters.dials_failed += 1;
                 match target {
                     Some(member) => self.events.push(LinkEvent::DialFailed { member, addr, error }),
@@ -330,7 +332,7 @@ impl Transport {
         match stage {
             // An incoming handshake counts as half-open until it is discarded.
             Stage::Handshake if link.is_incoming() => {}
-            Stage::Handshake | Stage::Unconfirmed => self.finish_dial(slot),
+            Stage::Handshake | Stage::Unconfirmed { .. } => self.finish_dial(slot),
             Stage::Up | Stage::Lost => {
                 self.counters.links -= 1;
                 self.events.push(LinkEvent::Gone { link: key });

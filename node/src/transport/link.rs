@@ -33,7 +33,10 @@ pub(super) enum Stage {
     Handshake,
     /// An outgoing link whose peer is authenticated. The peer's first byte will confirm that it
     /// accepts the link.
-    Unconfirmed,
+    Unconfirmed {
+        /// Time at which the peer was authenticated.
+        since: Instant,
+    },
     /// An incoming link on standby, because another link or dial to the peer exists. Nothing is
     /// read or written.
     Spare {
@@ -223,12 +226,22 @@ impl Link {
         Some(chain.first()?.to_vec())
     }
 
-    pub(super) fn on_authenticated(&mut self, member: MemberId, certificate: Vec<u8>) {
+    pub(super) fn on_authenticated(
+        &mut self,
+        now: Instant,
+        member: MemberId,
+        certificate: Vec<u8>,
+    ) {
         self.member = Some(member);
         self.certificate = certificate;
         if !self.is_incoming() {
-            self.stage = Stage::Unconfirmed;
+            self.stage = Stage::Unconfirmed { since: now };
         }
+    }
+
+    /// Returns `true` for a dial whose confirmation may be in flight. The link is then already up at the peer's end.
+    pub(super) fn expects_confirmation(&self, now: Instant, round_trip: Duration) -> bool {
+        matches!(self.stage, Stage::Unconfirmed { since } if now < since + round_trip)
     }
 
     /// Marks the link as up, and returns the peer's certificate.
@@ -309,7 +322,7 @@ impl Link {
     /// Returns the deadline of the current stage.
     fn stage_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Handshake | Stage::Unconfirmed => {
+            Stage::Handshake | Stage::Unconfirmed { .. } => {
                 Some(self.permit_ends.unwrap_or(self.started + HANDSHAKE_TIMEOUT))
             }
             Stage::Spare { until } => Some(until),

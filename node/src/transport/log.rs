@@ -46,7 +46,7 @@ impl LinkLog {
             (Stage::Handshake, true) if !is_cancellation(error) => {
                 (&mut self.failed_accepts, "incoming handshake failed")
             }
-            (Stage::Handshake | Stage::Unconfirmed, false) => {
+            (Stage::Handshake | Stage::Unconfirmed { .. }, false) => {
                 (&mut self.failed_dials, "dial failed")
             }
             _ => {

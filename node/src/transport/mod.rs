@@ -73,7 +73,7 @@ use std::{
     fmt,
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// All links of one member.
@@ -371,7 +371,16 @@ impl Transport {
     /// Closes the active and retired links to a member or, if none is active, cancels the
     /// dials to it. A spare link takes over, because it is newer. Only the takeover and the
     /// termination of streams are reported.
-    pub(crate) fn abandon(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
+    ///
+    /// A dial that has completed its handshake within the last `round_trip` continues, because the peer may have sent
+    /// messages on it.
+    pub(crate) fn abandon(
+        &mut self,
+        now: Now,
+        member: MemberId,
+        reason: DisconnectReason,
+        round_trip: Duration,
+    ) {
         let at = self.endpoint.tick(now);
         tracing::debug!(%member, ?reason, "abandoning link");
 
@@ -380,10 +389,17 @@ impl Transport {
             None => self.peers.dials(&member),
         };
         self.dialer.cancel(member);
+
+        let may_be_in_use = |link: &Link| link.expects_confirmation(at, round_trip);
         for slot in slots {
-            self.close_silently(slot, at, reason.into());
+            if !self.connections.get(slot).is_some_and(may_be_in_use) {
+                self.close_silently(slot, at, reason.into());
+            }
         }
-        self.promote_spare(member);
+
+        if self.authenticated_dial(&member).is_none() {
+            self.promote_spare(member);
+        }
     }
 
     pub(crate) fn close_all(&mut self, now: Now) {

@@ -140,6 +140,30 @@ fn simultaneous_dials_keep_lower_id_link_without_flapping() {
 }
 
 #[test]
+fn abandoning_a_dial_closes_no_link_that_the_peer_has_accepted() {
+    for delay_ms in 0..12 {
+        for is_mutual in [false, true] {
+            let mut world = World::new(2);
+            world.dial(1, 2);
+            if is_mutual {
+                world.dial(2, 1);
+            }
+            world.run(Duration::from_millis(delay_ms));
+
+            if world.end(1).link_states(id(2)).is_empty() {
+                let now = world.at();
+                world.end(1).transport.abandon(now, id(2), DisconnectReason::Outdated, RTT * 2);
+                world.dial(1, 2);
+            }
+            world.run(Duration::from_secs(15));
+
+            assert_eq!(world.end(1).link_states(id(2)), [true], "{delay_ms} ms, {is_mutual}");
+            assert_eq!(world.end(2).link_states(id(1)), [true], "{delay_ms} ms, {is_mutual}");
+        }
+    }
+}
+
+#[test]
 fn simultaneous_dials_agree_under_loss() {
     for round in 0..20 {
         let mut world = World::new(2);
