@@ -78,7 +78,12 @@ fn shape(value: Value) -> Value {
         Value::String(_) => "string".into(),
         Value::Array(items) => items.into_iter().map(shape).collect(),
         Value::Object(fields) => {
-            fields.into_iter().map(|(key, value)| (key, shape(value))).collect()
+            let field = |(key, value): (String, Value)| match (key.as_str(), value) {
+                // An agent does not measure loss while the machine is busy.
+                ("loss_percent", Value::Null) => (key, "number".into()),
+                (_, value) => (key, shape(value)),
+            };
+            fields.into_iter().map(field).collect()
         }
     }
 }
