@@ -49,7 +49,8 @@ impl Client {
     /// Returns the same errors as [`Client::stop`], and two more. The member has stopped in every case.
     ///
     /// - [`ShutdownError::NotLeft`]: another task stopped the member before it had left.
-    /// - [`ShutdownError::Unheard`]: other members are live, but none of them has acknowledged the departure.
+    /// - [`ShutdownError::Unheard`]: other members are live, but none of them has acknowledged the departure
+    ///   within half the gossip time (0.45 s by default).
     ///
     /// # Cancel safety
     /// If cancelled, the member may still shut down, but the outcome is not reported.
