@@ -69,7 +69,7 @@ fn only_agents_with_skewed_clocks_report_skew() {
     site.wait_all_live();
     for (host, _) in CLOCKS.iter().enumerate().filter(|(_, (_, wrong))| wrong.is_empty()) {
         let [_, log] = site.agents[host].process.output();
-        assert!(!log.contains("clock-wrong"), "{log}");
+        assert!(!log.contains("event=clock-wrong"), "{log}");
     }
 }
 
