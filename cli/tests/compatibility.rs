@@ -78,12 +78,7 @@ fn shape(value: Value) -> Value {
         Value::String(_) => "string".into(),
         Value::Array(items) => items.into_iter().map(shape).collect(),
         Value::Object(fields) => {
-            let field = |(key, value): (String, Value)| match (key.as_str(), value) {
-                // An agent does not measure loss while the machine is busy.
-                ("loss_percent", Value::Null) => (key, "number".into()),
-                (_, value) => (key, shape(value)),
-            };
-            fields.into_iter().map(field).collect()
+            fields.into_iter().map(|(key, value)| (key, shape(value))).collect()
         }
     }
 }
@@ -160,7 +155,16 @@ fn assert_json_fields(release: PathBuf) {
         let command =
             command.replace("$CA", &ca.dir).replace("$DIR", agent.dir()).replace("$PEER", &peer.id);
         let command = command.replace("$NEW", &new) + " --json";
-        let rows = || shape(json_lines(&world.ok(&command.split(' ').collect::<Vec<_>>())).into());
+        let rows = || {
+            let mut output = world.ok(&command.split(' ').collect::<Vec<_>>());
+
+            // An overloaded agent does not measure loss.
+            let [_, log] = agent.process.output();
+            if log.contains("event=overloaded") {
+                output = output.replace(r#""loss_percent":null"#, r#""loss_percent":0"#);
+            }
+            shape(json_lines(&output).into())
+        };
         wait_with_context(
             &command,
             || extends(&rows(), &old["rows"]).then_some(()),
