@@ -61,6 +61,9 @@ pub enum Action {
     },
     /// Close the link to a member or cancel the dials to it, and discard any frames that have not been
     /// delivered. No response is needed: the core has already dropped its state for the link.
+    ///
+    /// If the peer may have just accepted a dial, let that dial continue, and report its link as usual.
+    /// Cancelling it is safe, but fails the messages that the peer has already sent on the link.
     Disconnect {
         /// The peer.
         member: MemberId,
