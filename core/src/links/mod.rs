@@ -69,8 +69,6 @@ struct LinkState {
     latest_generation: Option<u64>,
     /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
-    /// Time at which this member began to drain the link (R34).
-    drain_started: Option<Mono>,
 }
 
 impl LinkState {
@@ -104,7 +102,6 @@ impl Links {
             generation: None,
             latest_generation: None,
             last_message: None,
-            drain_started: None,
         };
         self.links.insert(member, link);
     }
@@ -289,12 +286,6 @@ impl Links {
         if let Some(link) = self.links.get_mut(member) {
             link.last_message = Some(now);
         }
-    }
-
-    /// Records that the link is being drained. Returns the time at which that began, or `None` if there is no link.
-    pub(crate) fn start_drain(&mut self, member: &MemberId, now: Mono) -> Option<Mono> {
-        let link = self.links.get_mut(member)?;
-        Some(*link.drain_started.get_or_insert(now))
     }
 
     /// Records that the peer delivered a new record.

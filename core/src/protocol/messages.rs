@@ -21,15 +21,21 @@ impl Protocol {
     /// Closes a link once the messages in both directions have been answered. If the peer has had time to agree, and has
     /// not done so, a repeated call closes the link anyway.
     pub(super) fn drain_link(&mut self, peer: MemberId, now: Mono) {
-        let Some(started) = self.links.start_drain(&peer, now) else { return };
+        if !self.links.contains(&peer) {
+            return;
+        }
+
+        self.messages.outgoing().drain(peer, false);
+        self.poll_drain(peer);
+        if self.messages.has_pending(&peer) {
+            return;
+        }
 
         // This allows for three round trips.
-        let is_overdue = now.since(started) >= self.membership.slow_gossip_time() / 2;
-        if is_overdue && !self.messages.has_pending(&peer) {
+        let timeout = self.membership.slow_gossip_time() / 2;
+        let awaited_since = self.messages.outgoing().await_close(&peer, now);
+        if awaited_since.is_some_and(|since| now.since(since) >= timeout) {
             self.disconnect(peer, DisconnectReason::Idle);
-        } else {
-            self.messages.outgoing().drain(peer, false);
-            self.poll_drain(peer);
         }
     }
 

@@ -2,7 +2,8 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
+    Action, Command, Inbox, Input, Lane, MemberId, Mono, Notification, Now, PersistedState,
+    Refused, Seeds,
     internals::{FRAME_SYNC_REQUEST, FRAME_SYNC_RESPONSE, Prefix, SyncRequest},
     params::NetworkSpec,
     view::{Counters, State},
@@ -10,9 +11,12 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, announce, read_records, redirect, want},
-    world::{AdversaryCtx, Interceptor, Message, Observation},
+    world::{
+        AdversaryCtx, Interceptor, Latency, Message, Observation, ProcessInit, StateMachine,
+        spawn_member,
+    },
 };
-use std::{net::SocketAddr, time::Duration};
+use std::{any::Any, net::SocketAddr, time::Duration};
 
 #[test]
 fn r9_hundred_members_join_through_one_seed() {
@@ -237,6 +241,69 @@ fn r9_giving_up_on_a_contact_loses_no_message() {
         |seen: &&Observation| matches!(seen.notice, Notification::Sent { result: Err(_), .. });
     let failure = world.observations().iter().find(has_failed);
     assert!(failure.is_none(), "{failure:?}");
+}
+
+/// A member whose application pauses its inbox for the first five seconds.
+#[derive(Debug)]
+struct SlowRecipient {
+    machine: Box<dyn StateMachine>,
+    started: Option<Mono>,
+    inbox: Inbox,
+}
+
+impl SlowRecipient {
+    fn spawn(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
+        Some(Box::new(Self { machine: spawn_member(init)?, started: None, inbox: Inbox::Open }))
+    }
+}
+
+impl StateMachine for SlowRecipient {
+    fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        let started = *self.started.get_or_insert(now.mono);
+        let inbox = if now.mono < started + s(5) { Inbox::Paused } else { Inbox::Open };
+        if self.inbox != inbox {
+            self.inbox = inbox;
+            self.machine.handle(now, Input::SetInbox(inbox))?;
+        }
+
+        self.machine.handle(now, input)
+    }
+
+    fn poll_action(&mut self) -> Action {
+        self.machine.poll_action()
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self.machine.as_any()
+    }
+}
+
+#[test]
+fn r9_giving_up_on_a_contact_loses_no_late_response() {
+    let latency = Latency::Fixed(Duration::from_millis(70));
+    let spawn = SlowRecipient::spawn;
+    let mut world =
+        World::converged(Setup { newcomers: 1, latency, spawn, ..Setup::new(4, 1).rings(7) });
+    let (stalled, newcomer) = (1, 4);
+    world.corrupt(stalled, Box::new(StalledContact));
+    world.set_seeds(newcomer, vec![0, stalled]);
+    world.start(newcomer);
+    world.run_until_condition(s(1), |world| world.sees_live(stalled, newcomer)).unwrap();
+
+    // The newcomer gives up on the contact while it withholds the response.
+    world.send_message(stalled, newcomer, b"hello").unwrap();
+    let is_closed = |world: &World| !world.linked(newcomer).contains(&stalled);
+    assert!(world.run_until_condition(s(4), is_closed).is_none(), "the link is still needed");
+
+    world.run_until_condition(s(2), is_closed).unwrap();
+    let closed = world.now();
+    world.run_for(s(1));
+
+    let outcome = world.observations().iter().find_map(|seen| match seen.notice {
+        Notification::Sent { result, .. } => Some((seen.at, result)),
+        _ => None,
+    });
+    assert!(matches!(outcome, Some((at, Ok(()))) if at < closed), "{outcome:?} after {closed:?}");
 }
 
 /// Dials the target members and requests all records from them 20 times per second.
