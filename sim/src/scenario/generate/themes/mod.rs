@@ -38,6 +38,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("cpu", cpu),
     ("expiry", expiry),
     ("identity", identity::history),
+    ("joins", joins),
     ("lifecycle", lifecycle),
     ("load", load::clients),
     ("node", node),
@@ -453,6 +454,44 @@ fn relays(draft: &mut Draft) {
     line(tables, format_args!("members = {{ ids = [2] }}\nfrom = \"{from}s\""));
     line(tables, format_args!("params = {{ delay = \"{delay}ms\" }}"));
     line(tables, format_args!("\n[expect]\nview_min = 1.0"));
+}
+
+/// Theme: a contact pauses for at most the patience while a newcomer syncs with it. The newcomer may give up on the
+/// contact (R9), but no message between the two may be lost.
+fn joins(draft: &mut Draft) {
+    draft.size(4, 30);
+    draft.preset = Preset::Lan;
+    draft.spec = NetworkSpec::default();
+    draft.until_s = 20;
+
+    let stack = draft.rng.pick(&["core", "core", "node"]);
+    line(&mut draft.keys, format_args!("stack = \"{stack}\""));
+    let latency_ms = draft.rng.pick(&[5, 30, 60, 70, 70]);
+    let latency = format_args!("{{ kind = \"fixed\", value = \"{latency_ms}ms\" }}");
+    line(&mut draft.tables, format_args!("\n[links]\nlatency = {latency}"));
+    draft.at(5, "{ join = { count = 1, through = [0, 1] } }");
+
+    // After two round trips, the contact knows the newcomer.
+    let pause_at = 5000 + latency_ms * 4 + draft.rng.below(latency_ms * 8);
+    let pause_ms = 2000 - draft.rng.below(100);
+    let send_at = pause_at + 1300 + draft.rng.below(600);
+    let resume_at = pause_at + pause_ms + 1;
+
+    let (contact, newcomer) = ("{ ids = [1] }", format!("{{ ids = [{}] }}", draft.members));
+    let mut at_ms = |at: u64, action: &str| {
+        line(&mut draft.tables, format_args!("\n[[at]]\nt = \"{at}ms\"\ndo = {{ {action} }}"));
+    };
+    at_ms(pause_at, &format!("pause = {{ members = {contact}, for = \"{pause_ms}ms\" }}"));
+    at_ms(send_at, &format!("send = {{ members = {newcomer}, to = {contact} }}"));
+
+    let replies = 25;
+    for reply in 0..replies {
+        at_ms(
+            resume_at + reply * 20,
+            &format!("send = {{ members = {contact}, to = {newcomer} }}"),
+        );
+    }
+    line(&mut draft.tables, format_args!("\n[expect]\nmessages_delivered = {}", replies + 1));
 }
 
 /// Theme: members that enrolled together cannot renew their certificates, and one of them crashes.
