@@ -61,6 +61,13 @@ fn fire_all(state: &mut Membership, at: Now) {
     }
 }
 
+/// Returns the accuser, the accused and the ring of each valid or parked accusation.
+fn stored_accusations(state: &Membership) -> Vec<(MemberId, MemberId, u8)> {
+    let suspicions = state.iter().filter_map(|(_, ix)| state.suspicion(ix));
+    let slots = suspicions.flat_map(|suspicion| &suspicion.slots);
+    slots.map(|slot| (slot.accusation.accuser, slot.accusation.accused, slot.ring)).collect()
+}
+
 type Observed = (crate::crypto::Hash, BTreeMap<MemberId, (bool, bool)>);
 
 fn observe(state: &mut Membership) -> Observed {
@@ -135,6 +142,33 @@ proptest! {
             offer(&mut state, &network, &record, now(ms));
             state.accusations.force_oracle();
         }
+    }
+
+    /// R2: removing members drops the accusations by and against them, valid or parked, and no
+    /// other accusation.
+    #[test]
+    fn r2_removal_drops_exactly_the_accusations_of_removed_members(
+        records in prop::collection::vec(record(), 1..120),
+        is_joining in any::<bool>(),
+    ) {
+        let network = network(RINGS);
+        let mut state = world(&network);
+        if is_joining {
+            state.accusations.begin_joining();
+        }
+        for record in &records {
+            offer(&mut state, &network, record, now(1));
+        }
+        let mut expected = stored_accusations(&state);
+
+        // Only the members that still have their initial note expire.
+        let me = ix(&state, 0);
+        state.accusations.force_oracle();
+        state.expire(me, now(u64::from(network.lease_s) * 1000 + 1));
+
+        let is_known = |id| state.ix(&id).is_some();
+        expected.retain(|(accuser, accused, _)| is_known(*accuser) && is_known(*accused));
+        prop_assert_eq!(stored_accusations(&state), expected);
     }
 
     /// Every member whose note or suspicion has changed is passed on for review.

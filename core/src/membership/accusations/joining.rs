@@ -31,9 +31,11 @@ impl Accusations {
             ctx.tree.invalidate(ix);
 
             let is_silent = silent.contains(&ctx.records.id(ix));
-            let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
+            if !is_silent {
+                self.drop_slots(ix, |slot| !slot.valid);
+            }
 
-            suspicion.slots.retain(|slot| is_silent || slot.valid);
+            let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
             if suspicion.slots.is_empty() && !suspicion.is_timed_out() {
                 self.drop_suspicion(ix);
                 continue;

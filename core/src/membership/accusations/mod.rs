@@ -9,6 +9,7 @@
 //! ([`liveness`](crate::liveness)). The rules matter for the speed of detection, because a monitor
 //! stops pinging a skippable member, and they make the digests of correct members converge.
 
+mod accusers;
 mod ages;
 mod joining;
 mod oracle;
@@ -19,6 +20,7 @@ mod suspicion;
 pub(super) use skips::between;
 pub(crate) use suspicion::{Slot, Suspicion};
 
+use self::accusers::AccuserIndex;
 use super::{Changes, Ix, digest::RecordTree, records::Records};
 use crate::{
     Mono,
@@ -68,6 +70,8 @@ pub(super) struct Context<'a> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accusations {
     suspicions: BTreeMap<Ix, Suspicion>,
+    /// Has one entry for each slot in `suspicions`.
+    accusers: AccuserIndex,
     /// Rings on which an accusation may skip a member. On all other rings, validity does not depend
     /// on which members are skippable.
     spanned: Mask,
@@ -191,6 +195,7 @@ impl Accusations {
                 // this accusation yet (R5).
                 mark!(R3Closer);
                 slot.valid = stored.valid;
+                self.accusers.remove(accused, stored);
                 *stored = slot;
             }
             None => {
@@ -198,6 +203,7 @@ impl Accusations {
                 suspicion.slots.insert(at, slot);
             }
         }
+        self.accusers.insert(accused, &suspicion.slots[at]);
 
         self.unjudged.insert(accused);
         self.judge_pending(ctx);
@@ -241,6 +247,9 @@ impl Accusations {
             self.invalidate_dependents(ix, ctx.records);
         }
         if let Some(suspicion) = kept {
+            for slot in &suspicion.slots {
+                self.accusers.insert(ix, slot);
+            }
             self.suspicions.insert(ix, suspicion.restarted());
         }
 
@@ -254,13 +263,10 @@ impl Accusations {
         self.drop_suspicion(ix);
         self.timed_out.remove(&ix);
 
-        for (accused, suspicion) in &mut self.suspicions {
-            let before = suspicion.slots.len();
-            suspicion.slots.retain(|slot| slot.accuser != ix);
-            if suspicion.slots.len() != before {
-                self.unjudged.insert(*accused);
-                ctx.tree.invalidate(*accused);
-            }
+        for accused in self.accusers.accused_by(ix) {
+            self.drop_slots(accused, |slot| slot.accuser == ix);
+            self.unjudged.insert(accused);
+            ctx.tree.invalidate(accused);
         }
 
         self.invalidate_dependents(ix, ctx.records);
@@ -274,11 +280,24 @@ impl Accusations {
 
     fn drop_suspicion(&mut self, ix: Ix) -> Option<Suspicion> {
         let suspicion = self.suspicions.remove(&ix)?;
+
+        for slot in &suspicion.slots {
+            self.accusers.remove(ix, slot);
+        }
         self.suspects.remove(&ix);
         if let Some(timer) = suspicion.timer {
             self.timers.remove(&(timer, ix));
         }
         Some(suspicion)
+    }
+
+    /// Drops the accusations against a member for which `should_drop` returns `true`.
+    fn drop_slots(&mut self, accused: Ix, should_drop: impl Fn(&Slot) -> bool) {
+        let Some(suspicion) = self.suspicions.get_mut(&accused) else { return };
+
+        for slot in suspicion.slots.extract_if(.., |slot| should_drop(slot)) {
+            self.accusers.remove(accused, &slot);
+        }
     }
 
     // ---- re-evaluation ----

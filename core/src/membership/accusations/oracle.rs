@@ -1,6 +1,6 @@
 //! Debug-build check of the incrementally updated state against a full recomputation.
 
-use super::{Accusations, Context, Slot, ages::timer_of, skips::between};
+use super::{Accusations, AccuserIndex, Context, Slot, ages::timer_of, skips::between};
 use crate::{
     MemberId,
     membership::{Ix, records::Records},
@@ -34,9 +34,11 @@ impl Accusations {
 
     fn compare_all(&self, ctx: &Context<'_>) {
         let records = ctx.records;
+        let mut accusers = AccuserIndex::default();
         for (ix, suspicion) in &self.suspicions {
             let epoch = records.peer(*ix).note.epoch();
             for slot in &suspicion.slots {
+                accusers.insert(*ix, slot);
                 assert_eq!(
                     slot.accusation.epoch, epoch,
                     "accusations for other epochs must be dropped"
@@ -52,6 +54,8 @@ impl Accusations {
             let timer = timer_of(suspicion, ctx.params);
             assert_eq!(suspicion.timer, timer, "R5: the timer is a function of the accusations");
         }
+
+        assert_eq!(self.accusers, accusers, "`accusers` is out of date");
 
         let is_suspect = |ix: &Ix| self.is_suspected(*ix) && !self.is_skippable(*ix, records);
         assert!(self.accused().filter(is_suspect).eq(self.suspects()), "`suspects` is out of date");
