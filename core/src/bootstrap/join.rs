@@ -55,15 +55,6 @@ impl Exchange<'_> {
     }
 }
 
-/// The next step to take with a contact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ContactStep {
-    /// Start a sync.
-    Sync,
-    /// Close the link, because the contact is sending nothing new. The contact is retried later.
-    Disconnect,
-}
-
 /// The phases of a join, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -103,10 +94,7 @@ impl Bootstrap {
         let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
         let gossip_time = exchange.members.slow_gossip_time();
 
-        // Contacts that crash or stall, and are then dialled again, must not hold back the view.
-        let waiting_since = self.first_synced.or_else(|| self.substituted_since());
-        let is_overdue =
-            waiting_since.is_some_and(|at| now.since(at) >= gossip_time * DIAL_GOSSIP_TIMES);
+        let is_overdue = self.sync_deadline(gossip_time).is_some_and(|at| now >= at);
         if !self.has_enough_contacts() && !is_overdue && !has_tried_all() {
             return false;
         }
@@ -116,6 +104,17 @@ impl Bootstrap {
         }
         let Phase::Settling { since } = self.phase else { return false };
         now >= self.burst.ends(gossip_time).min(since + gossip_time * BURST_GOSSIP_TIMES_MAX)
+    }
+
+    /// Returns the time at which the join stops waiting for further contacts, or `None` if the
+    /// member cannot join yet.
+    fn sync_deadline(&self, gossip_time: Duration) -> Option<Mono> {
+        if let Some(at) = self.first_synced.or_else(|| self.substituted_since()) {
+            return Some(at + gossip_time * DIAL_GOSSIP_TIMES);
+        }
+
+        let first_linked = self.first_linked.filter(|_| self.is_only_member())?;
+        Some(first_linked + gossip_time * KEEP_GOSSIP_TIMES)
     }
 
     /// Returns the time of the first link, if a substitute has supplied the view.
@@ -188,7 +187,8 @@ impl Bootstrap {
     }
 
     /// Returns `true` if every contact has been tried, and the view has been synced with all that
-    /// responded.
+    /// responded. Contacts can prevent this by replacing their links, so every caller also needs a
+    /// deadline.
     ///
     /// A contact may trickle records just to keep its link open, so it is only given the grace
     /// period of a new link. An unresponsive contact is given four gossip times (one for each
@@ -230,7 +230,13 @@ impl Bootstrap {
         links.peers().any(|id| self.is_contact(id) && !self.synced.contains(id))
     }
 
-    /// Advances the exchange with a contact, and returns the next step.
+    /// Returns `true` if the view has been synced with a direct contact or a substitute.
+    fn is_synced(&self, contact: &MemberId) -> bool {
+        self.synced.contains(contact)
+            || (!self.is_direct_contact(contact) && self.referred.is_synced(contact))
+    }
+
+    /// Advances the exchange with a contact. Returns `true` if a sync should start.
     ///
     /// Contacts are synced one at a time, because concurrent syncs would yield mostly the same
     /// records. Only a contact's first sync holds up the others, and for at most a quarter of the
@@ -240,56 +246,66 @@ impl Bootstrap {
         contact: &MemberId,
         exchange: &Exchange<'_>,
         now: Mono,
-    ) -> Option<ContactStep> {
-        let is_substitute = !self.is_direct_contact(contact);
-        if self.synced.contains(contact) || (is_substitute && self.referred.is_synced(contact)) {
-            return None;
+    ) -> bool {
+        if self.is_synced(contact) {
+            return false;
         }
 
         if exchange.is_done(contact) {
-            if is_substitute {
-                self.referred.on_synced(contact);
-            } else {
+            if self.is_direct_contact(contact) {
                 self.synced.insert(*contact);
                 self.first_synced.get_or_insert(now);
                 self.seeds.on_useful(contact);
+            } else {
+                self.referred.on_synced(contact);
             }
-            return None;
+            return false;
         }
+
+        self.awaited_since.entry(*contact).or_insert(now);
+
+        let gossip_time = exchange.members.slow_gossip_time();
+        let is_other_running = self.latest_sync.is_some_and(|(other, started)| {
+            now.since(started) < gossip_time / 4 && exchange.is_running(&other)
+        });
+        if !exchange.is_idle(contact) || is_other_running {
+            return false;
+        }
+
+        if self.sync_started.insert(*contact) {
+            self.latest_sync = Some((*contact, now));
+        }
+        true
+    }
+
+    /// Returns `true` if the link to a contact should be closed, because the contact is sending
+    /// nothing new. The contact is retried later.
+    pub(crate) fn is_stalled(
+        &self,
+        contact: &MemberId,
+        exchange: &Exchange<'_>,
+        now: Mono,
+    ) -> bool {
+        let Some(awaited_since) = self.awaited_since.get(contact) else { return false };
 
         // Giving up on the only contact gains little, and costs a busy seed another handshake.
         let is_only = self.seeds.is_only(contact) && self.known.is_empty();
         let gossip_time = exchange.members.slow_gossip_time();
         let timeout = if is_only { gossip_time * KEEP_GOSSIP_TIMES } else { gossip_time * 2 };
 
-        let awaited_for = now.since(*self.awaited_since.entry(*contact).or_insert(now));
+        let awaited_for = now.since(*awaited_since);
         let stalled_for = awaited_for.min(exchange.links.unproductive_for(contact, now));
-        let is_useless = stalled_for > timeout;
-        if is_useless {
-            return Some(ContactStep::Disconnect);
-        }
-
-        let is_other_running = self.latest_sync.is_some_and(|(other, started)| {
-            now.since(started) < gossip_time / 4 && exchange.is_running(&other)
-        });
-        if !exchange.is_idle(contact) || is_other_running {
-            return None;
-        }
-
-        if self.sync_started.insert(*contact) {
-            self.latest_sync = Some((*contact, now));
-        }
-        Some(ContactStep::Sync)
+        stalled_for > timeout && !self.is_synced(contact)
     }
 
     /// Finds more contacts when none responds.
     pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, now: Mono) {
-        if !self.is_probing_saved_view() || self.next_sample > now {
+        if !self.is_probing_saved_view() || self.next_search > now {
             return;
         }
 
         mark!(R9More);
-        self.next_sample = now + exchange.members.gossip_time() * 2;
+        self.next_search = now + exchange.members.gossip_time() * 2;
         let is_early =
             self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_gossip_time());
         if !self.is_confirmed && is_early && !self.is_settled(exchange, now) {
@@ -319,7 +335,11 @@ impl Bootstrap {
             return false;
         }
 
-        if self.is_settled(exchange, now) {
+        let timeout = exchange.members.slow_gossip_time() * KEEP_GOSSIP_TIMES;
+        let waiting_since = self.last_sample.or(self.joined());
+        let is_overdue = waiting_since.is_some_and(|at| now.since(at) >= timeout);
+        if is_overdue || self.is_settled(exchange, now) {
+            self.last_sample = Some(now);
             self.sample_contacts(self.contacts, rng);
         }
         true

@@ -9,7 +9,7 @@ mod join;
 mod referred;
 mod seeds;
 
-pub(crate) use join::{ContactStep, Exchange, Phase};
+pub(crate) use join::{Exchange, Phase};
 
 use crate::{
     MemberId, Mono, Rng,
@@ -42,7 +42,10 @@ pub(crate) struct Bootstrap {
     /// The remaining members of that view, used as contacts if the first ones do not respond.
     /// `None` once exhausted.
     pool: Option<Pool>,
-    next_sample: Mono,
+    /// Time at which the pool was last sampled to confirm the join.
+    last_sample: Option<Mono>,
+    /// Earliest time of the next search for substitutes.
+    next_search: Mono,
     referred: Referred,
     /// Contacts with which a full sync has completed.
     synced: BTreeSet<MemberId>,
@@ -117,7 +120,8 @@ impl Bootstrap {
             seeds: Seeds::new(seeds, now),
             known: BTreeMap::new(),
             pool: None,
-            next_sample: now,
+            last_sample: None,
+            next_search: now,
             referred: Referred::default(),
             synced: BTreeSet::new(),
             first_synced: None,
@@ -154,7 +158,7 @@ impl Bootstrap {
             self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
 
-        self.next_sample = self.next_sample + members.gossip_time() * 2;
+        self.next_search = self.next_search + members.gossip_time() * 2;
         if is_confirmed {
             // Try the suppliers first. They are as random as any other members, and attackers
             // cannot exhaust this member's quota with them (R8).

@@ -4,7 +4,7 @@ use super::Protocol;
 use crate::{
     Mono, Rng,
     api::action::Notification,
-    bootstrap::{Bootstrap, ContactStep, Exchange, Phase},
+    bootstrap::{Bootstrap, Exchange, Phase},
 };
 
 impl Protocol {
@@ -132,10 +132,15 @@ impl Protocol {
             }
 
             let (bootstrap, exchange, _) = self.joining();
-            match bootstrap.poll_contact(&contact, &exchange, now) {
-                Some(ContactStep::Sync) => self.reconcile().start_sync(contact),
-                Some(ContactStep::Disconnect) => self.drain_link(contact, now),
-                None => {}
+            let should_sync = bootstrap.poll_contact(&contact, &exchange, now);
+            let is_stalled = bootstrap.is_stalled(&contact, &exchange, now);
+
+            // Pending messages can keep a draining link open for long, so the syncs go on meanwhile.
+            if should_sync {
+                self.reconcile().start_sync(contact);
+            }
+            if is_stalled {
+                self.drain_link(contact, now);
             }
         }
     }

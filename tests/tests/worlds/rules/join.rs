@@ -243,24 +243,24 @@ fn r9_giving_up_on_a_contact_loses_no_message() {
     assert!(failure.is_none(), "{failure:?}");
 }
 
-/// A member whose application pauses its inbox for the first five seconds.
+/// A member whose application pauses its inbox for the first `SECONDS` seconds.
 #[derive(Debug)]
-struct SlowRecipient {
+struct SlowRecipient<const SECONDS: u64> {
     machine: Box<dyn StateMachine>,
     started: Option<Mono>,
     inbox: Inbox,
 }
 
-impl SlowRecipient {
+impl<const SECONDS: u64> SlowRecipient<SECONDS> {
     fn spawn(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
         Some(Box::new(Self { machine: spawn_member(init)?, started: None, inbox: Inbox::Open }))
     }
 }
 
-impl StateMachine for SlowRecipient {
+impl<const SECONDS: u64> StateMachine for SlowRecipient<SECONDS> {
     fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let started = *self.started.get_or_insert(now.mono);
-        let inbox = if now.mono < started + s(5) { Inbox::Paused } else { Inbox::Open };
+        let inbox = if now.mono < started + s(SECONDS) { Inbox::Paused } else { Inbox::Open };
         if self.inbox != inbox {
             self.inbox = inbox;
             self.machine.handle(now, Input::SetInbox(inbox))?;
@@ -281,7 +281,7 @@ impl StateMachine for SlowRecipient {
 #[test]
 fn r9_giving_up_on_a_contact_loses_no_late_response() {
     let latency = Latency::Fixed(Duration::from_millis(70));
-    let spawn = SlowRecipient::spawn;
+    let spawn = SlowRecipient::<5>::spawn;
     let mut world =
         World::converged(Setup { newcomers: 1, latency, spawn, ..Setup::new(4, 1).rings(7) });
     let (stalled, newcomer) = (1, 4);
@@ -304,6 +304,100 @@ fn r9_giving_up_on_a_contact_loses_no_late_response() {
         _ => None,
     });
     assert!(matches!(outcome, Some((at, Ok(()))) if at < closed), "{outcome:?} after {closed:?}");
+}
+
+/// Responds to no sync until the given time.
+#[derive(Debug)]
+struct StalledUntil(Mono);
+
+impl Interceptor for StalledUntil {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        ctx.now.mono >= self.0 || StalledContact.on_send(ctx, to, message)
+    }
+}
+
+#[test]
+fn r9_contact_is_retried_while_a_pending_message_keeps_its_link_open() {
+    let spawn = SlowRecipient::<600>::spawn;
+    let mut world = World::converged(Setup { newcomers: 1, spawn, ..Setup::new(1, 1).rings(7) });
+    let (contact, newcomer) = (0, 1);
+
+    // The newcomer gives up on its only contact after 14.4 s.
+    let recovery = world.clocks(contact).mono + s(20);
+    world.corrupt(contact, Box::new(StalledUntil(recovery)));
+    world.set_seeds(newcomer, vec![contact]);
+    world.start(newcomer);
+    world.run_until_condition(s(1), |world| world.sees_live(contact, newcomer)).unwrap();
+    world.send_message(contact, newcomer, b"hello").unwrap();
+
+    let has_joined = |world: &World| world.member(newcomer).view().joined();
+    assert!(world.run_until_condition(s(18), has_joined).is_none(), "the contact is stalled");
+    assert!(world.run_until_condition(s(30), has_joined).is_some(), "the contact has recovered");
+}
+
+/// Responds to no sync, and replaces its link to the victim once per second.
+#[derive(Debug)]
+struct Redialler {
+    victim: MemberId,
+    next: Mono,
+}
+
+impl Interceptor for Redialler {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        StalledContact.on_send(ctx, to, message)
+    }
+
+    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        if ctx.now.mono >= self.next {
+            ctx.close_link(self.victim);
+            ctx.dial(self.victim);
+            self.next = ctx.now.mono + s(1);
+        }
+        ctx.wake_at(self.next);
+    }
+}
+
+/// Corrupts members 1 and 2. They take turns, so that one of them always has a new link to member 0.
+fn add_rediallers(world: &mut World) {
+    for (attacker, offset) in [(1, Duration::ZERO), (2, s(1) / 2)] {
+        let next = world.clocks(attacker).mono + offset;
+        world.corrupt(attacker, Box::new(Redialler { victim: world.id(0), next }));
+    }
+}
+
+#[test]
+fn r9_contacts_that_keep_redialling_do_not_prevent_confirmation() {
+    let mut world = World::converged(Setup { spec: NetworkSpec::default(), ..Setup::new(40, 1) });
+    world.run_for(s(10));
+
+    // Half of the saved view is gone, so the first sample of contacts is not enough.
+    for member in [0].into_iter().chain(20..40) {
+        world.crash(member);
+    }
+    add_rediallers(&mut world);
+    world.set_seeds(0, vec![1, 2]);
+    world.restart(0);
+
+    let is_unconfirmed = |world: &World| world.member(0).view().unconfirmed();
+    world.run_until_condition(s(10), is_unconfirmed).unwrap();
+
+    // Four more samples cover the whole view, and each is due within 14.4 s.
+    assert!(world.run_until_condition(s(60), |world| !is_unconfirmed(world)).is_some());
+}
+
+#[test]
+fn r9_contacts_that_keep_redialling_do_not_prevent_starting_alone() {
+    let mut world = converged(3, 7, 1);
+    world.run_for(s(10));
+
+    add_rediallers(&mut world);
+    world.restart(0);
+    world.run_for(s(2));
+
+    // The attackers have not checked in with the CA.
+    assign_contacts(&mut world, 0, &[], 0);
+    let has_joined = |world: &World| world.member(0).view().joined();
+    assert!(world.run_until_condition(s(15), has_joined).is_some());
 }
 
 /// Dials the target members and requests all records from them 20 times per second.
