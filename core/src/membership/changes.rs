@@ -68,7 +68,7 @@ impl Changes {
 
     pub(super) fn on_removed(&mut self, ix: Ix, notification: Notification) {
         self.unreviewed.remove(&ix);
-        self.mark_all_changed();
+        self.mark_changed(ix);
         self.notify(notification);
     }
 

@@ -159,7 +159,8 @@ proptest! {
         for record in &records {
             offer(&mut state, &network, record, now(1));
         }
-        let mut expected = stored_accusations(&state);
+        let before = stored_accusations(&state);
+        state.changes().take_touched();
 
         // Only the members that still have their initial note expire.
         let me = ix(&state, 0);
@@ -167,8 +168,16 @@ proptest! {
         state.expire(me, now(u64::from(network.lease_s) * 1000 + 1));
 
         let is_known = |id| state.ix(&id).is_some();
-        expected.retain(|(accuser, accused, _)| is_known(*accuser) && is_known(*accused));
-        prop_assert_eq!(stored_accusations(&state), expected);
+        let (kept, dropped): (Vec<_>, Vec<_>) = before
+            .into_iter()
+            .partition(|(accuser, accused, _)| is_known(*accuser) && is_known(*accused));
+        prop_assert_eq!(stored_accusations(&state), kept);
+
+        // The monitors may have to replace the dropped accusations (R6).
+        let touched = state.changes().take_touched().unwrap_or_default();
+        for accused in dropped.iter().filter_map(|(_, accused, _)| state.ix(accused)) {
+            prop_assert!(touched.any_of(&[accused]));
+        }
     }
 
     /// Every member whose note or suspicion has changed is passed on for review.

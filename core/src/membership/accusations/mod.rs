@@ -246,11 +246,11 @@ impl Accusations {
         if ctx.records.has_left(ix) {
             self.invalidate_dependents(ix, ctx.records);
         }
-        if let Some(suspicion) = kept {
+        if let Some(suspicion) = kept.map(Suspicion::restarted) {
             for slot in &suspicion.slots {
                 self.accusers.insert(ix, slot);
             }
-            self.suspicions.insert(ix, suspicion.restarted());
+            self.suspicions.insert(ix, suspicion);
         }
 
         self.unjudged.insert(ix);
@@ -267,6 +267,8 @@ impl Accusations {
             self.drop_slots(accused, |slot| slot.accuser == ix);
             self.unjudged.insert(accused);
             ctx.tree.invalidate(accused);
+            // The monitors may have to replace the accusations (R6).
+            ctx.changes.mark_changed(accused);
         }
 
         self.invalidate_dependents(ix, ctx.records);
