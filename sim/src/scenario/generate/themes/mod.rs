@@ -484,14 +484,13 @@ fn joins(draft: &mut Draft) {
     at_ms(pause_at, &format!("pause = {{ members = {contact}, for = \"{pause_ms}ms\" }}"));
     at_ms(send_at, &format!("send = {{ members = {newcomer}, to = {contact} }}"));
 
-    let replies = 25;
-    for reply in 0..replies {
-        at_ms(
-            resume_at + reply * 20,
-            &format!("send = {{ members = {contact}, to = {newcomer} }}"),
-        );
-    }
-    line(&mut draft.tables, format_args!("\n[expect]\nmessages_delivered = {}", replies + 1));
+    // The contact sends a message every 20 ms, for longer than the newcomer waits for it to agree.
+    let sends = 25;
+    at_ms(resume_at, &format!("send = {{ members = {contact}, to = {newcomer} }}"));
+    let until = resume_at + sends * 20 - 10;
+    line(&mut draft.tables, format_args!("period = \"20ms\"\nuntil = \"{until}ms\""));
+
+    line(&mut draft.tables, format_args!("\n[expect]\nmessages_delivered = {}", sends + 1));
 }
 
 /// Theme: members that enrolled together cannot renew their certificates, and one of them crashes.
