@@ -90,6 +90,7 @@ impl Bootstrap {
         if !exchange.links.is_empty() {
             self.first_linked.get_or_insert(now);
         }
+        self.alone_since = self.is_only_member().then(|| self.alone_since.unwrap_or(now));
 
         let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
         let gossip_time = exchange.members.slow_gossip_time();
@@ -109,12 +110,10 @@ impl Bootstrap {
     /// Returns the time at which the join stops waiting for further contacts, or `None` if the
     /// member cannot join yet.
     fn sync_deadline(&self, gossip_time: Duration) -> Option<Mono> {
-        if let Some(at) = self.first_synced.or_else(|| self.substituted_since()) {
-            return Some(at + gossip_time * DIAL_GOSSIP_TIMES);
+        match self.first_synced.or_else(|| self.substituted_since()) {
+            Some(at) => Some(at + gossip_time * DIAL_GOSSIP_TIMES),
+            None => self.alone_since.map(|at| at + gossip_time * KEEP_GOSSIP_TIMES),
         }
-
-        let first_linked = self.first_linked.filter(|_| self.is_only_member())?;
-        Some(first_linked + gossip_time * KEEP_GOSSIP_TIMES)
     }
 
     /// Returns the time of the first link, if a substitute has supplied the view.

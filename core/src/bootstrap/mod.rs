@@ -61,6 +61,8 @@ pub(crate) struct Bootstrap {
     latest_sync: Option<(MemberId, Mono)>,
     /// Time of the first link to any peer.
     first_linked: Option<Mono>,
+    /// Time since which the CA or the operator has stated that there are no other members.
+    alone_since: Option<Mono>,
     /// Whether the previous generation left a network that had other members.
     has_left_peers: bool,
     phase: Phase,
@@ -130,6 +132,7 @@ impl Bootstrap {
             sync_started: BTreeSet::new(),
             latest_sync: None,
             first_linked: None,
+            alone_since: None,
             has_left_peers: false,
             phase: Phase::Syncing,
             // The contacts get a head start, because they are a random sample (R9).

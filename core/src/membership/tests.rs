@@ -160,6 +160,7 @@ proptest! {
             offer(&mut state, &network, record, now(1));
         }
         let before = stored_accusations(&state);
+        let members: Vec<_> = state.iter().map(|(id, ix)| (*id, ix)).collect();
         state.changes().take_touched();
 
         // Only the members that still have their initial note expire.
@@ -173,8 +174,11 @@ proptest! {
             .partition(|(accuser, accused, _)| is_known(*accuser) && is_known(*accused));
         prop_assert_eq!(stored_accusations(&state), kept);
 
-        // The monitors may have to replace the dropped accusations (R6).
+        // The monitors must drop the removed members, and may have to replace accusations (R6).
         let touched = state.changes().take_touched().unwrap_or_default();
+        for (_, removed) in members.iter().filter(|(id, _)| state.ix(id).is_none()) {
+            prop_assert!(touched.any_of(&[*removed]));
+        }
         for accused in dropped.iter().filter_map(|(_, accused, _)| state.ix(accused)) {
             prop_assert!(touched.any_of(&[accused]));
         }

@@ -400,6 +400,30 @@ fn r9_contacts_that_keep_redialling_do_not_prevent_starting_alone() {
     assert!(world.run_until_condition(s(15), has_joined).is_some());
 }
 
+#[test]
+fn r9_member_that_may_start_alone_first_tries_its_new_contacts() {
+    let mut world = World::new(Setup::new(3, 1).rings(7));
+    let (running, crashed, newcomer) = (0, 1, 2);
+    for member in [running, crashed] {
+        world.set_seeds(member, vec![]);
+        world.start(member);
+    }
+
+    // The newcomer's first link is long gone when the CA responds.
+    world.corrupt(crashed, Box::new(StalledContact));
+    world.set_seeds(newcomer, vec![crashed]);
+    world.start(newcomer);
+    world.run_until_condition(s(1), |world| !world.linked(newcomer).is_empty()).unwrap();
+    world.crash(crashed);
+    world.run_for(s(30));
+    assert!(!world.member(newcomer).view().joined());
+
+    // The CA names a member that it believes to have left.
+    assign_contacts(&mut world, newcomer, &[running], 0);
+    world.run_until_condition(s(5), |world| world.member(newcomer).view().joined()).unwrap();
+    assert!(world.sees_live(newcomer, running), "the newcomer has started a second cluster");
+}
+
 /// Dials the target members and requests all records from them 20 times per second.
 #[derive(Debug)]
 struct GreedyRequester {
