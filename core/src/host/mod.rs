@@ -32,7 +32,7 @@ pub(crate) struct Host {
     persistence: Persistence,
     outcomes: Outcomes,
     reseed: Reseed,
-    /// Whether the event loop has performed its first save or wait. A member may be created long before that.
+    /// Whether the event loop has completed a save, a wait or a handshake. A member may be created long before that.
     is_started: bool,
 }
 
@@ -84,7 +84,8 @@ impl Host {
     /// Records what an input shows about the event loop.
     pub(crate) fn on_input(&mut self, input: &Input<'_>) {
         self.outcomes.on_input(input);
-        self.is_started |= matches!(input, Input::Wake | Input::Persisted { .. });
+        self.is_started |=
+            matches!(input, Input::Wake | Input::Persisted { .. } | Input::LinkUp { .. });
     }
 
     /// Reseeds `rng` if that is due (R10). Returns `true` in that case, because a reseed costs one
@@ -147,5 +148,29 @@ impl Host {
         while let Some(kind) = self.outcomes.take_overdue(now) {
             out.notify(Notification::Unreported(kind));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        api::input::Inbox,
+        membership::fixture::{id, now},
+    };
+
+    #[test]
+    fn r25_lateness_counts_once_the_event_loop_runs() {
+        let lateness_after = |input: Input<'_>| {
+            let mut host = Host::new(Mono(0));
+            host.on_input(&input);
+            host.lateness(Some(now(100).mono), now(0), now(2100)).as_secs()
+        };
+
+        assert_eq!(lateness_after(Input::SetInbox(Inbox::Open)), 0);
+        assert_eq!(lateness_after(Input::Wake), 2);
+        assert_eq!(lateness_after(Input::Persisted { seq: 1 }), 2);
+        // With a slow disk, a member can have peers before its first save or wait has completed.
+        assert_eq!(lateness_after(Input::LinkUp { member: id(1), certificate: &[] }), 2);
     }
 }
