@@ -335,7 +335,7 @@ impl Bootstrap {
         }
 
         let timeout = exchange.members.slow_gossip_time() * KEEP_GOSSIP_TIMES;
-        let waiting_since = self.last_sample.or(self.joined());
+        let waiting_since = self.last_sample.or_else(|| self.joined());
         let is_overdue = waiting_since.is_some_and(|at| now.since(at) >= timeout);
         if is_overdue || self.is_settled(exchange, now) {
             self.last_sample = Some(now);
