@@ -60,7 +60,11 @@ fn duplicate_identity_is_reported_without_removals() {
     let copied =
         Command::new("cp").args(["-a", site.agents[2].dir()]).arg(site.world.path("copy")).status();
     assert!(copied.unwrap().success());
-    site.stop(3);
+
+    // The copy needs a host. If that host's agent only stopped, it would rightly be reported down.
+    site.world.run(&["leave", "--dir", site.agents[3].dir()]);
+    assert_eq!(site.agents[3].process.wait(), Some(0));
+
     let copy = site.launch(site.lab.on(3, &ifrit()), "copy", &[]).started();
     assert_eq!(copy.id, site.agents[2].id);
     copy.wait_for_log("event=duplicate-identity");
