@@ -5,6 +5,10 @@
 //! - 5 s later, it sees every correct member as live that was live for the contact and that it can
 //!   talk to. It sees no crashed member as live that was down for the contact.
 //!
+//! A fault such as a partition can make the newcomer report a running member down. That member's return (R14) is
+//! no part of the join, and may wait up to 5 s for a reprobe. `stays-listed` bounds it instead, and so does
+//! `recovery` if there is no loss and no attacker.
+//!
 //! If CPU time is limited, both bounds grow with the slowdown (R25). Without packets, a liveness check needs a
 //! dial, which may have to wait a second after a dial to an old address (R24).
 //!
@@ -12,9 +16,15 @@
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
 
 use super::{Findings, Invariant, lost::findable_contacts};
-use crate::{numbers, world::snapshot::WorldSnapshot};
+use crate::{
+    numbers,
+    world::{
+        Observation,
+        snapshot::{RemovalKind, WorldSnapshot},
+    },
+};
 use core::time::Duration;
-use ifrit_core::{Mono, internals::DEMAND_DIAL_INTERVAL, view::State};
+use ifrit_core::{Mono, Notification, internals::DEMAND_DIAL_INTERVAL, view::State};
 use std::collections::BTreeMap;
 
 const NEWCOMERS_MAX: usize = 32;
@@ -28,8 +38,15 @@ const BOUND: Duration = Duration::from_secs(5);
 pub(super) struct Join {
     /// Per member, the start that was last considered.
     starts: BTreeMap<usize, Mono>,
-    /// The members being followed, with their sync once it has happened.
-    newcomers: BTreeMap<usize, Option<Synced>>,
+    /// The members being followed.
+    newcomers: BTreeMap<usize, Newcomer>,
+}
+
+#[derive(Debug, Default)]
+struct Newcomer {
+    synced: Option<Synced>,
+    /// The members that are down after an excused removal by the newcomer, with the time of that removal.
+    removed: BTreeMap<usize, Mono>,
 }
 
 /// A contact's view at the time of a sync.
@@ -42,6 +59,30 @@ struct Synced {
 }
 
 impl Invariant for Join {
+    fn on_notice(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        observation: &Observation,
+        _: &mut Findings,
+    ) {
+        let observer = observation.observer;
+        let Some(newcomer) = self.newcomers.get_mut(&observer) else { return };
+
+        match observation.notice {
+            Notification::Down { member, epoch, .. } => {
+                let subject = snapshot.world.index(&member);
+                let removal = snapshot.truth.removal(observer, subject, epoch, snapshot.now());
+                if let RemovalKind::Excused(_) = removal {
+                    newcomer.removed.insert(subject, observation.at);
+                }
+            }
+            Notification::Up { member, .. } => {
+                newcomer.removed.remove(&snapshot.world.index(&member));
+            }
+            _ => {}
+        }
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.update_newcomers(snapshot);
 
@@ -51,7 +92,7 @@ impl Invariant for Join {
             if snapshot.world.has_packets() { Duration::ZERO } else { DEMAND_DIAL_INTERVAL };
         let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.slowdown;
 
-        self.newcomers.retain(|newcomer, synced| {
+        self.newcomers.retain(|newcomer, Newcomer { synced, removed }| {
             // A sync needs links that deliver. `recovery` bounds the time to replace them.
             if truth.severed >= Some(self.starts[newcomer]) {
                 return false;
@@ -59,7 +100,7 @@ impl Invariant for Join {
 
             let fault = match synced {
                 Some(synced) if now.since(synced.at) < bound => return true,
-                Some(synced) => synced.fault(snapshot, *newcomer),
+                Some(synced) => synced.fault(snapshot, *newcomer, removed),
                 None => {
                     *synced = Synced::find(snapshot, *newcomer);
                     let since = now - snapshot.params.detection * truth.slowdown;
@@ -102,7 +143,7 @@ impl Join {
             let has_room =
                 self.newcomers.len() < NEWCOMERS_MAX || self.newcomers.contains_key(&member);
             if is_new && has_room {
-                self.newcomers.insert(member, None);
+                self.newcomers.insert(member, Newcomer::default());
             }
         }
     }
@@ -160,14 +201,24 @@ impl Synced {
     }
 
     /// Describes what is wrong with the view of `newcomer`, and returns a member that it has wrong.
-    fn fault(&self, snapshot: &WorldSnapshot<'_>, newcomer: usize) -> Option<(usize, String)> {
+    fn fault(
+        &self,
+        snapshot: &WorldSnapshot<'_>,
+        newcomer: usize,
+        removed: &BTreeMap<usize, Mono>,
+    ) -> Option<(usize, String)> {
         let Self { at, contact, .. } = self;
         let truth = snapshot.truth;
 
         let is_same_generation =
             |member: usize| truth.facts[member].started.is_some_and(|started| started <= *at);
+        // R14 does not apply to a member that has restarted since its removal.
+        let must_return = |member: usize| {
+            removed.get(&member).is_some_and(|at| truth.facts[member].started <= Some(*at))
+        };
         let is_missing = |member: &&usize| {
             !snapshot.views.live(newcomer, **member)
+                && !must_return(**member)
                 && truth.facts[**member].is_present()
                 && is_same_generation(**member)
                 && truth.history.could_talk(newcomer, **member, *at)
