@@ -6,8 +6,8 @@
 //!   talk to. It sees no crashed member as live that was down for the contact.
 //!
 //! A fault such as a partition can make the newcomer report a running member down. That member's return (R14) is
-//! no part of the join, and may wait up to 5 s for a reprobe. `stays-listed` bounds it instead, and so does
-//! `recovery` if there is no loss and no attacker.
+//! not part of the join, and may wait up to 5 s for a reprobe. `stays-listed` bounds it instead, and so does
+//! `recovery` where it applies.
 //!
 //! If CPU time is limited, both bounds grow with the slowdown (R25). Without packets, a liveness check needs a
 //! dial, which may have to wait a second after a dial to an old address (R24).
@@ -212,10 +212,13 @@ impl Synced {
 
         let is_same_generation =
             |member: usize| truth.facts[member].started.is_some_and(|started| started <= *at);
+
         // R14 does not apply to a member that has restarted since its removal.
         let must_return = |member: usize| {
-            removed.get(&member).is_some_and(|at| truth.facts[member].started <= Some(*at))
+            let started = truth.facts[member].started;
+            removed.get(&member).is_some_and(|removed_at| started <= Some(*removed_at))
         };
+
         let is_missing = |member: &&usize| {
             !snapshot.views.live(newcomer, **member)
                 && !must_return(**member)
