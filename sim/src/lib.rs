@@ -53,7 +53,7 @@
 //! A run fails if it does not meet one of the scenario's expectations, or if it violates an
 //! *invariant*, which is a property that must hold in every run. `ifrit-sim shrink FILE --seed N`
 //! then writes a minimised scenario that fails in the same way. Add that scenario to
-//! `tests/regressions/`.
+//! `tests/scenarios/regressions/`.
 //!
 //! # Add a strategy
 //! A *strategy* is the behaviour of a Byzantine member. Create a file in

@@ -57,6 +57,11 @@ pub fn files(dir: impl AsRef<Path>, extension: &str) -> Vec<PathBuf> {
     found
 }
 
+/// Returns the files of the bundled and the general scenarios.
+pub fn scenarios() -> Vec<PathBuf> {
+    [files("sim/scenarios", "toml"), files("tests/scenarios/general", "toml")].concat()
+}
+
 /// Returns the concatenated contents of all Rust files below `dir`.
 pub fn sources(dir: &str) -> String {
     files(dir, "rs").into_iter().map(read).collect()

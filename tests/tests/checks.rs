@@ -2,7 +2,7 @@
 //! `sim/tests/bugs` verifies that the planted bugs are caught.
 
 use ifrit_sim::adversary;
-use ifrit_tests::{read, root, sources};
+use ifrit_tests::{read, root, scenarios, sources};
 
 /// Returns each flaw with the kind and name of every item that covers it.
 fn table() -> Vec<(String, Vec<(String, String)>)> {
@@ -37,9 +37,7 @@ fn items_referenced_by_flaws_exist() {
             let exists = match kind.as_str() {
                 "bug" => is_listed(bugs, &name),
                 "mark" => is_listed(marks, &name),
-                "scenario" => {
-                    root().join("sim/scenarios").join(&name).with_extension("toml").is_file()
-                }
+                "scenario" => scenarios().iter().any(|file| file.ends_with(format!("{name}.toml"))),
                 "golden" => root().join("tests/golden").join(&name).with_extension("txt").is_file(),
                 "invariant" => invariants.contains(&format!("\"{name}\"")),
                 "strategy" => adversary::strategy(&name).is_some(),

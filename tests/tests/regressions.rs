@@ -5,7 +5,7 @@ use ifrit_sim::{Options, scenario::Scenario};
 
 #[test]
 fn regression_scenarios_pass() {
-    let files = ifrit_tests::files("tests/regressions", "toml");
+    let files = ifrit_tests::files("tests/scenarios/regressions", "toml");
     assert!(!files.is_empty(), "no regression scenarios were found");
     for file in files {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));

@@ -2,22 +2,22 @@
 
 use crate::names::Bug;
 
-/// Candidate scenarios for each bug, tried in order until one fails.
+/// Candidate scenarios for each bug, tried in order until one fails. Paths start at `tests/scenarios`.
 pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::NonPredecessor, &["generated:2"]),
-    (Bug::IgnoredMask, &["chain.toml"]),
+    (Bug::IgnoredMask, &["bugs/chain.toml"]),
     (Bug::SkipAccused, &["generated:10"]),
     (Bug::AccuserMatters, &["generated:3"]),
-    (Bug::NoDisabling, &["slander.toml"]),
-    (Bug::TwinsUnordered, &["generated:113", "../../scenarios/twin-jam.toml"]),
-    (Bug::NoBackoff, &["../../scenarios/short-stalls.toml"]),
-    (Bug::NoDuty, &["half.toml", "generated:8"]),
+    (Bug::NoDisabling, &["bugs/slander.toml"]),
+    (Bug::TwinsUnordered, &["generated:113", "general/twin-jam.toml"]),
+    (Bug::NoBackoff, &["general/short-stalls.toml"]),
+    (Bug::NoDuty, &["bugs/half.toml", "generated:8"]),
     (Bug::RefusalBlamed, &["generated:2"]),
-    (Bug::SupplyAll, &["requests.toml"]),
+    (Bug::SupplyAll, &["bugs/requests.toml"]),
     (Bug::EmptyLeaf, &["generated:1"]),
     (Bug::EpochRepeats, &["generated:15"]),
     (Bug::OneContact, &["generated:18"]),
-    (Bug::ForgedList, &["../../scenarios/revoked.toml"]),
+    (Bug::ForgedList, &["general/revoked.toml"]),
     (
         Bug::NoBackupRelay,
         &[
@@ -31,6 +31,6 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     ),
     (
         Bug::PeerCertificateUnsaved,
-        &["../../../tests/regressions/restored-member-gets-its-certificate-from-peers.toml"],
+        &["regressions/restored-member-gets-its-certificate-from-peers.toml"],
     ),
 ];

@@ -30,6 +30,8 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
 /// Serialises the tests, because the planted bug and the mark counters are process-global.
 static GLOBAL_LOCK: Mutex<()> = Mutex::new(());
 
@@ -39,7 +41,7 @@ fn lock_globals() -> MutexGuard<'static, ()> {
 
 /// Lazily runs `generated:SEED`, or a scenario file with each of its seeds.
 fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/bugs").join(name);
+    let path = Path::new(ROOT).join("tests/scenarios").join(name);
     let is_file = !name.starts_with("generated:");
     let scenario = Scenario::read(if is_file { &path } else { Path::new(name) }, None)
         .expect("scenario is valid");
@@ -47,6 +49,16 @@ fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
     seeds.into_iter().map(move |seed| {
         ifrit_sim::run(&scenario, seed, Options::default()).expect("scenario can be run")
     })
+}
+
+/// Returns the paths of the bundled and the general scenarios that run the real CA.
+fn scenarios_with_ca() -> impl Iterator<Item = String> {
+    ["sim/scenarios", "tests/scenarios/general"]
+        .into_iter()
+        .flat_map(|dir| Path::new(ROOT).join(dir).read_dir().expect("folder exists"))
+        .map(|entry| entry.expect("folder is readable").path())
+        .filter(|path| Scenario::read(path, None).expect("scenario is valid").ca.is_some())
+        .map(|path| path.display().to_string())
 }
 
 /// Returns the first violation, if any.
@@ -140,10 +152,8 @@ fn sweep_of_256_seeds_reaches_every_mark() {
     }
     let (mut seeds, mut failed) = (vec![0; Mark::ALL.len()], Vec::new());
     let histories = (0..HISTORIES).map(|seed| scenario::generated_name(Some("identity"), seed));
-    let with_ca = scenario::BUNDLED.iter().filter(|(_, text)| text.contains("\n[ca]\n"));
     let protocol = (0..SEEDS).map(|seed| scenario::generated_name(None, seed));
-    let incidents = with_ca.map(|(name, _)| format!("../../scenarios/{name}.toml"));
-    for name in incidents.chain(histories).chain(protocol) {
+    for name in scenarios_with_ca().chain(histories).chain(protocol) {
         if let Some(reason) = caught_by(outcomes(&name)) {
             println!("{name}: {reason}");
             failed.push(name);

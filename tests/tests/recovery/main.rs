@@ -10,7 +10,7 @@ mod with_ca;
 
 use ifrit_sim::{
     Options, run, run_command,
-    scenario::{BUNDLED, Scenario, generated_name},
+    scenario::{Scenario, generated_name},
 };
 use std::ops::Range;
 
@@ -75,7 +75,11 @@ fn r18_identities_survive_random_histories() {
 
 #[test]
 fn r18_identities_survive_known_incidents() {
-    for (name, _) in BUNDLED.iter().filter(|(_, text)| text.contains("\n[ca]\n")) {
-        assert_identity(name, 1);
+    let mut files = ifrit_tests::scenarios();
+    files.retain(|file| Scenario::read(file, None).unwrap().ca.is_some());
+    assert!(files.len() >= 25, "{files:?}");
+
+    for file in files {
+        assert_identity(file.to_str().unwrap(), 1);
     }
 }

@@ -131,7 +131,7 @@ fn toml_syntax_error_includes_line_number() {
 
 #[test]
 fn every_scenario_round_trips_through_toml() {
-    for file in super::files() {
+    for file in ifrit_tests::scenarios() {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
         let written = scenario.to_toml();
         let again = Scenario::parse(&scenario.file, &written, None);

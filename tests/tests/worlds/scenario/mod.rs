@@ -8,14 +8,10 @@ mod format;
 mod runs;
 mod shrink;
 
-use std::path::PathBuf;
-
-/// Returns the paths of the bundled scenarios, sorted.
-fn files() -> Vec<PathBuf> {
-    ifrit_tests::files("sim/scenarios", "toml")
-}
-
 #[test]
 fn every_scenario_file_is_bundled() {
-    assert_eq!(ifrit_sim::scenario::BUNDLED.len(), files().len());
+    assert_eq!(
+        ifrit_sim::scenario::BUNDLED.len(),
+        ifrit_tests::files("sim/scenarios", "toml").len()
+    );
 }

@@ -140,7 +140,7 @@ fn unsatisfiable_selector_is_reported_with_line_number() {
 #[ignore = "slow; run by .ci/run"]
 fn every_scenario_passes_with_few_members() {
     let mut failed = Vec::new();
-    for file in super::files() {
+    for file in ifrit_tests::scenarios() {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
         let is_full_stack = scenario.stack == ifrit_sim::world::Stack::Node;
         let small = Scenario::read(&file, Some(scenario.members.min(16)));
@@ -155,27 +155,6 @@ fn every_scenario_passes_with_few_members() {
         }
     }
     assert!(failed.is_empty(), "{failed:#?}");
-}
-
-/// Generated scenarios that once exposed a bug. They are stored as files because the generator's
-/// output changes over time.
-#[test]
-fn past_counterexamples_pass() {
-    let counterexamples = [
-        ("restart-on-stale-disks", include_str!("finds/restart-on-stale-disks.toml")),
-        ("contacts-crash-during-join", include_str!("finds/contacts-crash-during-join.toml")),
-        ("restart-on-partial-disks", include_str!("finds/restart-on-partial-disks.toml")),
-        (
-            "restart-with-older-certificate",
-            include_str!("finds/restart-with-older-certificate.toml"),
-        ),
-    ];
-    for (name, text) in counterexamples {
-        let scenario = Scenario::parse(name, text, None).expect("scenario is valid");
-        let outcome =
-            run(&scenario, scenario.seeds[0], Options::default()).expect("scenario can be run");
-        assert!(outcome.passed(), "{name}: {:?}", outcome.violations);
-    }
 }
 
 /// The simulator's checks once failed on these runs, although the runs are correct.
