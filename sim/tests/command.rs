@@ -153,10 +153,19 @@ fn succeeds_in(dir: &tempfile::TempDir, args: &str) -> String {
 fn bundled_scenarios_are_listed_and_run_in_any_directory() {
     let dir = tempfile::tempdir().unwrap();
     let list = succeeds_in(&dir, "list");
-    for (name, _) in ifrit_sim::scenario::BUNDLED {
-        assert!(list.contains(name), "{name}: {list}");
+    assert!(list.lines().count() <= 23 && list.lines().all(|line| line.len() <= 80), "{list}");
+
+    for scenario in ifrit_sim::scenario::BUNDLED {
+        assert!(list.contains(scenario.name), "{}: {list}", scenario.name);
+        assert_eq!(succeeds_in(&dir, &format!("list {}", scenario.name)), scenario.text);
     }
-    assert!(ifrit_sim::adversary::STRATEGIES.iter().all(|strategy| list.contains(strategy.name)));
+    for strategy in ifrit_sim::adversary::STABLE {
+        assert!(list.contains(strategy.name), "{}: {list}", strategy.name);
+        assert!(
+            succeeds_in(&dir, &format!("list {}", strategy.name)).starts_with(strategy.description)
+        );
+    }
+
     succeeds_in(&dir, "run crash --members 8 --seed 1");
     let unknown = ifrit_sim(&["run", "crsah"]);
     assert_eq!(unknown.status.code(), Some(2));

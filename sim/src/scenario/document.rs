@@ -8,6 +8,9 @@ use toml::{
     de::{DeTable, DeValue, Deserializer},
 };
 
+/// The stack and the action that serve only Ifrit's own tests. Errors do not suggest them.
+const UNSTABLE: [&str; 2] = ["node", "attack"];
+
 /// An error in a scenario file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
@@ -255,6 +258,7 @@ fn line_at(text: &str, offset: usize) -> usize {
 
 /// Suggests the known name that is closest to `name`, or lists all known names if none is close.
 fn suggestion(name: &str, known: &[&str]) -> String {
+    let known = Vec::from_iter(known.iter().copied().filter(|name| !UNSTABLE.contains(name)));
     match known.iter().map(|known| (strsim::osa_distance(name, known), known)).min() {
         Some((distance, nearest)) if distance <= 1 + name.len() / 4 => {
             format!("did you mean `{nearest}`?")

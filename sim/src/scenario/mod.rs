@@ -22,7 +22,7 @@ mod write;
 pub use crate::world::loads::{CallKind, Route};
 pub(crate) use action::PathKeys;
 pub use action::{At, ContactPool, ScenarioAction};
-pub use bundled::{BUNDLED, description};
+pub use bundled::{BUNDLED, Bundled, description};
 pub use document::Error;
 pub use expect::Expect;
 pub use generate::{generate, generated_name, theme_names};

@@ -6,7 +6,7 @@ use super::{
     document::Document,
 };
 use crate::{
-    adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
+    adversary::{self, PLACEMENT_PARAMS, STABLE},
     invariant,
     world::{Cpu, SENDING_STRATEGIES, Stack},
 };
@@ -224,11 +224,11 @@ impl Validator<'_> {
             Some(strategy) => strategy.params,
             None if [SCRIPTED, NO_STRATEGY].contains(&adversary.strategy.as_str()) => &[],
             None => {
-                let names = STRATEGIES.iter().map(|strategy| strategy.name);
+                let names = STABLE.iter().map(|strategy| strategy.name);
                 return Err(self.document.unknown_value(
                     &format!("{key}.strategy"),
                     &adversary.strategy,
-                    &Vec::from_iter(names.chain([SCRIPTED, NO_STRATEGY])),
+                    &Vec::from_iter(names.chain([NO_STRATEGY])),
                 ));
             }
         };
@@ -293,7 +293,7 @@ impl Validator<'_> {
                 self.members(&key, through)?;
             }
             ScenarioAction::Twin(ref selector) => {
-                let reason = "cannot copy a client's directory: use `stack = \"node\"`";
+                let reason = "cannot copy a client's directory: use `stack = \"core\"`";
                 self.ensure(self.scenario.stack != Stack::Client, key, reason)?;
                 let has_number = !matches!(selector, Selector::Fraction(_));
                 self.ensure(has_number, key, "requires `count` or `ids`")?;
@@ -340,7 +340,7 @@ impl Validator<'_> {
                 self.mean(&format!("{key}.downtime"), downtime)?;
             }
             ScenarioAction::Tamper(_) => {
-                let reason = "requires real packets: set `stack = \"node\"`";
+                let reason = "requires real packets: set `stack = \"client\"`";
                 self.ensure(self.scenario.stack != Stack::Core, key, reason)?;
             }
             ScenarioAction::Revoke { ref members, to: Some(ref to) } => {

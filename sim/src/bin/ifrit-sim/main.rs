@@ -16,7 +16,7 @@ Examples:
   ifrit-sim run liar --seed 1 --report liar.html
   ifrit-sim run crash --members 10 --seed 1 --timeline
   ifrit-sim sweep crash --members 16,64 --set network_params.patience=1s,2s,4s --csv runs.csv
-  ifrit-sim sweep sim/scenarios/*.toml --seeds 256 --members 20
+  ifrit-sim sweep crash liar restart --seeds 256 --members 20
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl
   ifrit-sim search --for 5m --seed 1
   ifrit-sim replay member.trace --timeline

@@ -1,30 +1,48 @@
-//! `list`: shows the bundled scenarios and the adversary strategies.
+//! `list`: shows the bundled scenarios and the stable adversary strategies.
 
 use super::CommandResult;
 use ifrit_sim::{
-    adversary::STRATEGIES,
-    scenario::{BUNDLED, description},
+    adversary::{self, Param, STABLE, StableStrategy},
+    scenario::{BUNDLED, Bundled, description},
+    world::SENDING_STRATEGIES,
 };
 use serde_json::json;
 use std::io::{ErrorKind, Write};
 
-/// The first paragraph of each strategy's documentation, by name.
-const SUMMARIES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/strategies.rs"));
+/// Number of names that fit in a line of 80 columns.
+const NAMES_PER_LINE: usize = 3;
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  ifrit-sim list
+  ifrit-sim list false-accuser
+  ifrit-sim list crash > my-scenario.toml")]
 pub(crate) struct Args {
-    /// Print the text of this bundled scenario, as a starting point for your own
+    /// Describe this strategy, or print this scenario
     name: Option<String>,
     /// Print one JSON line per scenario and strategy
-    #[arg(long, conflicts_with = "name")]
+    #[arg(long)]
     json: bool,
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    let text = match &args.name {
-        Some(name) => bundled_text(name)?.to_owned(),
-        None => catalogue(args.json).join("\n") + "\n",
+    let is_wanted = |name: &str| args.name.as_ref().is_none_or(|wanted| wanted == name);
+    let scenarios = BUNDLED.iter().filter(|scenario| is_wanted(scenario.name));
+    let strategies = STABLE.iter().filter(|strategy| is_wanted(strategy.name));
+
+    let text: String = match &args.name {
+        _ if args.json => {
+            scenarios.map(scenario_json).chain(strategies.map(strategy_json)).collect()
+        }
+        Some(_) => scenarios.map(|it| it.text.to_owned()).chain(strategies.map(describe)).collect(),
+        None => overview(),
     };
+    if let Some(name) = args.name.as_ref().filter(|_| text.is_empty()) {
+        return Err(format!(
+            "`{name}` is not among the scenarios and strategies of `ifrit-sim list`"
+        ));
+    }
 
     match std::io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.to_string()),
@@ -32,68 +50,66 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     }
 }
 
-fn bundled_text(name: &str) -> Result<&'static str, String> {
-    let Some((_, text)) = BUNDLED.iter().find(|(bundled, _)| *bundled == name) else {
-        return Err(format!(
-            "there is no bundled scenario `{name}`: `ifrit-sim list` shows all scenarios and strategies"
-        ));
-    };
-    Ok(text)
+fn overview() -> String {
+    let scenarios = table(&Vec::from_iter(BUNDLED.iter().map(|it| (it.purpose, it.name))));
+    let strategies = table(&Vec::from_iter(STABLE.iter().map(|it| (it.purpose, it.name))));
+    format!(
+        "Scenarios, for `ifrit-sim run NAME`:\n{scenarios}\n\
+         Attack strategies, for `[[adversary]]`:\n{strategies}\n\
+         `ifrit-sim list NAME` describes one entry.\n"
+    )
 }
 
-/// Formats a name and the first sentence of its description.
-fn row(name: &str, about: &str) -> String {
-    let first_sentence = about.split_inclusive(". ").next().unwrap_or_default().trim_end();
-    format!("  {name:26}{first_sentence}")
+/// Lists names after their purposes.
+fn table(entries: &[(&str, &str)]) -> String {
+    let mut text = String::new();
+    for group in entries.chunk_by(|a, b| a.0 == b.0) {
+        for (index, line) in group.chunks(NAMES_PER_LINE).enumerate() {
+            let purpose = if index == 0 { line[0].0 } else { "" };
+            let names = String::from_iter(line.iter().map(|(_, name)| format!("{name:18}")));
+            text += &format!("  {purpose:22}{}\n", names.trim_end());
+        }
+    }
+    text
 }
 
-fn catalogue(json: bool) -> Vec<String> {
-    let mut lines = Vec::new();
+fn params(strategy: &StableStrategy) -> &'static [Param] {
+    adversary::strategy(strategy.name).expect("every stable strategy exists").params
+}
 
-    if !json {
-        lines.push("Scenarios, for `ifrit-sim run NAME`:".to_owned());
-    }
-    for (name, text) in BUNDLED {
-        let about = description(text).unwrap_or_default();
-        if json {
-            let line =
-                json!({ "format": 1, "kind": "scenario", "name": name, "description": about });
-            lines.push(line.to_string());
-        } else {
-            lines.push(row(name, &about));
-        }
+fn describe(strategy: &StableStrategy) -> String {
+    let mut text = format!("{}\n", strategy.description);
+    if !SENDING_STRATEGIES.contains(&strategy.name) {
+        text += "Requires `stack = \"core\"`.\n";
     }
 
-    if !json {
-        lines.push(
-            "\nStrategies, for `[[adversary]]`, with their `params` and defaults:".to_owned(),
-        );
+    if !params(strategy).is_empty() {
+        text += "\nKeys of `params`, with their defaults:\n";
     }
-    for strategy in STRATEGIES {
-        let name = strategy.name;
-        let about =
-            SUMMARIES.iter().find(|(known, _)| *known == name).map_or("", |(_, about)| about);
-
-        if json {
-            let mut params = Vec::new();
-            for (key, default, meaning) in strategy.params {
-                params.push(json!({ "name": key, "default": default, "description": meaning }));
-            }
-            let line = json!({
-                "format": 1,
-                "kind": "strategy",
-                "name": name,
-                "description": about,
-                "params": params,
-            });
-            lines.push(line.to_string());
-        } else {
-            lines.push(row(name, about));
-            for (key, default, meaning) in strategy.params {
-                lines.push(format!("{:30}{key} = {default}: {meaning}", ""));
-            }
-        }
+    for (key, default, meaning) in params(strategy) {
+        text += &format!("  {key} = {default}: {meaning}\n");
     }
+    text
+}
 
-    lines
+fn scenario_json(scenario: &Bundled) -> String {
+    let line = json!({
+        "format": 1,
+        "kind": "scenario",
+        "name": scenario.name,
+        "description": description(scenario.text),
+    });
+    format!("{line}\n")
+}
+
+fn strategy_json(strategy: &StableStrategy) -> String {
+    let param = |(key, default, meaning): &Param| json!({ "name": key, "default": default, "description": meaning });
+    let line = json!({
+        "format": 1,
+        "kind": "strategy",
+        "name": strategy.name,
+        "description": strategy.description,
+        "params": Vec::from_iter(params(strategy).iter().map(param)),
+    });
+    format!("{line}\n")
 }
