@@ -74,6 +74,7 @@
 //! opt-level = 2
 //! ```
 
+#[doc(inline)]
 pub use crate::world::{
     AdmissionMethod, CaSetup, SimulatedCa,
     client::{Backup, Disk, Virtual, VirtualSocket},
@@ -105,7 +106,7 @@ use tokio::{runtime::Runtime, time::Instant};
 
 /// Strategies accepted by [`Network::lie`], each described by `ifrit-sim list`. Strategies that
 /// modify a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
-pub use crate::world::quic::SENDING_STRATEGIES as LIES;
+pub const LIES: &[&str] = &["false-accuser", "chain-accuser", "equivocator", "flooder"];
 
 /// Maximum number of members in a [`Network`]. Larger networks would be too slow with real
 /// signatures.

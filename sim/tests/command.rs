@@ -3,7 +3,7 @@
 
 mod recorded;
 
-use ifrit_sim::{self, Options, Outcome, Setup, World, run, scenario::Scenario, world::Crypto};
+use ifrit_sim::{self, Outcome, Setup, World, run, scenario::Scenario, world::Crypto};
 use serde_json::Value;
 use std::{
     path::PathBuf,
@@ -44,7 +44,7 @@ fn same_seed_gives_same_digest_across_processes() {
         "different seeds should give different runs"
     );
     let here = Scenario::read(file.as_ref(), Some(12)).unwrap();
-    let here = run(&here, 1, Options::default()).unwrap();
+    let here = run(&here, 1).unwrap();
     assert_eq!(here.digest, digests(&one)[0].1);
 }
 

@@ -8,7 +8,7 @@ use ifrit_node::{
     Node,
     pki::{Invite, generate_csr, generate_key},
 };
-use ifrit_sim::{Options, Scenario};
+use ifrit_sim::Scenario;
 use ifrit_tests::{read, root};
 use serde_json::Value;
 use std::{
@@ -118,7 +118,7 @@ fn ca_database_keeps_members_revocations_and_invites() {
 fn scenario_loads_and_passes() {
     let scenario =
         Scenario::read(&root().join("tests/fixtures/scenario.toml"), None).expect("scenario loads");
-    let outcome = ifrit_sim::run(&scenario, 1, Options::default()).expect("scenario runs");
+    let outcome = ifrit_sim::run(&scenario, 1).expect("scenario runs");
     assert!(outcome.passed(), "{:#?}", outcome.violations);
 }
 

@@ -1,7 +1,7 @@
 //! Previously failing scenarios, minimised with `ifrit-sim shrink`. Each file describes the
 //! original bug. All of them must pass.
 
-use ifrit_sim::{Options, scenario::Scenario};
+use ifrit_sim::scenario::Scenario;
 
 #[test]
 fn regression_scenarios_pass() {
@@ -10,8 +10,7 @@ fn regression_scenarios_pass() {
     for file in files {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
         for seed in scenario.seeds.iter().copied() {
-            let outcome = ifrit_sim::run(&scenario, seed, Options::default())
-                .unwrap_or_else(|error| panic!("{error}"));
+            let outcome = ifrit_sim::run(&scenario, seed).unwrap_or_else(|error| panic!("{error}"));
             assert!(
                 outcome.passed(),
                 "{} with seed {seed}: {:#?}",

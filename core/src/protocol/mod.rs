@@ -143,6 +143,7 @@ impl Protocol {
     ///
     /// # Errors
     /// Returns the same errors as [`Protocol::new`].
+    #[doc(hidden)]
     pub fn sharing(
         config: Config,
         me: LocalIdentity,

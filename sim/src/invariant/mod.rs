@@ -1,7 +1,7 @@
 //! Invariants that must hold in every run, regardless of the scenario. Each has its own file.
 //!
 //! To add an invariant, create a file with a type that implements [`Invariant`] and add it to
-//! [`all`].
+//! [`all`]. To show that it can fail, plant a bug that it catches in `tests/bugs/bugs.toml`.
 //!
 //! An invariant must not rely on the core's own computations: `ring_order` recomputes the rings
 //! independently, and `overdue` tracks how long a view has been wrong. Expensive checks cover a few

@@ -105,6 +105,15 @@ impl std::fmt::Debug for Options<'_> {
 /// # Errors
 /// Fails if the scenario cannot run, for example because a strategy rejects its parameters or a
 /// selector matches too few members. The error includes the line number.
-pub fn run<'a>(scenario: &'a Scenario, seed: u64, options: Options<'a>) -> Result<Outcome, Error> {
+pub fn run(scenario: &Scenario, seed: u64) -> Result<Outcome, Error> {
+    run_with(scenario, seed, Options::default())
+}
+
+/// Like [`run`], with listeners.
+pub fn run_with<'a>(
+    scenario: &'a Scenario,
+    seed: u64,
+    options: Options<'a>,
+) -> Result<Outcome, Error> {
     runner::Runner::new(scenario, seed, options)?.run()
 }

@@ -41,17 +41,19 @@ use ifrit_core::{
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// A validated scenario.
+/// A validated scenario. To vary it, pass [`Setting`]s to [`Scenario::read_with`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// Path of the scenario file, as given by the user.
     #[serde(skip)]
+    #[doc(hidden)]
     pub file: String,
     /// The text and the settings from which the scenario was parsed.
     #[serde(skip)]
     source: Source,
     /// Format version. Always 1.
+    #[doc(hidden)]
     pub format: u32,
     /// Name of the scenario, used in all output.
     pub name: String,
@@ -69,6 +71,7 @@ pub struct Scenario {
     pub until: Duration,
     /// Initial state of the members.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
     pub start: Start,
     /// The network preset, which determines the typical latencies.
     #[serde(
@@ -76,41 +79,53 @@ pub struct Scenario {
         skip_serializing_if = "is_default_preset",
         with = "value::PresetName"
     )]
+    #[doc(hidden)]
     pub preset: Preset,
     /// The signature scheme used by members.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
     pub crypto: Crypto,
     /// The protocol stack that each member runs.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
     pub stack: Stack,
     /// CPU time available to members, or `None` for unlimited.
+    #[doc(hidden)]
     pub cpu: Option<Cpu>,
     /// The members that every initial member has as seeds. By default, each has a single other
     /// member as its seed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub contacts: Vec<usize>,
     /// Whether applications greet each member as soon as it is reported up.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
     pub greet_on_up: bool,
     /// Network parameters set by the CA.
     #[serde(default)]
+    #[doc(hidden)]
     pub network_params: ParamsTable,
     /// The real CA with which members enrol, or `None` if they are handed their certificates.
+    #[doc(hidden)]
     pub ca: Option<CaTable>,
     /// Link characteristics.
     #[serde(default)]
+    #[doc(hidden)]
     pub links: LinkConditions,
     /// The Byzantine members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub adversary: Vec<Adversary>,
     /// The timeline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub at: Vec<At>,
     /// A file of crashes and repairs. Parsing moves its rows into the timeline.
     #[serde(default, skip_serializing)]
     fault_trace: Option<fault_trace::FaultTrace>,
     /// Expected results of the run.
     #[serde(default)]
+    #[doc(hidden)]
     pub expect: Expect,
 }
 
@@ -185,8 +200,8 @@ pub struct LinkConditions {
     /// Fraction of packets lost.
     #[serde(deserialize_with = "value::fraction", skip_serializing_if = "is_default")]
     pub loss: f64,
-    /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with `stack =
-    /// "node"`.
+    /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with real
+    /// packets.
     #[serde(deserialize_with = "value::fraction", skip_serializing_if = "is_default")]
     pub duplicate: f64,
     /// Fraction of packets delayed so that later packets overtake them.
@@ -303,8 +318,8 @@ impl Scenario {
         }
     }
 
-    /// Reads and validates a scenario file. `members` overrides the member count in the file. See
-    /// [`Scenario::text`] for the paths that are not files.
+    /// Reads and validates a scenario file, or else the bundled scenario of that name. `members` overrides the
+    /// member count in the file.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is invalid.
@@ -326,6 +341,7 @@ impl Scenario {
     ///
     /// # Errors
     /// Fails if the file cannot be read.
+    #[doc(hidden)]
     pub fn text(path: &Path) -> Result<String, Error> {
         let file = path.display().to_string();
         let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
@@ -361,6 +377,7 @@ impl Scenario {
     }
 
     /// Returns the paths of the scenario's file, and of its fault trace if it has one.
+    #[doc(hidden)]
     pub fn inputs(&self) -> Vec<PathBuf> {
         let trace = self.fault_trace.as_ref().map(|trace| trace.path(&self.file));
         [self.file.clone().into()].into_iter().chain(trace).collect()
@@ -384,6 +401,7 @@ impl Scenario {
     }
 
     /// Returns the spec of the network that the CA should create.
+    #[doc(hidden)]
     pub fn network_spec(&self) -> NetworkSpec {
         let params = &self.network_params;
         let default = NetworkSpec::default();
@@ -418,6 +436,7 @@ impl Scenario {
     }
 
     /// Returns the world setup for a run in which `newcomers` members join later.
+    #[doc(hidden)]
     pub fn setup(&self, seed: u64, newcomers: usize) -> Setup {
         Setup {
             newcomers,
@@ -441,6 +460,7 @@ impl Scenario {
     ///
     /// # Errors
     /// Fails if the run starts converged, but the members cannot converge even over perfect links.
+    #[doc(hidden)]
     pub fn world(&self, seed: u64, newcomers: usize) -> Result<World, Error> {
         let mut world = match self.start {
             Start::Converged => self.converged_world(seed, newcomers)?,

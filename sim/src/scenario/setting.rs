@@ -8,10 +8,10 @@ use std::{fmt, str::FromStr};
 /// as `at[0]`. The value is TOML, except that a string needs no quotes.
 ///
 /// ```
-/// # use ifrit_sim::scenario::{Scenario, Setting};
-/// let setting: Setting = "network_params.rings=11".parse()?;
+/// # use ifrit_sim::{Scenario, Setting};
+/// let setting: Setting = "until=2m".parse()?;
 /// let scenario = Scenario::read_with("crash".as_ref(), &[setting])?;
-/// assert_eq!(scenario.network_params.rings, Some(11));
+/// assert_eq!(scenario.until.as_secs(), 120);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +38,7 @@ impl Setting {
 
     /// Splits `KEY=A,B,C` into one setting per value. Commas within brackets, braces or quotes do
     /// not count.
+    #[doc(hidden)]
     pub fn alternatives(&self) -> Vec<Self> {
         let mut depth = 0;
         let mut is_quoted = false;

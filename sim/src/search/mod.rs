@@ -22,6 +22,9 @@
 //!
 //! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`. It writes
 //! each [`Find`] as a scenario file.
+//!
+//! If you add a record type to the protocol, also add it here and to [`crate::scenario::attack`], so that the search
+//! can send it.
 
 mod plan;
 mod play;
@@ -174,7 +177,7 @@ mod tests {
 
             let mut digest = Digest(0);
             let options = crate::Options { listeners: vec![&mut digest] };
-            crate::run(&scenario, scenario.seeds[0], options).expect(&text);
+            crate::run_with(&scenario, scenario.seeds[0], options).expect(&text);
             assert_eq!(digest.0, played.digest, "{text}");
         }
     }

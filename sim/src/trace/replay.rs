@@ -78,7 +78,7 @@ pub fn rerun(trace: &Trace, options: Options<'_>) -> Result<ReplayResult, Error>
     for listener in options.listeners {
         listeners.push(listener);
     }
-    let outcome = run::run(&scenario, header.seed, Options { listeners })?;
+    let outcome = run::run_with(&scenario, header.seed, Options { listeners })?;
 
     let is_reproduced =
         |sample: &&Sample| log.at(sample.at_s).is_some_and(|replayed| replayed.matches(sample));

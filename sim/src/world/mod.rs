@@ -20,6 +20,20 @@
 //! | `interceptor` | Byzantine behaviour |
 //! | `journal`, `activity`, `steps` | what the members have done |
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
+//!
+//! A test of the protocol can drive a world directly:
+//!
+//! ```
+//! use ifrit_sim::{Setup, World};
+//! use std::time::Duration;
+//!
+//! let mut world = World::converged(Setup::new(8, 1));
+//! world.crash(3);
+//! world.run_for(Duration::from_secs(20));
+//! for survivor in (0..8).filter(|member| *member != 3) {
+//!     assert_eq!(world.member(survivor).view().live(), 7);
+//! }
+//! ```
 
 mod activity;
 mod ca;

@@ -20,7 +20,7 @@ mod search;
 mod values;
 
 use ifrit_sim::{
-    Options, Outcome,
+    Outcome,
     scenario::{self, Scenario},
 };
 use names::{Bug, Mark, plant, take_mark};
@@ -46,9 +46,7 @@ fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
     let scenario = Scenario::read(if is_file { &path } else { Path::new(name) }, None)
         .expect("scenario is valid");
     let seeds = scenario.seeds.clone();
-    seeds.into_iter().map(move |seed| {
-        ifrit_sim::run(&scenario, seed, Options::default()).expect("scenario can be run")
-    })
+    seeds.into_iter().map(move |seed| ifrit_sim::run(&scenario, seed).expect("scenario can be run"))
 }
 
 /// Returns the paths of the bundled and the general scenarios that run the real CA.

@@ -3,7 +3,7 @@
 use crate::names::Bug;
 use crate::{lock_globals, with_bug};
 use ifrit_sim::{
-    Options, Scenario,
+    Scenario,
     search::{Exclude, Search},
 };
 
@@ -20,7 +20,7 @@ fn assert_finds(bug: Bug, seed: u64, without: Exclude) {
 
     let text = with_bug(bug, || search.play(&plan)).expect("runs are deterministic").to_toml();
     let scenario = Scenario::parse("find.toml", &text, None).expect(&text);
-    let run = || ifrit_sim::run(&scenario, scenario.seeds[0], Options::default()).expect(&text);
+    let run = || ifrit_sim::run(&scenario, scenario.seeds[0]).expect(&text);
     assert!(!with_bug(bug, run).passed(), "the scenario does not reproduce the find:\n{text}");
     assert!(run().passed(), "it also fails without the bug: {:?}\n{text}", run().violations);
 }

@@ -9,7 +9,7 @@
 mod with_ca;
 
 use ifrit_sim::{
-    Options, run, run_command,
+    run, run_command,
     scenario::{Scenario, generated_name},
 };
 use std::ops::Range;
@@ -19,7 +19,7 @@ fn assert_recovery(theme: &str, seeds: Range<u64>) {
     for seed in seeds {
         let name = generated_name(Some(theme), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
-        let outcome = run(&scenario, seed, Options::default()).unwrap();
+        let outcome = run(&scenario, seed).unwrap();
 
         assert!(!outcome.not_exercised.contains(&"recovery".to_owned()), "{name}");
         if !outcome.passed() {
@@ -59,7 +59,7 @@ fn clusters_with_a_ca_recover() {
 /// Runs a scenario with the real CA, whose invariants must all hold.
 fn assert_identity(name: &str, seed: u64) {
     let scenario = Scenario::read(name.as_ref(), None).unwrap();
-    let outcome = run(&scenario, seed, Options::default()).unwrap();
+    let outcome = run(&scenario, seed).unwrap();
 
     let command = run_command(name, seed, scenario.settings());
     assert!(!outcome.not_exercised.contains(&"no-lockout".to_owned()), "{command}");

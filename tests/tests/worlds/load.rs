@@ -7,7 +7,6 @@ use ifrit_driver::{
     error::{BroadcastError, RequestError, StreamError},
 };
 use ifrit_sim::{
-    Options,
     app::Network,
     run,
     scenario::{Scenario, generated_name},
@@ -20,7 +19,7 @@ fn calls_are_isolated_under_generated_load() {
     for seed in 0..4 {
         let name = generated_name(Some("load"), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
-        let outcome = run(&scenario, seed, Options::default()).unwrap();
+        let outcome = run(&scenario, seed).unwrap();
 
         assert!(!outcome.not_exercised.contains(&"isolation".to_owned()), "{name}");
         assert!(outcome.passed(), "{name}: {:#?}", outcome.violations);

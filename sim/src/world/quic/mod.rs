@@ -18,22 +18,19 @@ use std::{
     time::Instant,
 };
 
-/// The protocol stack that the simulated processes run.
-///
-/// UDP packets are delayed and lost independently. These nodes bypass the [link
-/// model](crate::world), so they can be used to validate it. This scales to about 100 members: a
-/// handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An
-/// adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the
-/// node's output is encrypted.
+/// The layers that each simulated member runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Stack {
     /// The core alone, on simulated links.
     #[default]
     Core,
-    /// Real nodes, with QUIC and TLS, on virtual UDP.
+    /// Real nodes without a driver, for Ifrit's own tests.
+    #[doc(hidden)]
     Node,
-    /// Real [clients](ifrit_driver::Client), each with the driver's event loop, on virtual UDP.
+    /// Real [clients](ifrit_driver::Client), with QUIC, TLS and the driver's event loop, on virtual UDP.
+    /// This scales to about 100 members.
     Client,
 }
 

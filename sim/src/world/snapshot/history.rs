@@ -14,6 +14,7 @@ const LOSS_MAX: f64 = 0.2 + 1e-9;
 /// excuses the observer for reporting that member down while the member was running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub enum Excuse {
     /// A partition separated them.
     Partition,

@@ -51,7 +51,7 @@ impl Listener for Record {
 pub fn run(seed: u64) -> Result<(Views, usize)> {
     let scenario = Scenario::parse("one-liar.toml", SCENARIO, None)?;
     let mut record = Record::default();
-    ifrit_sim::run(&scenario, seed, Options { listeners: vec![&mut record] })?;
+    ifrit_sim::run_with(&scenario, seed, Options { listeners: vec![&mut record] })?;
     record.views.truncate(END); // the last second is reported twice
     Ok((record.views, record.accused))
 }

@@ -166,7 +166,7 @@ converged_within = "10s"
 fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     let scenario = Scenario::parse(file, text, Some(members)).expect("scenario is valid");
     let mut recorder = TraceRecorder::new(&scenario, 1);
-    let outcome = ifrit_sim::run(&scenario, 1, Options { listeners: vec![&mut recorder] })
+    let outcome = ifrit_sim::run_with(&scenario, 1, Options { listeners: vec![&mut recorder] })
         .expect("scenario can be run");
     let trace = recorder.finish(outcome);
     assert_eq!(Trace::read(&json(&trace)).expect("serialised trace can be parsed"), trace);

@@ -12,7 +12,7 @@ use ifrit_core::{
 };
 use ifrit_node::{NodeEvent, Target};
 use ifrit_sim::{
-    Options, Setup, World, run,
+    Setup, World, run,
     scenario::Scenario,
     world::{AdversaryCtx, Interceptor, Message, Observation},
 };
@@ -42,7 +42,7 @@ fn count(world: &World, matches: impl Fn(&Notification) -> bool) -> usize {
 fn r34_messages_are_delivered_in_order_under_loss() {
     let text = include_str!("../../../../sim/scenarios/messages.toml");
     let scenario = Scenario::parse("messages", text, Some(30)).unwrap();
-    let outcome = run(&scenario, 1, Options::default());
+    let outcome = run(&scenario, 1);
 
     let violations = outcome.unwrap().violations;
     assert!(violations.is_empty(), "{violations:?}");

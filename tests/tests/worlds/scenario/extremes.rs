@@ -1,7 +1,7 @@
 //! No valid scenario panics, however extreme its values are.
 
 use crate::current::repeatable;
-use ifrit_sim::{Options, run, scenario::Scenario};
+use ifrit_sim::{run, scenario::Scenario};
 use proptest::{prelude::*, sample::select};
 
 /// Replaces each placeholder in `template` with one of its extreme values.
@@ -120,6 +120,6 @@ proptest! {
         let scenario = Scenario::parse("x.toml", &text, None);
         prop_assume!(scenario.is_ok());
         // A run may fail its checks, or be refused with an explanation.
-        _ = run(&scenario.unwrap(), seed, Options::default());
+        _ = run(&scenario.unwrap(), seed);
     }
 }

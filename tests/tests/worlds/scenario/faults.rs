@@ -2,7 +2,7 @@
 
 use super::runs::outcome;
 use ifrit_sim::{
-    Options, Outcome, run,
+    Outcome, run,
     scenario::{Scenario, ScenarioAction, Selector},
     world::Excuse,
 };
@@ -123,7 +123,7 @@ fn fault_trace_becomes_timeline_entries() {
             (ms(10_000), ScenarioAction::Restart(member(1))),
         ]
     );
-    assert_eq!(run(&scenario, 1, Options::default()).unwrap().view.min, 3);
+    assert_eq!(run(&scenario, 1).unwrap().view.min, 3);
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Checks the stats of runs with known outcomes, and runs all scenarios at a small size.
 
-use ifrit_sim::{self, Options, Outcome, run, scenario::Scenario};
+use ifrit_sim::{self, Outcome, run, scenario::Scenario};
 
 pub(super) fn outcome(text: &str, seed: u64) -> Outcome {
     let head = "format = 1\nname = \"x\"\n";
     let scenario = Scenario::parse("x.toml", &format!("{head}{text}"), None);
-    run(&scenario.unwrap_or_else(|error| panic!("{error}")), seed, Options::default()).unwrap()
+    run(&scenario.unwrap_or_else(|error| panic!("{error}")), seed).unwrap()
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn newcomers_can_be_byzantine_or_have_byzantine_contacts() {
     let early = "[[at]]\nt = \"1s\"\ndo = { crash = { ids = [4] } }\n[[at]]\nt = \"2s\"\ndo = { join = { count = 1 } }";
     let text = format!("format = 1\nname = \"x\"\nmembers = 4\nuntil = \"20s\"\n{early}");
     let scenario = Scenario::parse("x.toml", &text, None).unwrap();
-    let error = run(&scenario, 1, Options::default()).unwrap_err().to_string();
+    let error = run(&scenario, 1).unwrap_err().to_string();
     assert_eq!(error, "x.toml:6: at[0].do.crash: member 4 has not joined yet");
 }
 
@@ -129,7 +129,7 @@ fn unsatisfiable_selector_is_reported_with_line_number() {
                 [[at]]\nt = \"1s\"\ndo = { crash = { count = 3 } }\n\
                 [[at]]\nt = \"2s\"\ndo = { crash = { count = 2 } }";
     let scenario = Scenario::parse("x.toml", text, None).unwrap();
-    let error = run(&scenario, 1, Options::default()).unwrap_err().to_string();
+    let error = run(&scenario, 1).unwrap_err().to_string();
     let reason = "requested 2 members, but only 1 available";
     assert_eq!(error, format!("x.toml:9: at[1].do.crash: {reason}"));
 }
@@ -149,7 +149,7 @@ fn every_scenario_passes_with_few_members() {
             continue;
         }
         small.expect.bytes_per_records = None;
-        let outcome = run(&small, 1, Options::default()).unwrap_or_else(|error| panic!("{error}"));
+        let outcome = run(&small, 1).unwrap_or_else(|error| panic!("{error}"));
         if !outcome.passed() {
             failed.push((small.name, outcome.violations));
         }
@@ -162,7 +162,7 @@ fn every_scenario_passes_with_few_members() {
 fn past_false_positives_pass() {
     for seed in [1_000_473, 1_000_509] {
         let scenario = Scenario::read(format!("generated:{seed}").as_ref(), None).unwrap();
-        let outcome = run(&scenario, seed, Options::default()).expect("scenario can be run");
+        let outcome = run(&scenario, seed).expect("scenario can be run");
         assert!(outcome.passed(), "{seed}: {:?}", outcome.violations);
     }
 }
@@ -170,7 +170,7 @@ fn past_false_positives_pass() {
 #[test]
 fn generated_faults_do_not_need_more_members_than_exist() {
     let scenario = Scenario::read("generated:2001572".as_ref(), None).unwrap();
-    run(&scenario, 2_001_572, Options::default()).expect("scenario can be run");
+    run(&scenario, 2_001_572).expect("scenario can be run");
 }
 
 #[test]
@@ -229,10 +229,10 @@ fn step_without_an_effect_is_an_error() {
         (CRASH, "publish = { members = { ids = [1] }, bytes = 1 }"),
     ] {
         let mut scenario = timeline(&[("1s", first), ("2s", second)], "3s", "");
-        let error = run(&scenario, 1, Options::default()).expect_err(second).to_string();
+        let error = run(&scenario, 1).expect_err(second).to_string();
         assert!(error.contains("at[1]") && error.contains("has no effect"), "{error}");
         scenario.at[1].optional = true;
-        run(&scenario, 1, Options::default()).expect(second);
+        run(&scenario, 1).expect(second);
     }
 }
 
@@ -240,7 +240,7 @@ fn step_without_an_effect_is_an_error() {
 fn member_that_left_can_restart() {
     let graceful = [("1s", LEAVE), ("4s", RESTART)];
     for steps in [&graceful[..], &[("1s", LEAVE), ("1500ms", CRASH), ("2s", RESTART)]] {
-        let outcome = run(&timeline(steps, "30s", ""), 1, Options::default()).unwrap();
+        let outcome = run(&timeline(steps, "30s", ""), 1).unwrap();
         assert!(outcome.passed(), "{:?}", outcome.violations);
         assert_eq!((outcome.view.min, outcome.view.expected), (5, 5));
     }
@@ -261,7 +261,7 @@ fn expectation_is_refuted_or_not_exercised() {
         (&[("1s", PARTITION), ("9s", SEND)], "20s", "messages_delivered = 1", true),
         (&[], "2s", "disturbed_transitions_max = 2", false),
     ] {
-        let outcome = run(&timeline(steps, until, expect), 1, Options::default()).unwrap();
+        let outcome = run(&timeline(steps, until, expect), 1).unwrap();
         let [violation] = &outcome.violations[..] else { panic!("{expect}: {outcome:?}") };
         let is_marked = violation.detail.starts_with(ifrit_sim::NOT_EXERCISED);
         assert_eq!(is_marked, !is_exercised, "{expect}: {violation:?}");
@@ -272,7 +272,7 @@ fn expectation_is_refuted_or_not_exercised() {
 fn workload_is_not_a_disturbance() {
     let outcome = |steps: &[(&str, &str)]| {
         let scenario = timeline(steps, "20s", "converged_within = \"1s\"");
-        run(&scenario, 1, Options::default()).unwrap()
+        run(&scenario, 1).unwrap()
     };
     let quiet = outcome(&[("1s", "crash = { ids = [3] }")]);
     let busy = outcome(&[("1s", "crash = { ids = [3] }"), ("15s", SEND)]);
@@ -286,7 +286,7 @@ fn revoked_member_may_blame_those_under_a_later_root() {
     let mut scenario = timeline(&steps, "20s", "");
     scenario.stack = ifrit_sim::world::Stack::Node;
 
-    let outcome = run(&scenario, 1, Options::default()).unwrap();
+    let outcome = run(&scenario, 1).unwrap();
     assert!(outcome.passed(), "{:?}", outcome.violations);
 }
 
@@ -318,7 +318,7 @@ fn scenario_plays_on_clients() {
     let mut scenario = timeline(&steps, "25s", expect);
     scenario.stack = ifrit_sim::world::Stack::Client;
 
-    let [first, second] = [(); 2].map(|()| run(&scenario, 1, Options::default()).unwrap());
+    let [first, second] = [(); 2].map(|()| run(&scenario, 1).unwrap());
     assert!(first.passed(), "{:?}", first.violations);
     assert_eq!((first.view.min, first.digest), (6, second.digest));
 }

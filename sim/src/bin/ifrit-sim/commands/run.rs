@@ -70,7 +70,8 @@ fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult 
     options.listeners.extend(recorder.as_mut().map(|it| it as &mut dyn Listener));
     options.listeners.extend(timeline.as_mut().map(|it| it as &mut dyn Listener));
     options.listeners.extend(progress.as_mut().map(|it| it as &mut dyn Listener));
-    let outcome = ifrit_sim::run(scenario, seed, options).map_err(|error| error.to_string())?;
+    let outcome =
+        ifrit_sim::run_with(scenario, seed, options).map_err(|error| error.to_string())?;
 
     drop(progress);
     timeline.map(SimulationTimeline::finish).transpose()?;
