@@ -45,8 +45,8 @@ mod run;
 mod testing;
 
 pub use self::run::{
-    CrashDetection, Detection, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
-    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation, run,
+    CrashDetection, Detection, NetworkSummary, Outcome, Rates, RecordCounts, TrafficStats,
+    Transitions, Verdict, ViewSizes, Violation, run,
 };
 #[doc(inline)]
 pub use self::{

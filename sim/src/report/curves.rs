@@ -58,10 +58,7 @@ fn views(samples: &[Sample], time: Scale, top: f64) -> Markup {
         (time::values(scale, time, "live members per view", time::label))
         path.spread d=(area(&low, &high, time, scale)) {}
         path.mean d=(line(|sample| sample.view.mean)) {}
-        path.expected d=(line(|sample| sample.expected.max.into())) {}
-        @if samples.iter().any(|sample| sample.expected.min != sample.expected.max) {
-            path.expected d=(line(|sample| sample.expected.min.into())) {}
-        }
+        path.expected d=(line(|sample| sample.expected.into())) {}
     }
 }
 
@@ -99,10 +96,8 @@ fn alt_text(trace: &Trace) -> String {
 /// Returns a scale that starts at 0 if view sizes vary widely, and otherwise covers only their
 /// range.
 fn view_scale(samples: &[Sample], bottom: f64, top: f64) -> Scale {
-    let low =
-        samples.iter().map(|sample| sample.view.min.min(sample.expected.min)).min().unwrap_or(0);
-    let high =
-        samples.iter().map(|sample| sample.view.max.max(sample.expected.max)).max().unwrap_or(1);
+    let low = samples.iter().map(|sample| sample.view.min.min(sample.expected)).min().unwrap_or(0);
+    let high = samples.iter().map(|sample| sample.view.max.max(sample.expected)).max().unwrap_or(1);
     let low = f64::from(low);
     let high = f64::from(high.max(1));
 

@@ -177,10 +177,9 @@ fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
             "all views converged at",
             outcome.converged_at_s.map_or_else(|| "not yet".to_owned(), numbers::seconds),
         ),
-        ("false removals: pairs", numbers::count(outcome.false_removals.pairs)),
-        ("false removals: members", numbers::count(outcome.false_removals.members)),
-        ("correct running members reported down", numbers::count(outcome.held_out.reports)),
-        ("longest exclusion, averaged over all views", numbers::seconds(outcome.held_out.worst_s)),
+        ("removals", numbers::count(outcome.removals)),
+        ("false removals", numbers::count(outcome.false_removals)),
+        ("removed members", numbers::count(outcome.removed_members)),
         ("state changes among healthy members", numbers::count(outcome.transitions.healthy)),
         (
             "state changes of one disturbed member",

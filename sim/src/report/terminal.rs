@@ -147,7 +147,7 @@ fn timeline(trace: &Trace) -> Vec<String> {
 
     let pairs = |count: f64| numbers::plural(count as usize, "wrong pair");
     let at_worst = match (wrong > 0.0, excused > 0.0) {
-        (false, false) => "never wrong".into(),
+        (false, false) => "no view was ever wrong".into(),
         (true, false) => format!("peak of {}", pairs(wrong)),
         (false, true) => format!("peak of {}, all excused", pairs(excused)),
         (true, true) => {
@@ -186,7 +186,7 @@ fn column(at: f64, end: f64) -> usize {
 fn views(columns: &[Vec<&Sample>]) -> String {
     let bar = |samples: &Vec<&Sample>| {
         let share =
-            |sample: &&Sample| f64::from(sample.view.min) / f64::from(sample.expected.max.max(1));
+            |sample: &&Sample| f64::from(sample.view.min) / f64::from(sample.expected.max(1));
         match samples.iter().map(share).reduce(f64::min) {
             None => " ".into(),
             Some(_) if samples.iter().all(|sample| (sample.wrong, sample.excused) == (0, 0)) => {
@@ -319,7 +319,7 @@ fn stats(trace: &Trace) -> Vec<String> {
 
     let facts = [
         words::crashes(trace),
-        excused_removals(&outcome.excused_removals),
+        excused_removals(&outcome.excused_removals).filter(|_| outcome.excused_removals.len() > 1),
         affected("full receive buffer", &outcome.overflowed),
         affected("saturated uplink", &outcome.saturated),
         Some(format!("correct members signed {}", words::records(trace))),

@@ -73,26 +73,13 @@ pub(super) fn headline(trace: &Trace) -> String {
 /// Says how often running members were removed.
 fn removals(trace: &Trace) -> String {
     let outcome = &trace.outcome;
-    let mut parts = Vec::new();
+    let removals = numbers::plural(outcome.removals as usize, "removal");
+    let excuses = Vec::from_iter(outcome.excused_removals.keys().map(ToString::to_string));
 
-    if outcome.false_removals.pairs > 0 {
-        let members = numbers::members(outcome.false_removals.members as usize);
-        parts.push(format!("{members} falsely removed"));
-    }
-    if !outcome.excused_removals.is_empty() {
-        let count =
-            outcome.excused_removals.values().fold(0, |sum: u64, count| sum.saturating_add(*count));
-        let excuses = Vec::from_iter(outcome.excused_removals.keys().map(ToString::to_string));
-        let count = numbers::plural(count as usize, "removal");
-        parts.push(format!("{count}, excused by {}", excuses.join(" and ")));
-    }
-
-    if !parts.is_empty() {
-        parts.join("; ")
-    } else if trace.samples.iter().any(|sample| sample.excused > 0) {
-        "some views were wrong, excused by a fault".into()
-    } else {
-        "no false removal".into()
+    match (outcome.removals, outcome.false_removals) {
+        (0, _) => removals,
+        (_, 0) => format!("{removals}, excused by {}", excuses.join(" and ")),
+        (_, count) => format!("{removals}, {} of them false", numbers::count(count)),
     }
 }
 

@@ -322,11 +322,9 @@ impl Disturbances {
         for fact in &mut truth.facts {
             fact.group = 0;
         }
-        truth.oneway = false;
 
         let Some((_, groups, oneway)) = latest else { return };
         world.partition(groups, oneway);
-        truth.oneway = oneway;
 
         // The members that no group lists form a final group.
         let last = u32::try_from(groups.len()).expect("group count fits in u32");

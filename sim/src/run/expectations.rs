@@ -132,17 +132,13 @@ impl Checks {
     }
 
     fn removals(&mut self, expect: &Expect, outcome: &Outcome) {
-        let pairs = outcome.false_removals.pairs;
-        let members = plural(outcome.false_removals.members as usize, "member");
-        let seen = format!("{}, {members}", plural(pairs as usize, "pair"));
+        self.at_most("removals", outcome.removals, expect.removals);
 
-        if let Some(max) = expect.false_removals {
-            self.add("false_removals", pairs <= max, format!("≤ {max}"), seen.clone());
-        }
+        let count = outcome.false_removals;
+        self.at_most("false_removals", count, expect.false_removals);
         if let Some(min) = expect.false_removals_min {
-            self.add("false_removals_min", pairs >= min, format!("≥ {min}"), seen);
+            self.add("false_removals_min", count >= min, format!("≥ {min}"), count.to_string());
         }
-        self.at_most("removals", outcome.held_out.reports, expect.removals);
     }
 
     fn convergence(&mut self, expect: &Expect, outcome: &Outcome, extra: Extra) {

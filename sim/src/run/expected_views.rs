@@ -9,11 +9,8 @@
 //!   be hidden. A member that has left or crashed should not be live. Views are therefore wrong
 //!   from a crash until its detection, which `converged_at` reports.
 //! - **Exempt** members may be in any state. Afterwards they should be live again.
-//! - **During a partition**, only the members on the observer's side should be live. If the
-//!   partition is one-way, members on other sides may be in any state, since they can receive but
-//!   not respond.
-//! - **Revoked** members should not be live wherever the revocation list is known. On a side
-//!   without the list they may be in any state.
+//! - **Cuts and partitions** change nothing: a running member should be live, even if it is out of reach.
+//! - **Revoked** members should not be live, once some member has the revocation list.
 //! - A member with an **expired certificate** is exempt from then on, and should not be live after
 //!   twice the maximum clock skew.
 //!
@@ -27,65 +24,28 @@ use ifrit_core::Mono;
 /// live.
 #[derive(Debug)]
 pub struct Expected {
-    /// The expected view on each side of the partition.
-    sides: Vec<Side>,
-    /// Per member, its side of the partition, or `None` if its view is not checked.
-    observes: Vec<Option<u32>>,
+    /// Bitset of the members that should be live.
+    live: Vec<u64>,
+    /// Bitset of the members whose state is checked.
+    matters: Vec<u64>,
+    /// Per member, whether its view is checked.
+    observes: Vec<bool>,
     /// Per member, the number of members that have the wrong state in its view.
     wrong: Vec<u32>,
     wrong_views: usize,
     last_wrong: Mono,
 }
 
-#[derive(Debug)]
-struct Side {
-    /// Bitset of the members that should be live.
-    live: Vec<u64>,
-    /// Bitset of the members whose state is checked.
-    matters: Vec<u64>,
-}
-
 fn has(bits: &[u64], member: usize) -> bool {
     (bits[member / 64] >> (member % 64)) & 1 == 1
-}
-
-impl Side {
-    fn new(side: u32, truth: &GroundTruth, exempt: &[bool]) -> Self {
-        let words = truth.facts.len().div_ceil(64);
-        let mut live = vec![0; words];
-        let mut matters = vec![0; words];
-
-        let lists = truth.facts.iter().filter(|fact| fact.group == side).map(|fact| fact.list);
-        let newest_list = lists.max().unwrap_or(0);
-
-        for (member, fact) in truth.facts.iter().enumerate() {
-            let bit = 1 << (member % 64);
-            let here = fact.group == side;
-            if fact.is_running() && fact.left.is_none() && here {
-                live[member / 64] |= bit;
-            }
-
-            let is_revocation_unknown =
-                here && fact.is_running() && fact.revoked.is_some_and(|named| named > newest_list);
-            if !exempt[member] && !is_revocation_unknown && (here || !truth.oneway) {
-                matters[member / 64] |= bit;
-            }
-        }
-
-        Self { live, matters }
-    }
-
-    fn wrong(&self, row: &[u64]) -> u32 {
-        let words = row.iter().zip(&self.live).zip(&self.matters);
-        words.map(|((actual, live), matters)| ((actual ^ live) & matters).count_ones()).sum()
-    }
 }
 
 impl Expected {
     pub(super) fn new(members: usize) -> Self {
         Self {
-            sides: Vec::new(),
-            observes: vec![None; members],
+            live: vec![0; members.div_ceil(64)],
+            matters: vec![0; members.div_ceil(64)],
+            observes: vec![false; members],
             wrong: vec![0; members],
             wrong_views: 0,
             last_wrong: Mono(0),
@@ -102,27 +62,41 @@ impl Expected {
     ) {
         self.touch(now);
 
-        let last_side = truth.facts.iter().map(|fact| fact.group).max().unwrap_or(0);
-        self.sides = (0..=last_side).map(|side| Side::new(side, truth, exempt)).collect();
+        self.live.fill(0);
+        self.matters.fill(0);
+        let newest_list = truth.facts.iter().map(|fact| fact.list).max().unwrap_or(0);
+        for (member, fact) in truth.facts.iter().enumerate() {
+            let bit = 1 << (member % 64);
+            if fact.is_running() && fact.left.is_none() {
+                self.live[member / 64] |= bit;
+            }
+
+            let is_revocation_unknown = fact.is_running() && fact.revoked > Some(newest_list);
+            if !exempt[member] && !is_revocation_unknown {
+                self.matters[member / 64] |= bit;
+            }
+        }
 
         for (member, fact) in truth.facts.iter().enumerate() {
             let observes = fact.is_present() && !exempt[member];
-            self.observes[member] = observes.then_some(fact.group);
-            self.wrong[member] =
-                if observes { self.sides[fact.group as usize].wrong(views.row(member)) } else { 0 };
+            self.observes[member] = observes;
+            self.wrong[member] = if observes { self.count_wrong(views.row(member)) } else { 0 };
         }
         self.wrong_views = self.wrong.iter().filter(|wrong| **wrong > 0).count();
     }
 
+    fn count_wrong(&self, row: &[u64]) -> u32 {
+        let words = row.iter().zip(&self.live).zip(&self.matters);
+        words.map(|((actual, live), matters)| ((actual ^ live) & matters).count_ones()).sum()
+    }
+
     /// Records that `observer` changed the state of `subject`.
     pub(super) fn changed(&mut self, observer: usize, subject: usize, live: bool, now: Mono) {
-        let Some(side) = self.observes[observer] else { return };
-        let side = &self.sides[side as usize];
-        if !has(&side.matters, subject) {
+        if !self.observes[observer] || !has(&self.matters, subject) {
             return;
         }
 
-        let is_right = has(&side.live, subject) == live;
+        let is_right = has(&self.live, subject) == live;
         self.touch(now);
 
         let was_wrong = self.wrong[observer] > 0;
@@ -164,16 +138,11 @@ impl Expected {
     /// Returns two bitsets: the members that `observer` should see as live, and the members whose
     /// state is checked. Returns `None` if the observer's view is not checked.
     pub fn of(&self, observer: usize) -> Option<(&[u64], &[u64])> {
-        let side = &self.sides[self.observes[observer]? as usize];
-        Some((&side.live, &side.matters))
+        self.observes[observer].then_some((&self.live, &self.matters))
     }
 
-    /// Returns the expected view size. During a partition, this is the size of the largest side.
+    /// Returns the expected view size.
     pub(super) fn size(&self) -> u64 {
-        let sizes = self
-            .sides
-            .iter()
-            .map(|side| side.live.iter().map(|word| u64::from(word.count_ones())).sum());
-        sizes.max().unwrap_or(0)
+        self.live.iter().map(|word| u64::from(word.count_ones())).sum()
     }
 }

@@ -13,7 +13,6 @@ mod active_period;
 mod disturbances;
 mod expectations;
 mod expected_views;
-mod held_out;
 mod messages;
 mod meter;
 mod outcome;
@@ -30,8 +29,8 @@ pub(crate) use {runner::Runner, script::CERTIFICATE_AGE};
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
-    CrashDetection, Detection, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
-    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
+    CrashDetection, Detection, NetworkSummary, Outcome, Rates, RecordCounts, TrafficStats,
+    Transitions, Verdict, ViewSizes, Violation,
 };
 
 use crate::{

@@ -42,14 +42,15 @@ pub struct Outcome {
     /// [`converged_at_s`](Self::converged_at_s), relative to the end of the last disturbance, or 0
     /// if it was earlier.
     pub converged_after_s: Option<f64>,
-    /// Correct, healthy members that a correct member declared down based on a note from their
-    /// current generation.
-    pub false_removals: FalseRemovals,
-    /// Number of times a correct, running member declared another down while no guarantee applied,
-    /// by reason.
+    /// Number of times a correct member reported a correct, running member down. Each removal is either
+    /// [false](Self::false_removals) or [excused](Self::excused_removals).
+    pub removals: u64,
+    /// The removals that violate the guarantee of accuracy.
+    pub false_removals: u64,
+    /// The other removals, by the assumption of that guarantee that did not hold.
     pub excused_removals: BTreeMap<Excuse, u64>,
-    /// Correct, running members, disturbed or not, that other members did not see as live.
-    pub held_out: HeldOut,
+    /// Number of distinct members that were removed.
+    pub removed_members: u64,
     /// Transitions between live and not live.
     pub transitions: Transitions,
     /// Crash detection latency.
@@ -140,31 +141,8 @@ pub struct ViewSizes {
     pub mean: f64,
     /// Largest view size.
     pub max: u64,
-    /// Expected view size. During a partition, the size of the largest side.
+    /// Expected view size: the number of running members.
     pub expected: u64,
-}
-
-/// Correct, healthy members that another correct member declared down.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FalseRemovals {
-    /// Number of distinct (observer, subject) pairs.
-    pub pairs: u64,
-    /// Number of distinct subjects.
-    pub members: u64,
-}
-
-/// Correct, running members that other correct members did not see as live, although no partition
-/// separated them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct HeldOut {
-    /// Number of times an observer declared a correct, running member down.
-    pub reports: u64,
-    /// Number of distinct subjects in those reports.
-    pub members: u64,
-    /// Seconds spent not live, summed over all pairs of joined members.
-    pub pair_s: u64,
-    /// Seconds that the worst-affected member spent not live, averaged over all observers.
-    pub worst_s: f64,
 }
 
 /// Transitions between live and not live. The first sighting of a member does not count.

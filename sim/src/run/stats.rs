@@ -1,19 +1,19 @@
 //! Collects the statistics of a run.
 
-use super::outcome::{CrashDetection, Detection, FalseRemovals, Transitions, round};
+use super::outcome::{CrashDetection, Detection, Transitions, round};
 use crate::world::{
     World,
     snapshot::{Excuse, GroundTruth, RemovalKind, Views},
 };
 use core::time::Duration;
 use ifrit_core::Mono;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 pub(super) struct Stats {
-    /// Per observer, the subjects that it falsely declared down.
-    removed: Views,
-    removals: FalseRemovals,
+    /// The members that were reported down while they were running.
+    removed: BTreeSet<usize>,
+    false_removals: u64,
     excused: BTreeMap<Excuse, u64>,
     /// Per observer, the subjects that it has seen as live since both started. The first sighting
     /// does not count as a state change.
@@ -72,8 +72,8 @@ pub(super) struct Undetected {
 impl Stats {
     pub(super) fn new(members: usize) -> Self {
         Self {
-            removed: Views::new(members),
-            removals: FalseRemovals::default(),
+            removed: BTreeSet::new(),
+            false_removals: 0,
             excused: BTreeMap::new(),
             met: Views::new(members),
             gone: Views::new(members),
@@ -153,7 +153,6 @@ impl Stats {
             let should_detect = |observer: usize| {
                 observer != member
                     && truth.is_healthy(observer, now)
-                    && truth.connected(observer, member)
                     && views.live(observer, member)
             };
             let waiting = (0..truth.facts.len()).map(should_detect).collect();
@@ -175,13 +174,14 @@ impl Stats {
         truth: &GroundTruth,
         now: Mono,
     ) {
-        match truth.removal(observer, subject, epoch, now) {
+        let kind = truth.removal(observer, subject, epoch, now);
+        match kind {
             RemovalKind::Legitimate => {}
             RemovalKind::Excused(excuse) => *self.excused.entry(excuse).or_default() += 1,
-            RemovalKind::False => {
-                let is_new_pair = self.removed.set(observer, subject, true, now);
-                self.removals.pairs += u64::from(is_new_pair);
-            }
+            RemovalKind::False => self.false_removals += 1,
+        }
+        if kind != RemovalKind::Legitimate {
+            self.removed.insert(subject);
         }
 
         if epoch < truth.facts[subject].first_epoch {
@@ -289,17 +289,16 @@ impl Stats {
         self.history.clone()
     }
 
-    /// Returns the number of pairs with a false removal.
-    pub(super) fn false_pairs(&self) -> u64 {
-        self.removals.pairs
+    pub(super) fn removals(&self) -> u64 {
+        self.false_removals + self.excused.values().sum::<u64>()
     }
 
-    pub(super) fn false_removals(&self, members: usize) -> FalseRemovals {
-        let removed =
-            |subject: &usize| (0..members).any(|observer| self.removed.live(observer, *subject));
-        let members =
-            if self.removals.pairs == 0 { 0 } else { (0..members).filter(removed).count() as u64 };
-        FalseRemovals { members, ..self.removals }
+    pub(super) fn removed_members(&self) -> u64 {
+        self.removed.len() as u64
+    }
+
+    pub(super) fn false_removals(&self) -> u64 {
+        self.false_removals
     }
 
     pub(super) fn excused_removals(&self) -> BTreeMap<Excuse, u64> {

@@ -277,7 +277,6 @@ fn describe(snapshot: &WorldSnapshot<'_>, observer: usize, member: usize) -> Str
         MemberFacts { revoked: Some(_), .. } => "has been revoked".into(),
         MemberFacts { left: Some(at), .. } => format!("left {} ago", ago(at)),
         MemberFacts { crashed: Some(at), .. } => format!("crashed {} ago", ago(at)),
-        _ if !snapshot.truth.connected(observer, member) => "is beyond a partition".into(),
         _ => "is running".to_owned(),
     };
     format!("{verb} member {member} as live, although it {state}")

@@ -16,7 +16,7 @@ pub(super) struct Census {
     /// The size of each view.
     pub(super) sizes: Vec<u32>,
     /// The size that each should have.
-    pub(super) expected: Vec<u32>,
+    pub(super) expected: u32,
     /// Number of wrong pairs without an excuse.
     pub(super) wrong: u64,
     /// Number of wrong pairs with an excuse.
@@ -37,10 +37,12 @@ impl Census {
             fact.joined.is_none() && fact.started.is_some_and(|at| now.since(at) < JOIN_GRACE)
         };
         let starting = snapshot.bits(is_starting);
-        let running = snapshot.bits(|fact| fact.is_running() && fact.left.is_none());
+        let running =
+            snapshot.bits(|fact| fact.is_running() && fact.left.is_none() && !is_starting(fact));
 
         let zeros = vec![0; truth.facts.len()];
         let mut census = Self { by_observer: zeros.clone(), by_subject: zeros, ..Self::default() };
+        census.expected = running.iter().map(|word| word.count_ones()).sum();
 
         for (observer, fact) in truth.facts.iter().enumerate() {
             if !fact.is_present() || is_starting(fact) {
@@ -49,29 +51,22 @@ impl Census {
 
             let checked = expected.of(observer);
             let mut size = 0;
-            let mut wanted = 0;
             for (word, running) in running.iter().enumerate() {
                 let seen_live =
                     views.row(observer)[word] & !removed.row(observer)[word] & !starting[word];
-                let running = running & !starting[word];
-                let (live, matters) = checked.map_or((running, 0), |(live, matters)| {
-                    (live[word] & !starting[word], matters[word])
-                });
                 size += seen_live.count_ones();
-                wanted += live.count_ones();
 
-                let unexpected = (seen_live ^ live) & matters;
-                for bit in ones(unexpected | (seen_live ^ running)) {
+                let matters = checked.map_or(0, |(_, matters)| matters[word]);
+                for bit in ones(seen_live ^ running) {
                     let member = word * 64 + bit;
                     let is_missing = (seen_live >> bit) & 1 == 0;
-                    let is_excused = (unexpected >> bit) & 1 == 0
+                    let is_excused = (matters >> bit) & 1 == 0
                         || (is_missing && truth.excuse(observer, member, now).is_some());
                     census.count(observer, member, is_excused);
                 }
             }
 
             census.sizes.push(size);
-            census.expected.push(wanted);
         }
         census
     }

@@ -153,8 +153,8 @@ pub struct Sample {
     /// Number of members that each correct, running member has seen as live without interruption. A member that is
     /// still joining is omitted in its first second.
     pub view: Spread,
-    /// Number of members that they should see as live: those that are running, on their side of a partition.
-    pub expected: Spread,
+    /// Number of members that they should see as live: those that are running.
+    pub expected: u32,
     /// Peak number of (observer, subject) pairs for which the observer's view was wrong without an excuse.
     pub wrong: u64,
     /// Peak number of further pairs that were wrong while an assumption of the guarantees did not hold.

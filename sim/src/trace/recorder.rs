@@ -255,7 +255,7 @@ impl Listener for TraceRecorder {
         self.samples.push(Sample {
             at_s: self.seconds(snapshot.now()).into(),
             view: samples::spread(&census.sizes),
-            expected: samples::spread(&census.expected),
+            expected: census.expected,
             wrong: census.wrong,
             excused: census.excused,
             bytes: samples::bytes(sent, span.as_secs_f64()),

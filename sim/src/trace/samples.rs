@@ -19,7 +19,7 @@ impl Merge for Sample {
 
         self.at_s = later.at_s;
         self.view = spread(self.view, later.view);
-        self.expected = spread(self.expected, later.expected);
+        self.expected = self.expected.max(later.expected);
         self.wrong = self.wrong.max(later.wrong);
         self.excused = self.excused.max(later.excused);
         self.bytes = Rates {
@@ -67,7 +67,7 @@ mod tests {
         Sample {
             at_s: second as f64,
             view: Spread { min: value, mean: f64::from(value), max: value },
-            expected: Spread { min: 9, mean: 9.0, max: 9 },
+            expected: 9,
             wrong: second % 7,
             excused: 0,
             bytes: Rates { mean: second as f64, p99: second as f64, max: second as f64 },

@@ -12,7 +12,6 @@ use super::{
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
     expectations::{Extra, evaluate},
     expected_views::Expected,
-    held_out::HeldOutCounter,
     messages::Messages,
     meter::{Meter, peak_rss_bytes},
     outcome::round,
@@ -110,7 +109,6 @@ pub(crate) struct Runner<'a> {
     disturbances: Disturbances,
     expected: Expected,
     stats: Stats,
-    held_out: HeldOutCounter,
     invariants: Vec<ActiveInvariant>,
     violations: Vec<Violation>,
     excused: Vec<Violation>,
@@ -187,7 +185,6 @@ impl<'a> Runner<'a> {
             ),
             expected: Expected::new(members),
             stats: Stats::new(members),
-            held_out: HeldOutCounter::new(origin),
             invariants: Vec::new(),
             violations: Vec::new(),
             excused: Vec::new(),
@@ -494,9 +491,6 @@ impl<'a> Runner<'a> {
         }
 
         let snapshot = self.state.snapshot();
-        if let Notification::Down { epoch, .. } = observed.notice {
-            self.held_out.down(&snapshot, observer, subject, epoch);
-        }
         if changed
             && !live
             && let Some(delay) = self.stats.record_detection(observer, subject, snapshot.truth, now)
@@ -506,8 +500,8 @@ impl<'a> Runner<'a> {
 
         let transitions = self.stats.transitions();
         let counts = Counts {
-            false_removals: self.stats.false_pairs(),
-            removals: self.held_out.reports(),
+            false_removals: self.stats.false_removals(),
+            removals: self.stats.removals(),
             transitions_healthy: transitions.healthy,
             disturbed_transitions: transitions.disturbed_max,
         };
@@ -526,7 +520,6 @@ impl<'a> Runner<'a> {
             .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))
             .fold(truth.slowdown, u32::max);
 
-        self.held_out.sample(&self.state.snapshot());
         self.check_invariants(|invariant, snapshot, findings| {
             invariant.on_second(snapshot, findings)
         });
@@ -700,9 +693,10 @@ impl<'a> Runner<'a> {
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: converged_at.map(seconds),
             converged_after_s: converged_at.map(|at| round(at.since(calm).as_secs_f64())),
-            false_removals: self.stats.false_removals(world.len()),
+            removals: self.stats.removals(),
+            false_removals: self.stats.false_removals(),
             excused_removals: self.stats.excused_removals(),
-            held_out: self.held_out.stats(),
+            removed_members: self.stats.removed_members(),
             transitions: self.stats.transitions(),
             detection: self.stats.detection(),
             crashes: self.stats.crashes(),

@@ -16,9 +16,7 @@ const LOSS_MAX: f64 = 0.2 + 1e-9;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Excuse {
-    /// A partition separated them.
-    Partition,
-    /// Their packets were cut off in at least one direction.
+    /// A cut or a partition dropped their packets in at least one direction.
     Cut,
     /// The member paused for longer than the patience.
     LongPause,
@@ -40,7 +38,6 @@ impl Excuse {
     /// Says what has happened between the two members.
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Partition => "a partition separated them",
             Self::Cut => "their packets were cut off in at least one direction",
             Self::LongPause => "a pause was longer than the patience",
             Self::Loss => "more than 20 % of the packets between them were lost",
@@ -55,7 +52,6 @@ impl Excuse {
 impl fmt::Display for Excuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Partition => "partition",
             Self::Cut => "cut",
             Self::LongPause => "long pause",
             Self::Loss => "loss",
@@ -125,8 +121,7 @@ impl Period {
         });
 
         let excuses = [
-            (Excuse::Partition, near.group != far.group),
-            (Excuse::Cut, is_cut),
+            (Excuse::Cut, is_cut || near.group != far.group),
             (Excuse::LongPause, far.is_paused),
             (Excuse::Loss, forth.loss.max(back.loss) > LOSS_MAX),
             (Excuse::Bursts, has_bursts),
@@ -235,7 +230,7 @@ mod tests {
             history.record(Mono(20), calm);
             history.excuse(0, 1, Mono(since))
         };
-        assert_eq!(excuse(|it| it.members[1].group = 1, 19), Some(Excuse::Partition));
+        assert_eq!(excuse(|it| it.members[1].group = 1, 19), Some(Excuse::Cut));
         assert_eq!(excuse(|it| it.members[1].group = 1, 20), None, "it has ended");
         assert_eq!(excuse(|it| it.members[2].group = 1, 0), None, "a third member is cut off");
         assert_eq!(excuse(|it| it.members[1].is_paused = true, 0), Some(Excuse::LongPause));

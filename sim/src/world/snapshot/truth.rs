@@ -138,8 +138,6 @@ pub struct GroundTruth {
     pub has_fault: bool,
     /// Whether hosts and network are healthy for the whole run, apart from at most 5 % of packet loss.
     pub is_healthy: bool,
-    /// Whether the current partition still lets packets pass from earlier groups to later groups.
-    pub oneway: bool,
     /// Time until which messages may take longer than the gossip time.
     pub slow_until: Mono,
     /// The highest slowdown (R25) so far among members with limited CPU time, or 1.
@@ -191,7 +189,6 @@ impl GroundTruth {
             severed: None,
             has_fault: false,
             is_healthy: false,
-            oneway: false,
             slow_until: Mono(0),
             slowdown: 1,
             ledger: Ledger::default(),

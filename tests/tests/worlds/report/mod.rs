@@ -248,10 +248,10 @@ fn false_accuser_trace_is_accurate() {
 fn partition_trace_is_accurate() {
     let trace = trace_of("partition.toml", PARTITION, 30);
     let at = |second: usize| &trace.samples[second - 1];
-    assert_eq!((at(19).view.min, at(19).expected.max, at(19).wrong), (30, 30, 0));
+    assert_eq!((at(19).view.min, at(19).expected, at(19).wrong), (30, 30, 0));
     assert_eq!(
-        (at(20).expected.max, at(20).wrong),
-        (15, 450),
+        (at(20).expected, at(20).wrong),
+        (30, 0),
         "all members should still see the other half"
     );
     assert_eq!(
@@ -267,7 +267,7 @@ fn partition_trace_is_accurate() {
                 .all(|out| (out.was, out.observers) == (SubjectState::Apart, 15))
     );
     assert!(
-        trace.observers.cells.iter().all(|row| row[19] == 518),
+        trace.observers.cells.iter().all(|row| row[49] == 518),
         "15 of 29 entries should be wrong"
     );
     let browser = Browser::find();

@@ -2,8 +2,8 @@
 
 use ifrit_node::Summary;
 use ifrit_sim::{
-    CrashDetection, Detection, Expectation, FalseRemovals, HeldOut, NetworkSummary, Outcome, Rates,
-    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
+    CrashDetection, Detection, Expectation, NetworkSummary, Outcome, Rates, RecordCounts,
+    TrafficStats, Transitions, Verdict, ViewSizes, Violation,
     trace::{
         Band, Edge, ExplainedFailure, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal,
         Ring, Sample, Seconds, Spread, SubjectState, TRACE, Trace,
@@ -18,7 +18,7 @@ pub(crate) fn trace() -> Trace {
         format: FORMAT,
         header: header(),
         expectations: vec![
-            expectation("false_removals", "≤ 0", "1 pair, 1 member", false),
+            expectation("false_removals", "≤ 0", "1", false),
             expectation("detected_by_all", "≤ 8.0 s", "after 5.2 s", true),
         ],
         outcome: outcome(),
@@ -106,7 +106,7 @@ fn sample(second: u32) -> Sample {
     Sample {
         at_s: second.into(),
         view: Spread { min: view, mean: f64::from(view), max: expected.max(view) },
-        expected: Spread { min: expected, mean: expected.into(), max: expected },
+        expected,
         wrong,
         excused: if (12..15).contains(&second) { 3 } else { 0 },
         bytes: Rates { mean: 600.0, p99: 900.0, max: if wrong > 0 { 20_000.0 } else { 1_000.0 } },
@@ -200,9 +200,10 @@ fn outcome() -> Outcome {
         view: ViewSizes { min: 9, mean: 9.0, max: 9, expected: 9 },
         converged_at_s: Some(33.5),
         converged_after_s: Some(3.5),
-        false_removals: FalseRemovals { pairs: 1, members: 1 },
+        false_removals: 1,
         excused_removals: [(ifrit_sim::world::Excuse::SlowNetwork, 1)].into(),
-        held_out: HeldOut { reports: 3, members: 2, pair_s: 9, worst_s: 1.0 },
+        removals: 2,
+        removed_members: 2,
         transitions: Transitions { healthy: 2, disturbed_max: 0 },
         detection: Detection {
             first_s: Some(4.0),

@@ -31,7 +31,21 @@ fn one_bad_link_removes_nobody() {
         format!("latency = {{ {link}, add = \"2s\" }}"),
     ] {
         let outcome = with_action(&action);
-        assert_eq!((outcome.held_out.reports, outcome.view.min), (0, 6), "{action}");
+        assert_eq!((outcome.removals, outcome.view.min), (0, 6), "{action}");
+    }
+}
+
+#[test]
+fn partition_has_the_same_results_as_its_cuts() {
+    let sides = "[{ ids = [0, 1, 2] }, { ids = [3, 4, 5] }]";
+    for span in ["", ", for = '5s'", ", for = '25s'"] {
+        let partition = with_action(&format!("partition = {{ groups = {sides}{span} }}"));
+        let cut = with_action(&format!("cut = {{ between = {sides}{span} }}"));
+
+        assert_eq!((partition.removals, cut.removals), (18, 18), "{span}");
+        assert_eq!(partition.excused_removals, cut.excused_removals, "{span}");
+        assert_eq!((partition.view, partition.transitions), (cut.view, cut.transitions), "{span}");
+        assert_eq!(partition.converged_at_s.is_some(), cut.converged_at_s.is_some(), "{span}");
     }
 }
 
@@ -51,7 +65,7 @@ fn member_that_is_mute_or_deaf_is_removed_with_an_excuse() {
 fn long_bursts_remove_a_member_that_the_same_loss_spread_out_does_not() {
     let loss = |keys| with_action(&format!("loss = {{ members = {{ ids = [3] }}, {keys} }}"));
     assert_eq!(excuses(&loss("rate = 1.0, burst = \"5s\", gap = \"5s\"")), [Excuse::Bursts]);
-    assert_eq!(loss("rate = 1.0, burst = \"10ms\", gap = \"40ms\"").held_out.reports, 0);
+    assert_eq!(loss("rate = 1.0, burst = \"10ms\", gap = \"40ms\"").removals, 0);
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn crash_converges_when_last_member_detects_it() {
             && found.p99_s <= Some(all)
     );
     assert!((crash.converged_at_s.unwrap() - 5.0 - all).abs() < 0.01, "{:?}", crash.converged_at_s);
-    assert_eq!((crash.transitions.healthy, crash.false_removals.pairs), (0, 0));
+    assert_eq!((crash.transitions.healthy, crash.false_removals), (0, 0));
 }
 
 #[test]
@@ -68,17 +68,17 @@ fn paused_member_transitions_are_not_false_removals() {
     let pause = outcome(&format!("members = 8\nuntil = \"60s\"\n{at}"), 1);
     assert!(pause.passed(), "{:?}", pause.violations);
     assert_eq!((pause.transitions.disturbed_max, pause.transitions.healthy), (2, 0));
-    assert_eq!((pause.false_removals.pairs, pause.detection.all_s), (0, None));
+    assert_eq!((pause.false_removals, pause.detection.all_s), (0, None));
     assert!(pause.converged_at_s.is_some_and(|at| at > 25.0), "{:?}", pause.converged_at_s);
 }
 
 #[test]
-fn partition_sides_converge_separately() {
+fn views_stay_wrong_during_a_partition() {
     let at = "[[at]]\nt = \"5s\"\ndo = { partition = { groups = [{ ids = [0, 1, 2] }] } }";
     let cut = outcome(&format!("members = 9\nuntil = \"60s\"\n{at}"), 1);
     assert!(cut.passed(), "{:?}", cut.violations);
-    assert_eq!((cut.view.min, cut.view.max, cut.view.expected), (3, 6, 6));
-    assert!(cut.converged_at_s.is_some_and(|at| at > 5.0), "both sides should converge again");
+    assert_eq!((cut.view.min, cut.view.max, cut.view.expected), (3, 6, 9));
+    assert_eq!((cut.removals, cut.converged_at_s), (36, None));
 }
 
 #[test]

@@ -82,10 +82,12 @@ pub(super) const METRICS: &[Metric] = &[
     Metric::new("detection_p50_s", |it| it.detection.p50_s),
     Metric::new("converged_after_s", |it| it.converged_after_s)
         .worst("slowest convergence after the last disturbance: {} s"),
-    Metric::new("removals", |it| Some(it.held_out.reports as f64)).column("removals"),
-    Metric::new("removed_members", |it| Some(it.held_out.members as f64)),
-    Metric::new("false_removals", |it| Some(it.false_removals.pairs as f64))
-        .worst("most false removals: {} pairs"),
+    Metric::new("removals", |it| Some(it.removals as f64))
+        .column("removals")
+        .worst("most removals: {}"),
+    Metric::new("removed_members", |it| Some(it.removed_members as f64)),
+    Metric::new("false_removals", |it| Some(it.false_removals as f64))
+        .worst("most false removals: {}"),
     Metric::new("transitions_healthy", |it| Some(it.transitions.healthy as f64))
         .worst("most state changes among healthy members: {}"),
     Metric::new("disturbed_transitions_max", |it| Some(it.transitions.disturbed_max as f64))
