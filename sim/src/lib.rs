@@ -45,13 +45,13 @@ mod run;
 mod testing;
 
 pub use self::run::{
-    CrashDetection, Detection, NetworkSummary, Outcome, Rates, RecordCounts, TrafficStats,
-    Transitions, Verdict, ViewSizes, Violation, run,
+    CallLatency, CallStats, CrashDetection, Detection, NetworkSummary, Outcome, Rates,
+    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation, run,
 };
 #[doc(inline)]
 pub use self::{
     scenario::{Error as ScenarioError, Scenario, Setting},
-    world::{Excuse, Stack},
+    world::{CallError, Excuse, Stack},
 };
 
 // Everything below serves the command and Ifrit's own tests, and is exempt from semver.
@@ -74,7 +74,9 @@ pub mod world;
 pub use self::{
     duration::parse_duration,
     report::{Plot, Series, excused_removals, report_page, report_summary, run_command},
-    run::{Expectation, Expected, Listener, NOT_EXERCISED, Options, run_with},
+    run::{
+        Completion, Expectation, Expected, Listener, NOT_EXERCISED, Operation, Options, run_with,
+    },
     testing::{MessageFormat, Transcript, letter, letters},
     world::{Setup, World},
 };

@@ -26,6 +26,15 @@ pub(crate) fn seconds(value: f64) -> String {
     }
 }
 
+/// Formats a latency in milliseconds: `0.4 ms`, `85 ms`, `2.5 s`.
+pub(crate) fn millis(value: f64) -> String {
+    match value {
+        ..10.0 => format!("{value:.1} ms"),
+        10.0..1000.0 => format!("{value:.0} ms"),
+        _ => seconds(value / 1e3),
+    }
+}
+
 /// Formats a time range as `60–180 s`, or as `60 s` if both ends format identically.
 pub(crate) fn time_range(from: f64, until: f64) -> String {
     let from = seconds(from);

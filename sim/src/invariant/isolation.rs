@@ -13,8 +13,9 @@ use super::{Findings, Invariant};
 use crate::{
     numbers,
     world::{
+        CallError,
         client::TICK,
-        loads::{Call, CallError, CallKind, Departure, Flow, Workload},
+        loads::{Call, CallKind, Departure, Flow, Workload},
         snapshot::WorldSnapshot,
     },
 };
@@ -81,7 +82,8 @@ impl Isolation {
     fn check_call(&mut self, snapshot: &WorldSnapshot<'_>, call: &Call, findings: &mut Findings) {
         let flow = &snapshot.world.loads.flows[call.flow];
         let to = call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id));
-        if !is_covered(snapshot, flow, call) {
+        let is_cancelled = call.result.as_ref().is_err_and(|it| it.error == CallError::Cancelled);
+        if is_cancelled || !is_covered(snapshot, flow, call) {
             return;
         }
         self.has_judged = true;
@@ -89,14 +91,16 @@ impl Isolation {
         let took = call.ended.since(call.began);
         let bound = self.bound(snapshot, flow, to, call.began).filter(|bound| took > *bound);
         let fault = match (&call.result, bound) {
-            (Err(CallError::Other(error)), _) => Some(format!("failed: {error}")),
-            (Err(CallError::Timeout), Some(bound)) => {
+            (Err(failure), _) if failure.error != CallError::Timeout => {
+                Some(format!("failed: {}", failure.message))
+            }
+            (Err(_), Some(bound)) => {
                 Some(format!("timed out after {took:.1?}, but needs at most {bound:.1?}"))
             }
             (Ok(()), Some(bound)) => {
                 Some(format!("took {took:.1?}, but needs at most {bound:.1?}"))
             }
-            (Ok(()) | Err(CallError::Timeout), None) => None,
+            (_, None) => None,
         };
 
         if call.result.is_ok() {

@@ -142,7 +142,9 @@ fn state_label(state: SubjectState) -> &'static str {
 }
 
 pub(super) fn stats(trace: &Trace) -> Markup {
-    let rows = rows(trace);
+    let mut rows = super::words::call_details(trace);
+    rows.extend(figures(trace).into_iter().map(|(name, value)| (name.to_owned(), value)));
+
     let per_table = rows.len().div_ceil(2);
     html! {
         div.pair {
@@ -161,7 +163,7 @@ fn or_dash<T>(value: Option<T>, render: impl Fn(T) -> String) -> String {
     value.map_or_else(|| "–".to_owned(), render)
 }
 
-fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
+fn figures(trace: &Trace) -> Vec<(&'static str, String)> {
     let outcome = &trace.outcome;
     let seconds = |value| or_dash(value, numbers::seconds);
     let bytes = outcome.traffic.bytes_per_member_per_s;

@@ -138,6 +138,16 @@ fn timeline(trace: &Trace) -> Vec<String> {
     if excused > 0.0 {
         chart("excused", bars(&columns, DIM, wrong.max(excused), |sample| sample.excused as f64));
     }
+    for (operation, stats) in words::operations(trace) {
+        let succeeded = |sample: &Sample| sample.rates(operation).succeeded;
+        let failed = |sample: &Sample| sample.rates(operation).failed;
+        let most = trace.samples.iter().map(|it| succeeded(it).max(failed(it))).fold(0.0, f64::max);
+
+        chart(&format!("{}s", operation.noun()), bars(&columns, GOOD, most, succeeded));
+        if stats.failed > 0 {
+            chart("  failed", bars(&columns, BAD, most, failed));
+        }
+    }
     let traffic = peak(|sample| sample.bytes.mean);
     chart("traffic", bars(&columns, Style::new(), traffic, |sample| sample.bytes.mean));
 
@@ -199,8 +209,13 @@ fn views(columns: &[Vec<&Sample>]) -> String {
 }
 
 /// Renders the peak of a value in each column, on a square-root scale that ends at `most`.
-fn bars(columns: &[Vec<&Sample>], style: Style, most: f64, value: fn(&Sample) -> f64) -> String {
-    let bar = |samples: &Vec<&Sample>| match samples.iter().copied().map(value).reduce(f64::max) {
+fn bars(
+    columns: &[Vec<&Sample>],
+    style: Style,
+    most: f64,
+    value: impl Fn(&Sample) -> f64,
+) -> String {
+    let bar = |samples: &Vec<&Sample>| match samples.iter().copied().map(&value).reduce(f64::max) {
         None => " ".into(),
         Some(0.0) => paint(DIM, '·'),
         Some(peak) => paint(style, BARS[(((peak / most).sqrt() * 7.0) as usize).min(7)]),
@@ -325,7 +340,10 @@ fn stats(trace: &Trace) -> Vec<String> {
         Some(format!("correct members signed {}", words::records(trace))),
         Some(format!("sent per member: {mean}/s, at most {max}/s; {}", outcome.traffic.shares())),
     ];
-    let mut lines = Vec::from_iter(facts.iter().flatten().map(|fact| indented(fact, 0)));
+    let calls =
+        words::call_details(trace).into_iter().map(|(name, value)| format!("{name}: {value}"));
+    let facts = calls.chain(facts.into_iter().flatten());
+    let mut lines = Vec::from_iter(facts.map(|fact| indented(&fact, 0)));
 
     if !outcome.not_exercised.is_empty() {
         let names = outcome.not_exercised.join(", ");

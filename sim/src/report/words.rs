@@ -3,10 +3,11 @@
 use super::rows::rows;
 use crate::{
     numbers,
-    run::{CrashDetection, Violation},
+    run::{CallStats, CrashDetection, Operation, Violation},
     trace::{Band, ExplainedFailure, SubjectState, Trace},
+    world::CallError,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A sentence about a point or interval in the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +60,7 @@ pub(super) fn headline(trace: &Trace) -> String {
     if unmet > 0 {
         parts.push(format!("{} not met", numbers::plural(unmet, "expectation")));
     }
+    parts.extend(operations(trace).map(|(operation, stats)| call_headline(operation, stats)));
     parts.push(removals(trace));
 
     let view = outcome.view;
@@ -68,6 +70,58 @@ pub(super) fn headline(trace: &Trace) -> String {
         parts.push("some view is wrong at the end".into());
     }
     parts.join("; ")
+}
+
+/// Returns the kinds of application traffic that the run has had.
+pub(super) fn operations(trace: &Trace) -> impl Iterator<Item = (Operation, &CallStats)> {
+    let all = Operation::ALL.into_iter().map(|it| (it, it.stats(&trace.outcome)));
+    all.filter(|(_, stats)| stats.made > 0)
+}
+
+/// Summarises calls, as in `30 calls: 20 succeeded (p99 8.1 ms), 10 failed (10 timeout)`.
+fn call_headline(operation: Operation, stats: &CallStats) -> String {
+    let made = numbers::plural(stats.made as usize, operation.noun());
+    let mut text = format!("{made}: {} succeeded", numbers::count(stats.succeeded));
+    if let Some(latency) = stats.latency {
+        text += &format!(" (p99 {})", numbers::millis(latency.p99_ms));
+    }
+
+    text += &format!(", {} failed", numbers::count(stats.failed));
+    if stats.failed > 0 {
+        text += &format!(" ({})", errors(&stats.errors));
+    }
+    if stats.unfinished > 0 {
+        text += &format!(", {} unfinished", numbers::count(stats.unfinished));
+    }
+    text
+}
+
+/// Lists failures, as in `3 timeout, 27 unreachable`.
+pub(super) fn errors(errors: &BTreeMap<CallError, u64>) -> String {
+    let counts = errors.iter().map(|(error, count)| format!("{} {error}", numbers::count(*count)));
+    Vec::from_iter(counts).join(", ")
+}
+
+/// Returns the figures of the calls and messages that the headline omits, each with its name.
+pub(super) fn call_details(trace: &Trace) -> Vec<(String, String)> {
+    let mut details = Vec::new();
+    for (operation, stats) in operations(trace) {
+        if let Some(latency) = stats.latency {
+            let [p50, p99, max] =
+                [latency.p50_ms, latency.p99_ms, latency.max_ms].map(numbers::millis);
+            details.push((
+                format!("{} latency", operation.noun()),
+                format!("p50 {p50}, p99 {p99}, max {max}"),
+            ));
+        }
+        if operation == Operation::Message {
+            details.push((
+                "messages delivered".into(),
+                numbers::count(trace.outcome.messages_delivered),
+            ));
+        }
+    }
+    details
 }
 
 /// Says how often running members were removed.

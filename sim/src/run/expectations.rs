@@ -1,7 +1,8 @@
 //! Checks the outcome of a run against the scenario's expectations.
 
 use super::{
-    Outcome, Verdict, Violation, messages::MessageTotals, outcome::round, witness::Witnesses,
+    Operation, Outcome, Verdict, Violation, messages::MessageTotals, outcome::round,
+    witness::Witnesses,
 };
 use crate::{invariant::Finding, numbers::plural, scenario::Expect, world::WorldSnapshot};
 use core::{fmt::Display, time::Duration};
@@ -95,6 +96,10 @@ fn compare(
     witnesses: &mut Witnesses<'_>,
 ) -> Vec<Expectation> {
     let mut checks = Checks::default();
+    for operation in Operation::ALL {
+        checks.call_counts(operation, expect, outcome);
+        checks.call_latency(operation, expect, outcome);
+    }
     checks.removals(expect, outcome);
     if let Some(max) = expect.detected_by_all {
         let (holds, seen) = detection(max, outcome.detection.all_s, extra);
@@ -128,6 +133,59 @@ impl Checks {
     fn at_most<T: PartialOrd + Display>(&mut self, key: &str, value: T, max: Option<T>) {
         if let Some(max) = max {
             self.add(key, value <= max, format!("≤ {max}"), value.to_string());
+        }
+    }
+
+    fn call_counts(&mut self, operation: Operation, expect: &Expect, outcome: &Outcome) {
+        let limits = operation.limits(expect);
+        let stats = operation.stats(outcome);
+        let made = stats.made;
+
+        for (field, count, min) in
+            [("made", made, limits.made), ("succeeded", stats.succeeded, limits.succeeded)]
+        {
+            let Some(min) = min else { continue };
+            let seen = if made == 0 && min > 0 {
+                not_exercised("none was made")
+            } else {
+                count.to_string()
+            };
+            self.add(&operation.key(field), count >= min, format!("≥ {min}"), seen);
+        }
+
+        let mut at_most = |field: &str, count: u64, max: Option<u64>| {
+            let Some(max) = max else { return };
+
+            // Calls that are never made, or that all hang, must not pass for calls that work.
+            let (holds, seen) = if count <= max && stats.unfinished == made {
+                (false, not_exercised("none has an outcome"))
+            } else {
+                (count <= max, format!("{count} of {made}"))
+            };
+            self.add(&operation.key(field), holds, format!("≤ {max}"), seen);
+        };
+        at_most("failed", stats.failed, limits.failed);
+        at_most("unfinished", stats.unfinished, limits.unfinished);
+        for (error, max) in &limits.errors {
+            let count = stats.errors.get(error).copied().unwrap_or(0);
+            at_most(&format!("errors.{error}"), count, Some(*max));
+        }
+    }
+
+    fn call_latency(&mut self, operation: Operation, expect: &Expect, outcome: &Outcome) {
+        let limits = operation.limits(expect);
+        let latency = operation.stats(outcome).latency;
+
+        for (field, seen_ms, max) in [
+            ("p50", latency.map(|latency| latency.p50_ms), limits.p50),
+            ("p99", latency.map(|latency| latency.p99_ms), limits.p99),
+        ] {
+            let Some(max_ms) = max.map(|max| round(max.as_secs_f64() * 1e3)) else { continue };
+            let (holds, seen) = match seen_ms {
+                Some(seen_ms) => (seen_ms <= max_ms, format!("{seen_ms} ms")),
+                None => (false, not_exercised("none succeeded")),
+            };
+            self.add(&operation.key(field), holds, format!("≤ {max_ms} ms"), seen);
         }
     }
 

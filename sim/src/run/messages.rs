@@ -1,7 +1,8 @@
 //! Sends the messages of `send` entries, and checks what arrives (R34).
 
-use crate::world::{World, loads::MessageBatch};
-use ifrit_core::{Mono, Refused};
+use super::{Completion, Operation};
+use crate::world::{CallFailure, World, loads::MessageBatch};
+use ifrit_core::{Mono, Refused, SendError};
 use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Debug, Default)]
@@ -28,6 +29,8 @@ pub(super) struct MessageTotals {
 struct Pair {
     /// The messages that the sender has not accepted yet.
     backlog: VecDeque<Batch>,
+    /// For each accepted message that has no outcome yet, the time at which it was queued.
+    in_flight: VecDeque<Mono>,
     sent: u64,
     /// Lowest sequence number that may still arrive.
     expected: u64,
@@ -38,6 +41,7 @@ struct Pair {
 struct Batch {
     len: usize,
     count: u32,
+    queued: Mono,
 }
 
 /// Returns a message that starts with its sequence number, and is filled with a pattern.
@@ -61,7 +65,8 @@ impl Messages {
 
         self.last_send = world.now();
         self.totals.requested += u64::from(count);
-        self.pairs.entry(pair).or_default().backlog.push_back(Batch { len: bytes, count });
+        let batch = Batch { len: bytes, count, queued: world.now() };
+        self.pairs.entry(pair).or_default().backlog.push_back(batch);
         self.resume(world, pair);
     }
 
@@ -69,7 +74,7 @@ impl Messages {
     pub(super) fn resume(&mut self, world: &mut World, (from, to): (usize, usize)) {
         let Some(pair) = self.pairs.get_mut(&(from, to)) else { return };
 
-        while let Some(Batch { len, count }) = pair.backlog.pop_front() {
+        while let Some(Batch { len, count, queued }) = pair.backlog.pop_front() {
             for remaining in (1..=count).rev() {
                 if world.running_member(from).is_none() {
                     pair.backlog.clear();
@@ -77,9 +82,12 @@ impl Messages {
                 }
 
                 match world.send_message(from, to, &payload(pair.sent, len)) {
-                    Ok(()) => pair.sent += 1,
+                    Ok(()) => {
+                        pair.sent += 1;
+                        pair.in_flight.push_back(queued);
+                    }
                     Err(Refused::Backpressure) => {
-                        pair.backlog.push_front(Batch { len, count: remaining });
+                        pair.backlog.push_front(Batch { len, count: remaining, queued });
                         return;
                     }
                     Err(_) => {
@@ -103,6 +111,30 @@ impl Messages {
     pub(super) fn outstanding(&self) -> impl Iterator<Item = (usize, usize)> {
         let is_outstanding = |pair: &Pair| pair.expected < pair.sent || !pair.backlog.is_empty();
         self.pairs.iter().filter_map(move |(ends, pair)| is_outstanding(pair).then_some(*ends))
+    }
+
+    /// Forgets the messages of a member's previous process, which will never have an outcome.
+    pub(super) fn on_start(&mut self, member: usize) {
+        for (_, pair) in self.pairs.range_mut((member, 0)..=(member, usize::MAX)) {
+            pair.in_flight.clear();
+        }
+    }
+
+    /// Completes the oldest message in flight between two members, since outcomes arrive in order.
+    pub(super) fn on_sent(
+        &mut self,
+        (from, to): (usize, usize),
+        result: Result<(), SendError>,
+        now: Mono,
+    ) -> Option<Completion> {
+        Some(Completion {
+            operation: Operation::Message,
+            from,
+            to: Some(to),
+            began: self.pairs.get_mut(&(from, to))?.in_flight.pop_front()?,
+            ended: now,
+            result: result.map_err(CallFailure::from),
+        })
     }
 
     pub(super) fn on_delivered(&mut self, pair: (usize, usize), bytes: &[u8]) {

@@ -10,6 +10,7 @@
 //! A timeline entry costs N²/64 word operations, and a notification takes constant time.
 
 mod active_period;
+mod calls;
 mod disturbances;
 mod expectations;
 mod expected_views;
@@ -24,13 +25,14 @@ mod timeline;
 mod usage;
 mod witness;
 
-pub(crate) use {runner::Runner, script::CERTIFICATE_AGE};
+pub(crate) use {calls::CallCounter, runner::Runner, script::CERTIFICATE_AGE};
 
+pub use calls::{Completion, Operation};
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
-    CrashDetection, Detection, NetworkSummary, Outcome, Rates, RecordCounts, TrafficStats,
-    Transitions, Verdict, ViewSizes, Violation,
+    CallLatency, CallStats, CrashDetection, Detection, NetworkSummary, Outcome, Rates,
+    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
 };
 
 use crate::{
@@ -59,6 +61,9 @@ pub trait Listener {
 
     /// Called when an application receives a notification. The views already reflect it.
     fn on_notice(&mut self, _snapshot: &WorldSnapshot<'_>, _observation: &Observation) {}
+
+    /// Called when an application learns the outcome of a call or a message.
+    fn on_completion(&mut self, _completion: &Completion) {}
 
     /// Called every virtual second and at the end of the run, with the expected views.
     fn on_second(&mut self, _snapshot: &WorldSnapshot<'_>, _expected: &Expected) {}

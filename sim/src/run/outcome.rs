@@ -4,7 +4,7 @@
 use crate::{
     invariant::Finding,
     numbers,
-    world::{Stack, snapshot::Excuse},
+    world::{CallError, Stack, snapshot::Excuse},
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -34,6 +34,12 @@ pub struct Outcome {
     /// The invariants whose conditions the run did not meet, for example because it ended too soon
     /// after a fault.
     pub not_exercised: Vec<String>,
+    /// The requests, streams and broadcasts of the scenario's `load` entries.
+    pub calls: CallStats,
+    /// The one-way messages of its `send` entries. A message succeeds when it is acknowledged.
+    pub messages: CallStats,
+    /// Number of those messages that reached their recipient's application.
+    pub messages_delivered: u64,
     /// Final view sizes of correct, running members.
     pub view: ViewSizes,
     /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view
@@ -130,6 +136,34 @@ impl Violation {
         let Finding { member, observer, detail } = finding;
         Self { invariant: check.into(), at_s: round(at.as_secs_f64()), member, observer, detail }
     }
+}
+
+/// What became of the applications' calls or messages, as their senders saw it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CallStats {
+    /// The number that were begun: the sum of the next three fields.
+    pub made: u64,
+    /// The number that succeeded.
+    pub succeeded: u64,
+    /// The number that failed.
+    pub failed: u64,
+    /// The number that had no outcome when their sender exited, or when the run ended.
+    pub unfinished: u64,
+    /// The failures by error. Errors that did not occur are omitted.
+    pub errors: BTreeMap<CallError, u64>,
+    /// The latency of those that succeeded, or `null` if none did.
+    pub latency: Option<CallLatency>,
+}
+
+/// Milliseconds from the start of a call to its success, including any back-pressure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CallLatency {
+    /// The median.
+    pub p50_ms: f64,
+    /// The 99th percentile.
+    pub p99_ms: f64,
+    /// The maximum.
+    pub max_ms: f64,
 }
 
 /// View sizes, counted as live members including the observer.

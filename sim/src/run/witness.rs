@@ -8,13 +8,16 @@
 //! |---|---|
 //! | an invariant | its first violation |
 //! | a limit on removals or transitions | the one that exceeds it |
+//! | a limit on failed calls or messages | the failure that exceeds it |
+//! | a minimum of successes | the first failure |
+//! | a limit on latency | the slowest success |
 //! | `detected_by_all` | the slowest detection |
 //! | `converged_within`, `not_converged` | a view that is wrong at the end, or else the last to be corrected |
 //! | `view_min`, `view_max` | the smallest or the largest view |
 //! | `messages_delivered` | the first message that fails, preferably to a running member |
 //! | a limit on traffic | the largest kinds of traffic |
 
-use super::{Expected, Violation, stats::Delay, usage::Usage};
+use super::{CallCounter, Completion, Expected, Operation, Violation, stats::Delay, usage::Usage};
 use crate::{
     invariant::Finding,
     numbers,
@@ -55,6 +58,7 @@ pub(super) struct Witnesses<'a> {
     /// The candidates that the listeners have not seen yet.
     unreported: Vec<Violation>,
     slowest_detection: Duration,
+    slowest_success: BTreeMap<Operation, Duration>,
     gravest_message_fault: Option<MessageFault>,
 }
 
@@ -66,6 +70,7 @@ impl<'a> Witnesses<'a> {
             by_check: BTreeMap::new(),
             unreported: Vec::new(),
             slowest_detection: Duration::ZERO,
+            slowest_success: BTreeMap::new(),
             gravest_message_fault: None,
         }
     }
@@ -128,6 +133,57 @@ impl<'a> Witnesses<'a> {
             };
             self.offer(key, snapshot.now(), Finding::pair(observer, member, detail));
         }
+    }
+
+    /// Records the outcome of a call or message, which `counter` already includes.
+    pub(super) fn on_completion(&mut self, completion: &Completion, counter: &CallCounter) {
+        let limits = completion.operation.limits(self.expect);
+
+        let Err(failure) = &completion.result else {
+            let latency = completion.latency();
+            let slowest = self.slowest_success.entry(completion.operation).or_default();
+            if latency <= *slowest {
+                return;
+            }
+            *slowest = latency;
+
+            for (field, limit) in [("p50", limits.p50), ("p99", limits.p99)] {
+                if limit.is_some_and(|limit| latency > limit) {
+                    self.offer_completion(field, completion);
+                }
+            }
+            return;
+        };
+
+        let earlier = counter.failed() - 1;
+        if limits.succeeded.is_some() && earlier == 0 {
+            self.offer_completion("succeeded", completion);
+        }
+        if limits.failed == Some(earlier) {
+            self.offer_completion("failed", completion);
+        }
+
+        let error = failure.error;
+        if limits.errors.get(&error) == Some(&(counter.failed_with(error) - 1)) {
+            self.offer_completion(&format!("errors.{error}"), completion);
+        }
+    }
+
+    fn offer_completion(&mut self, field: &str, completion: &Completion) {
+        let Completion { operation, from, to, ended, .. } = *completion;
+        let call = format!("a {} from member {from}", operation.noun());
+        let fate = match &completion.result {
+            Ok(()) => {
+                format!("takes {}", numbers::millis(completion.latency().as_secs_f64() * 1e3))
+            }
+            Err(failure) => format!("fails: {}", failure.message),
+        };
+
+        let finding = match to {
+            Some(to) => Finding::pair(from, to, format!("{call} to member {to} {fate}")),
+            None => Finding::new(Some(from), format!("{call} {fate}")),
+        };
+        self.offer(&operation.key(field), ended, finding);
     }
 
     /// Records that a crash has been detected, or that the wait for that has ended.

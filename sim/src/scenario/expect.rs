@@ -1,8 +1,10 @@
 //! Scenario expectations.
 
-use super::value;
+use super::{is_default, value};
+use crate::world::CallError;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The expectations of a scenario. Every key is optional. If an expectation is not met, the run
 /// fails with `expect.KEY`. The repository's `docs/SIMULATOR.md` describes each key.
@@ -10,6 +12,10 @@ use serde::{Deserialize, Serialize};
 #[expect(missing_docs, reason = "fields are documented in the guide")]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
+    #[serde(skip_serializing_if = "is_default")]
+    pub calls: ExpectCalls,
+    #[serde(skip_serializing_if = "is_default")]
+    pub messages: ExpectCalls,
     pub false_removals: Option<u64>,
     pub false_removals_min: Option<u64>,
     pub removals: Option<u64>,
@@ -37,6 +43,41 @@ pub struct Expect {
     pub violations: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub violations_allowed: Vec<String>,
+}
+
+/// Limits on the [figures](crate::CallStats) of the calls, or of the messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ExpectCalls {
+    /// Minimum number that were made.
+    pub made: Option<u64>,
+    /// Minimum number that succeeded.
+    pub succeeded: Option<u64>,
+    /// Maximum number that failed.
+    pub failed: Option<u64>,
+    /// Maximum number without an outcome.
+    pub unfinished: Option<u64>,
+    /// Maximum number of failures, by error.
+    #[serde(skip_serializing_if = "is_default")]
+    pub errors: BTreeMap<CallError, u64>,
+    /// Maximum of the median latency.
+    #[serde(with = "value::duration")]
+    pub p50: Option<Duration>,
+    /// Maximum of the 99th percentile of the latency.
+    #[serde(with = "value::duration")]
+    pub p99: Option<Duration>,
+}
+
+impl ExpectCalls {
+    fn retain(&mut self, keep: impl Fn(&str) -> bool) {
+        self.made.take_if(|_| !keep("made"));
+        self.succeeded.take_if(|_| !keep("succeeded"));
+        self.failed.take_if(|_| !keep("failed"));
+        self.unfinished.take_if(|_| !keep("unfinished"));
+        self.errors.retain(|error, _| keep(&format!("errors.{error}")));
+        self.p50.take_if(|_| !keep("p50"));
+        self.p99.take_if(|_| !keep("p99"));
+    }
 }
 
 impl Expect {
@@ -68,6 +109,9 @@ impl Expect {
             bytes_per_member_per_s_max,
             bytes_per_records
         );
+
+        self.calls.retain(|key| keep(&format!("calls.{key}")));
+        self.messages.retain(|key| keep(&format!("messages.{key}")));
 
         if !keep("violations") {
             self.violations_allowed.append(&mut self.violations);

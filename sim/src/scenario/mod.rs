@@ -24,7 +24,7 @@ pub(crate) use action::PathKeys;
 pub use action::{At, ContactPool, ScenarioAction};
 pub use bundled::{BUNDLED, Bundled, description};
 pub use document::Error;
-pub use expect::Expect;
+pub use expect::{Expect, ExpectCalls};
 pub use generate::{generate, generated_name, theme_names};
 pub use identity::{CaAction, CaTable, DiskAction};
 pub use load::Load;

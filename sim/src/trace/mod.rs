@@ -28,7 +28,7 @@ pub use labels::{adversary_label, label};
 pub use recorder::TraceRecorder;
 pub use replay::{ReplayResult, TraceDifference, rerun};
 
-use crate::run::{Expectation, Outcome, Rates, Violation};
+use crate::run::{CallLatency, Expectation, Operation, Outcome, Rates, Violation};
 use ifrit_node::Summary;
 use serde::{Deserialize, Serialize};
 
@@ -159,10 +159,35 @@ pub struct Sample {
     pub wrong: u64,
     /// Peak number of further pairs that were wrong while an assumption of the guarantees did not hold.
     pub excused: u64,
+    /// The calls that have ended in the interval.
+    pub calls: CallRates,
+    /// The same for messages.
+    pub messages: CallRates,
     /// Bytes sent per second per correct member.
     pub bytes: Rates,
     /// Hex-encoded digest of the run up to `at_s`.
     pub digest: String,
+}
+
+impl Sample {
+    pub(crate) fn rates(&self, operation: Operation) -> CallRates {
+        match operation {
+            Operation::Call => self.calls,
+            Operation::Message => self.messages,
+        }
+    }
+}
+
+/// The outcomes of calls or messages in an interval.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CallRates {
+    /// Successes per second.
+    pub succeeded: f64,
+    /// Failures per second.
+    pub failed: f64,
+    /// The latency of the successes, in the second with the highest 99th percentile.
+    pub latency: Option<CallLatency>,
 }
 
 /// Minimum, mean and maximum of a set of counts.

@@ -14,7 +14,9 @@ use super::{
     samples,
 };
 use crate::{
-    run::{Expectation, Expected, Listener, Outcome, Violation},
+    run::{
+        CallCounter, Completion, Expectation, Expected, Listener, Operation, Outcome, Violation,
+    },
     scenario::{Adversary, Scenario, ScenarioAction},
     world::{
         Observation,
@@ -49,6 +51,8 @@ pub struct TraceRecorder {
     counts: Vec<MemberCounts>,
     /// Per observer, the running members that it has removed since the last sample.
     removed: Views,
+    /// The calls and messages that have ended since the last sample.
+    completed: BTreeMap<Operation, CallCounter>,
     expectations: Vec<Expectation>,
     rings: Vec<Ring>,
     members: Vec<MemberSummary>,
@@ -96,6 +100,7 @@ impl TraceRecorder {
             strategies: BTreeMap::new(),
             counts: Vec::new(),
             removed: Views::new(0),
+            completed: BTreeMap::new(),
             expectations: Vec::new(),
             rings: Vec::new(),
             members: Vec::new(),
@@ -237,6 +242,10 @@ impl Listener for TraceRecorder {
         }
     }
 
+    fn on_completion(&mut self, completion: &Completion) {
+        self.completed.entry(completion.operation).or_default().add(completion);
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, expected_views: &Expected) {
         let span = snapshot.now().since(self.last_sampled);
         if span.is_zero() {
@@ -252,12 +261,20 @@ impl Listener for TraceRecorder {
         };
         let sent = |member: usize| snapshot.world.sent(member) - self.counts[member].sent;
         let sent = (0..self.counts.len()).filter(is_correct_and_running).map(sent).collect();
+        let [calls, messages] = Operation::ALL.map(|operation| {
+            samples::calls(
+                self.completed.remove(&operation).unwrap_or_default(),
+                span.as_secs_f64(),
+            )
+        });
         self.samples.push(Sample {
             at_s: self.seconds(snapshot.now()).into(),
             view: samples::spread(&census.sizes),
             expected: census.expected,
             wrong: census.wrong,
             excused: census.excused,
+            calls,
+            messages,
             bytes: samples::bytes(sent, span.as_secs_f64()),
             digest: format!("{:016x}", snapshot.world.digest()),
         });

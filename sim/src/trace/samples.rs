@@ -1,7 +1,7 @@
 //! The samples of a trace.
 
-use super::{Sample, Seconds, Spread, bins::Merge};
-use crate::run::Rates;
+use super::{CallRates, Sample, Seconds, Spread, bins::Merge};
+use crate::run::{CallCounter, Rates};
 
 /// Maximum number of samples in a trace.
 pub(super) const SAMPLES_MAX: usize = 600;
@@ -16,8 +16,19 @@ impl Merge for Sample {
             mean: mean(a.mean, b.mean),
             max: a.max.max(b.max),
         };
+        let calls = |a: CallRates, b: CallRates| CallRates {
+            succeeded: mean(a.succeeded, b.succeeded),
+            failed: mean(a.failed, b.failed),
+            latency: a
+                .latency
+                .into_iter()
+                .chain(b.latency)
+                .max_by(|a, b| a.p99_ms.total_cmp(&b.p99_ms)),
+        };
 
         self.at_s = later.at_s;
+        self.calls = calls(self.calls, later.calls);
+        self.messages = calls(self.messages, later.messages);
         self.view = spread(self.view, later.view);
         self.expected = self.expected.max(later.expected);
         self.wrong = self.wrong.max(later.wrong);
@@ -38,6 +49,15 @@ pub(super) fn spread(counts: &[u32]) -> Spread {
     };
     let sum: u64 = counts.iter().map(|count| u64::from(*count)).sum();
     Spread { min: *min, mean: round(sum as f64 / counts.len() as f64), max: *max }
+}
+
+/// Computes the rates of the calls that have ended in `seconds`.
+pub(super) fn calls(mut counter: CallCounter, seconds: f64) -> CallRates {
+    CallRates {
+        succeeded: round(counter.succeeded() as f64 / seconds),
+        failed: round(counter.failed() as f64 / seconds),
+        latency: counter.latency(),
+    }
 }
 
 /// Computes send rates from the bytes that each member sent in `seconds`.
@@ -70,6 +90,8 @@ mod tests {
             expected: 9,
             wrong: second % 7,
             excused: 0,
+            calls: CallRates::default(),
+            messages: CallRates::default(),
             bytes: Rates { mean: second as f64, p99: second as f64, max: second as f64 },
             digest: format!("{second}"),
         }

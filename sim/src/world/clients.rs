@@ -165,6 +165,7 @@ impl World {
                     self.observe(node, notice);
                 }
                 Output::Greeted(token, result) => _ = self.greetings.end(node, token, result),
+                Output::CallBegan => self.loads.calls_made += 1,
                 Output::Called(call) => self.loads.calls.push(call),
                 Output::Left(departure) => self.loads.departures.push(departure),
             }

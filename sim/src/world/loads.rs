@@ -1,5 +1,6 @@
 //! The loads of a scenario, and the outcomes of their calls.
 
+use super::CallFailure;
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono};
 use serde::{Deserialize, Serialize};
@@ -72,7 +73,7 @@ pub(crate) struct Flow {
     pub(crate) began: Mono,
 }
 
-/// A call that has ended, other than by its caller's cancellation.
+/// A call that has ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     /// Index into [`Loads::flows`].
@@ -81,13 +82,7 @@ pub(crate) struct Call {
     pub(crate) to: Option<(MemberId, u64)>,
     pub(crate) began: Mono,
     pub(crate) ended: Mono,
-    pub(crate) result: Result<(), CallError>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CallError {
-    Timeout,
-    Other(String),
+    pub(crate) result: Result<(), CallFailure>,
 }
 
 /// The outcome of a client's `leave`.
@@ -112,6 +107,8 @@ pub(crate) struct MessageBatch {
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     pub(crate) flows: Vec<Flow>,
+    /// Number of calls that have begun.
+    pub(crate) calls_made: u64,
     pub(crate) calls: Vec<Call>,
     pub(crate) departures: Vec<Departure>,
     pub(crate) messages: Vec<MessageBatch>,

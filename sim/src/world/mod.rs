@@ -37,6 +37,7 @@
 
 mod activity;
 mod ca;
+mod call_error;
 mod callers;
 pub(crate) mod client;
 mod clients;
@@ -64,6 +65,7 @@ mod views;
 
 pub use self::{
     ca::{AdmissionMethod, CaSetup, SimulatedCa},
+    call_error::{CallError, CallFailure},
     cpu::Cpu,
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
     net::{Conditions, Latency, Net},
@@ -412,10 +414,11 @@ impl World {
         self.schedule.next_at()
     }
 
-    /// Runs until `at` or until an application receives a notification. Returns `true` if `at` was
-    /// reached.
+    /// Runs until `at`, or until an application receives a notification or the outcome of a call. Returns
+    /// `true` if `at` was reached.
     pub fn run_until_notified(&mut self, at: Mono) -> bool {
-        while self.observations.is_empty() {
+        let calls = self.loads.calls.len();
+        while self.observations.is_empty() && self.loads.calls.len() == calls {
             let Some(event) = self.schedule.pop(at) else {
                 self.advance_to(at);
                 return true;

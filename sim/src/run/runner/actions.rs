@@ -449,6 +449,7 @@ impl Runner<'_> {
         truth.facts[member].paused_until = truth.facts[member].paused_until.min(now);
 
         self.stats.on_start(member, views, now);
+        self.messages.on_start(member);
         views.clear(member, now);
         views.set(member, member, true, now);
 

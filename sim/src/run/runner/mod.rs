@@ -7,7 +7,8 @@ mod paths;
 
 use self::{churn::Cycle, operator::Operator};
 use super::{
-    NetworkSummary, Options, Outcome, Verdict, ViewSizes, Violation,
+    CallCounter, Completion, NetworkSummary, Operation, Options, Outcome, Verdict, ViewSizes,
+    Violation,
     active_period::ActivePeriod,
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
     expectations::{Extra, evaluate},
@@ -106,6 +107,8 @@ pub(crate) struct Runner<'a> {
     script: Script,
     chooser: Chooser,
     messages: Messages,
+    call_counter: CallCounter,
+    message_counter: CallCounter,
     disturbances: Disturbances,
     expected: Expected,
     stats: Stats,
@@ -177,6 +180,8 @@ impl<'a> Runner<'a> {
             script: Script::default(),
             chooser: Chooser::new(rng, members).reserving(scenario),
             messages: Messages::default(),
+            call_counter: CallCounter::default(),
+            message_counter: CallCounter::default(),
             disturbances: Disturbances::new(
                 scenario.links.latency,
                 scenario.links.loss,
@@ -392,6 +397,28 @@ impl<'a> Runner<'a> {
                 world.greet_on_up(observed.observer, world.index(member));
             }
         }
+
+        self.take_calls();
+    }
+
+    /// Counts the calls that have ended since the last time.
+    fn take_calls(&mut self) {
+        for index in self.call_counter.completed() as usize..self.state.world.loads.calls.len() {
+            let world = &self.state.world;
+            self.count(&Completion::of_call(&world.loads.calls[index], world));
+        }
+    }
+
+    fn count(&mut self, completion: &Completion) {
+        let counter = match completion.operation {
+            Operation::Call => &mut self.call_counter,
+            Operation::Message => &mut self.message_counter,
+        };
+        counter.add(completion);
+
+        self.witnesses.on_completion(completion, counter);
+        self.options.tell(|listener| listener.on_completion(completion));
+        self.report_witnesses();
     }
 
     fn report_steps(&mut self) {
@@ -433,6 +460,11 @@ impl<'a> Runner<'a> {
 
                     let fault = format!("fails: {error}");
                     self.witnesses.on_message_fault(observed.at, (observer, to), kind, &fault);
+                }
+                if let Some(completion) =
+                    self.messages.on_sent((observer, to), *result, observed.at)
+                {
+                    self.count(&completion);
                 }
                 self.messages.resume(&mut self.state.world, (observer, to));
             }
@@ -690,6 +722,9 @@ impl<'a> Runner<'a> {
             violations: core::mem::take(&mut self.violations),
             excused: core::mem::take(&mut self.excused),
             not_exercised,
+            calls: self.call_counter.stats(world.loads.calls_made),
+            messages: self.message_counter.stats(self.messages.totals.requested),
+            messages_delivered: self.messages.totals.delivered,
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: converged_at.map(seconds),
             converged_after_s: converged_at.map(|at| round(at.since(calm).as_secs_f64())),

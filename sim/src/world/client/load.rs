@@ -3,8 +3,11 @@
 //! A call's body starts with the size of its response and the handler's delay, so handlers need no state.
 
 use super::{Virtual, machine::Output, process::ClientProcess};
-use crate::world::loads::{Call, CallError, CallKind, Flow, Route, Workload};
-use core::{fmt::Display, time::Duration};
+use crate::world::{
+    CallError, CallFailure,
+    loads::{Call, CallKind, Flow, Route, Workload},
+};
+use core::time::Duration;
 use futures_util::{
     FutureExt,
     future::{Either, select},
@@ -12,8 +15,7 @@ use futures_util::{
 use ifrit_core::{MemberId, Mono};
 use ifrit_driver::{
     Builder, Bytes, Client, Context, Failure, Handlers, Member, MessageStream, Runtime, Snapshot,
-    TopicClient, Watch,
-    error::{RequestError, StreamError},
+    TopicClient, Watch, error::StreamError,
 };
 use ifrit_node::REQUEST_MAX;
 use std::{pin::pin, sync::Arc};
@@ -108,12 +110,15 @@ impl Loop {
             let found = self.find_recipient().await;
             let to = self.to.or_else(|| found.as_ref().map(|member| member.id));
 
+            machine.output(Output::CallBegan);
             let cancel_after = self.load.cancel_after.unwrap_or(Duration::MAX);
-            if let Some(result) = self.within(cancel_after, self.call(to)).await {
-                let to = found.map(|member| (member.id, member.generation));
-                let ended = machine.shared.now();
-                machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
-            }
+            let cancelled =
+                || Err(CallFailure::new(CallError::Cancelled, "the caller cancelled it"));
+            let result = self.within(cancel_after, self.call(to)).await.unwrap_or_else(cancelled);
+
+            let to = found.map(|member| (member.id, member.generation));
+            let ended = machine.shared.now();
+            machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
 
             self.time.sleep((began + self.load.interval).since(machine.shared.now())).await;
         }
@@ -147,7 +152,7 @@ impl Loop {
         Some(latest)
     }
 
-    fn call(&self, to: Option<MemberId>) -> impl Future<Output = Result<(), CallError>> + use<> {
+    fn call(&self, to: Option<MemberId>) -> impl Future<Output = Result<(), CallFailure>> + use<> {
         let topic = self.client.topic(topic(self.load.topic)).expect("the topic is short");
         call(topic, to, self.body.clone(), Arc::clone(&self.load), self.time.clone())
     }
@@ -167,27 +172,22 @@ async fn call(
     body: Bytes,
     load: Arc<Workload>,
     time: Virtual,
-) -> Result<(), CallError> {
+) -> Result<(), CallFailure> {
     let response = match (load.call, to) {
-        (CallKind::Broadcast, _) => return topic.broadcast(body).await.map(drop).map_err(other),
-        (_, None) => return Err(other("the key has no owner")),
-        (CallKind::Request, Some(to)) => {
-            match topic.request(to, body).timeout(load.timeout).await {
-                Err(RequestError::Timeout) => return Err(CallError::Timeout),
-                result => result.map(Some).map_err(other)?,
-            }
-        }
+        (CallKind::Broadcast, _) => return Ok(topic.broadcast(body).await.map(drop)?),
+        (_, None) => return Err(CallFailure::new(CallError::Unreachable, "the key has no owner")),
+        (CallKind::Request, Some(to)) => Some(topic.request(to, body).timeout(load.timeout).await?),
         (CallKind::Stream, Some(to)) => {
             let exchange = exchange(topic, to, body, time.clone(), load.unread);
-            match within(time, load.timeout, exchange).await {
-                None | Some(Err(StreamError::Timeout)) => return Err(CallError::Timeout),
-                Some(result) => result.map_err(other)?,
-            }
+            let result = within(time, load.timeout, exchange).await;
+            result.ok_or_else(|| CallFailure::new(CallError::Timeout, "the stream timed out"))??
         }
     };
 
-    let is_complete = response.is_some_and(|response| response.len() == load.response_bytes);
-    if is_complete { Ok(()) } else { Err(other("the response is incomplete")) }
+    if response.is_none_or(|response| response.len() != load.response_bytes) {
+        return Err(CallFailure::new(CallError::Other, "the response is incomplete"));
+    }
+    Ok(())
 }
 
 /// Sends `body` on a new stream, and returns the response.
@@ -215,8 +215,4 @@ async fn within<T>(time: Virtual, limit: Duration, future: impl Future<Output = 
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
     }
-}
-
-fn other(error: impl Display) -> CallError {
-    CallError::Other(error.to_string())
 }

@@ -222,6 +222,7 @@ pub(in crate::world) enum Output {
     /// The greeting with this token has an outcome.
     Greeted(u64, Result<(), String>),
     Called(Call),
+    CallBegan,
     Left(Departure),
 }
 

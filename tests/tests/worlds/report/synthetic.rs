@@ -109,6 +109,8 @@ fn sample(second: u32) -> Sample {
         expected,
         wrong,
         excused: if (12..15).contains(&second) { 3 } else { 0 },
+        calls: Default::default(),
+        messages: Default::default(),
         bytes: Rates { mean: 600.0, p99: 900.0, max: if wrong > 0 { 20_000.0 } else { 1_000.0 } },
         digest: format!("{second:016x}"),
     }
@@ -197,6 +199,9 @@ fn outcome() -> Outcome {
             Some(8),
             "messages may take longer than the gossip time",
         )],
+        calls: Default::default(),
+        messages: Default::default(),
+        messages_delivered: 0,
         view: ViewSizes { min: 9, mean: 9.0, max: 9, expected: 9 },
         converged_at_s: Some(33.5),
         converged_after_s: Some(3.5),

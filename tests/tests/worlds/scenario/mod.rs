@@ -1,6 +1,7 @@
 //! Scenario files: parse errors, and runs of valid files.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
+mod calls;
 mod extremes;
 mod faults;
 mod features;

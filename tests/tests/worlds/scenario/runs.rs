@@ -8,6 +8,11 @@ pub(super) fn outcome(text: &str, seed: u64) -> Outcome {
     run(&scenario.unwrap_or_else(|error| panic!("{error}")), seed).unwrap()
 }
 
+/// Writes an `[[at]]` table for each time and action.
+pub(super) fn entries(entries: &[(&str, &str)]) -> String {
+    entries.iter().map(|(t, action)| format!("[[at]]\nt = '{t}'\ndo = {{ {action} }}\n")).collect()
+}
+
 #[test]
 fn quiet_run_is_converged_throughout() {
     let quiet = outcome("members = 6\nuntil = \"20s\"", 1);
@@ -202,9 +207,7 @@ fn crash_that_nobody_detected_misses_the_expectation() {
 
 /// Returns a scenario of five members with these times and actions.
 fn timeline(steps: &[(&str, &str)], until: &str, expect: &str) -> Scenario {
-    let steps =
-        steps.iter().map(|(t, action)| format!("[[at]]\nt = \"{t}\"\ndo = {{ {action} }}\n"));
-    let steps: String = steps.collect();
+    let steps = entries(steps);
     let head = format!("format = 1\nname = \"x\"\nmembers = 5\nuntil = \"{until}\"");
     Scenario::parse("x.toml", &format!("{head}\n{steps}[expect]\n{expect}"), None).unwrap()
 }

@@ -3,8 +3,9 @@
 use super::jobs::{Job, JobError};
 use ifrit_core::view::Counters;
 use ifrit_node::internals::escaped;
-use ifrit_sim::{Outcome, Plot, Series, scenario::Setting};
+use ifrit_sim::{CallError, Outcome, Plot, Series, scenario::Setting};
 use std::io::{self, Write};
+use strum::VariantArray;
 
 /// The name of the metric that is plotted by default.
 pub(super) const TRAFFIC: &str = "bytes_per_member_per_s";
@@ -62,12 +63,43 @@ impl Metric {
         Self { worst: Some(line), ..self }
     }
 
+    /// Returns `false` if the metric is about calls or messages, and no run has made any.
+    fn applies_to(&self, runs: &[Run]) -> bool {
+        let mut outcomes = runs.iter().filter_map(|run| run.result.as_ref().ok());
+        match self.name.split('_').next() {
+            Some("calls") => outcomes.any(|outcome| outcome.calls.made > 0),
+            Some("messages") => outcomes.any(|outcome| outcome.messages.made > 0),
+            _ => true,
+        }
+    }
+
     pub(super) fn of(&self, run: &Run) -> Option<f64> {
         (self.measure)(run.result.as_ref().ok()?)
     }
 }
 
 pub(super) const METRICS: &[Metric] = &[
+    Metric::new("calls_made", |it| Some(it.calls.made as f64)).column("calls"),
+    Metric::new("calls_succeeded", |it| Some(it.calls.succeeded as f64)),
+    Metric::new("calls_failed", |it| Some(it.calls.failed as f64))
+        .column("failed")
+        .worst("most failed calls: {}"),
+    Metric::new("calls_unfinished", |it| Some(it.calls.unfinished as f64))
+        .worst("most unfinished calls: {}"),
+    Metric::new("calls_p50_ms", |it| Some(it.calls.latency?.p50_ms)),
+    Metric::new("calls_p99_ms", |it| Some(it.calls.latency?.p99_ms)).column("p99 ms"),
+    Metric::new("calls_max_ms", |it| Some(it.calls.latency?.max_ms)),
+    Metric::new("messages_made", |it| Some(it.messages.made as f64)).column("messages"),
+    Metric::new("messages_succeeded", |it| Some(it.messages.succeeded as f64)),
+    Metric::new("messages_failed", |it| Some(it.messages.failed as f64))
+        .column("failed")
+        .worst("most failed messages: {}"),
+    Metric::new("messages_unfinished", |it| Some(it.messages.unfinished as f64))
+        .worst("most unfinished messages: {}"),
+    Metric::new("messages_p50_ms", |it| Some(it.messages.latency?.p50_ms)),
+    Metric::new("messages_p99_ms", |it| Some(it.messages.latency?.p99_ms)).column("p99 ms"),
+    Metric::new("messages_max_ms", |it| Some(it.messages.latency?.max_ms)),
+    Metric::new("messages_delivered", |it| Some(it.messages_delivered as f64)),
     Metric::new(TRAFFIC, |it| Some(it.traffic.bytes_per_member_per_s.mean)).column("B/s"),
     Metric::new("bytes_per_member_per_s_max", |it| Some(it.traffic.bytes_per_member_per_s.max))
         .worst("highest traffic of a member: {} B/s"),
@@ -150,7 +182,8 @@ impl Study {
     /// Returns one line per combination, with the means over its seeds.
     pub(super) fn table(&self, runs: &[Run]) -> String {
         let variables = self.variables();
-        let columns = || METRICS.iter().filter_map(|metric| Some((metric.column?, metric)));
+        let metrics = Vec::from_iter(METRICS.iter().filter(|metric| metric.applies_to(runs)));
+        let columns = || metrics.iter().filter_map(|metric| Some((metric.column?, metric)));
         let has_scenarios = has_several_scenarios(runs);
 
         let mut headings = Vec::from_iter(has_scenarios.then_some("scenario"));
@@ -192,6 +225,10 @@ impl Study {
             ["seed", "verdict", "members", "rings", "patience_s", "preset"].map(String::from),
         );
         headings.extend(metric_names().map(String::from));
+        for prefix in ["calls", "messages"] {
+            headings
+                .extend(CallError::VARIANTS.iter().map(|error| format!("{prefix}_errors_{error}")));
+        }
         headings.extend(kinds.iter().map(|kind| format!("{kind}_bytes_per_s")));
         headings.push("reason".into());
         writer.write_record(&headings)?;
@@ -211,6 +248,10 @@ impl Study {
                 row.extend([outcome.members.to_string(), network.rings.to_string()]);
                 row.extend([network.patience_s.to_string(), network.preset.clone()]);
                 row.extend(METRICS.iter().map(|metric| figure(metric.of(run))));
+                for stats in [&outcome.calls, &outcome.messages] {
+                    let count = |error| stats.errors.get(error).unwrap_or(&0).to_string();
+                    row.extend(CallError::VARIANTS.iter().map(count));
+                }
                 row.extend(kinds.iter().map(rate));
             } else {
                 row.push("error".into());
