@@ -173,6 +173,7 @@ impl Network {
             ca,
             members: 0,
             newcomers: MEMBERS_MAX,
+            is_ordered: true,
             stack: Stack::Client,
             crypto: Crypto::Real,
             ..Setup::new(EXPECTED_MEMBERS, seed)
@@ -406,8 +407,13 @@ impl Network {
         self.world.net.conditions.loss_ppm = ppm(rate.clamp(0.0, 1.0));
     }
 
-    /// Sets the range of one-way latency. Each packet's delay is sampled independently, so packets
-    /// may be reordered.
+    /// Sets whether a packet with a short [delay](Self::set_delay) overtakes earlier packets between the same
+    /// members. By default, it waits for them. QUIC takes reordering for loss, so this lowers the throughput.
+    pub fn set_reordering(&mut self, reorders: bool) {
+        self.world.net.conditions.is_ordered = !reorders;
+    }
+
+    /// Sets the range of one-way latency, from which each packet's delay is drawn.
     pub fn set_delay(&mut self, min: Duration, max: Duration) {
         self.world.net.conditions.latency = Latency::Uniform(min, max.max(min));
     }

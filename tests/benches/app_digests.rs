@@ -21,6 +21,7 @@ fn main() {
     for (name, workload) in workloads {
         for (seed, loss) in [(1, 0.0), (2, 0.05)] {
             let mut net = Network::new(seed);
+            net.set_reordering(true);
             net.set_loss(loss);
             let members = net.start(MEMBERS, service);
             workload(&mut net, &members);

@@ -51,6 +51,7 @@ fn memory_does_not_grow_with_the_faults_of_a_peer() {
 /// Returns the memory of a member whose peer has crashed, left and been partitioned `rounds` times each.
 fn memory_after(rounds: usize) -> usize {
     let mut net = Network::new(1);
+    net.set_reordering(true);
     let mut members = net.start(2, echo);
 
     for _ in 0..rounds {

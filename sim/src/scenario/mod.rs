@@ -197,6 +197,9 @@ pub struct LinkConditions {
     /// One-way packet latency.
     #[serde(with = "value::latency", skip_serializing_if = "is_default_latency")]
     pub latency: Latency,
+    /// Whether a packet with a short latency waits for the earlier packets of its path.
+    #[serde(skip_serializing_if = "bool::clone")]
+    pub ordered: bool,
     /// Fraction of packets lost.
     #[serde(deserialize_with = "value::fraction", skip_serializing_if = "is_default")]
     pub loss: f64,
@@ -228,6 +231,7 @@ impl Default for LinkConditions {
     fn default() -> Self {
         Self {
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
+            ordered: true,
             loss: 0.0,
             duplicate: 0.0,
             reorder: 0.0,
@@ -442,6 +446,7 @@ impl Scenario {
             newcomers,
             spec: self.network_spec(),
             latency: self.links.latency,
+            is_ordered: self.links.ordered,
             loss_ppm: ppm(self.links.loss),
             // Members with TLS always use real signatures.
             crypto: if self.stack == Stack::Core { self.crypto } else { Crypto::Real },

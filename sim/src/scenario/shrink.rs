@@ -152,6 +152,7 @@ fn links(scenario: &Scenario) -> Candidates {
         set("loss", |to| to.links.loss = 0.0),
         set("duplicates", |to| to.links.duplicate = 0.0),
         set("reordering", |to| to.links.reorder = 0.0),
+        set("unordered paths", |to| to.links.ordered = true),
         set("the bandwidth limit", |to| to.links.bandwidth = None),
         set("the receive buffer's limit", |to| to.links.receive_buffer = None),
         set("the links' latency", |to| to.links.latency = LinkConditions::default().latency),

@@ -79,6 +79,7 @@ fn network(plan: &Plan) -> Scenario {
     let (members, rings) = SIZES[usize::from(plan.world[plan::SIZE])];
     let mut scenario = Scenario::new("find".into(), members, HORIZON);
     scenario.seeds = vec![plan.world[plan::SEED].into()];
+    scenario.links.ordered = false;
 
     let params = &mut scenario.network_params;
     let has_default_rings = rings == 35;

@@ -134,6 +134,8 @@ pub struct Setup {
     pub spec: NetworkSpec,
     /// One-way packet latency.
     pub latency: Latency,
+    /// Whether each path keeps its packets in order.
+    pub is_ordered: bool,
     /// Loss rate for all packets, in ppm.
     pub loss_ppm: u32,
     /// The signature scheme used by members.
@@ -161,7 +163,7 @@ pub struct Setup {
 
 impl Setup {
     /// Creates a setup with the defaults: LAN preset, enough rings for 10 % Byzantine members,
-    /// one-way latency of 0.5 to 5 ms, no loss, and ideal signatures.
+    /// one-way latency of 0.5 to 5 ms that reorders packets, no loss, and ideal signatures.
     pub fn new(members: usize, seed: u64) -> Self {
         let expected = u32::try_from(members).expect("at most 2³² members");
         Self {
@@ -171,6 +173,7 @@ impl Setup {
             seed,
             spec: NetworkSpec { members: expected, ..default_spec() },
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
+            is_ordered: false,
             loss_ppm: 0,
             crypto: Crypto::Ideal,
             disk: Some(Duration::from_millis(5)),
@@ -292,7 +295,8 @@ impl World {
 
         let members = setup.members + setup.newcomers;
         let rng = CounterRng::new(setup.seed);
-        let conditions = Conditions::new(rng, members, setup.latency, setup.loss_ppm);
+        let mut conditions = Conditions::new(rng, members, setup.latency, setup.loss_ppm);
+        conditions.is_ordered = setup.is_ordered;
         let store: Arc<dyn RecordInterner> =
             if setup.is_sharing { Arc::new(RecordStore::default()) } else { Arc::new(NoInterning) };
         let empty_view = SharedView::empty(*pki.params(), store);

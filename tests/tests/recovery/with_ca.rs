@@ -29,6 +29,7 @@ impl Dice {
 pub(crate) fn check(seed: u64) -> Result<(), String> {
     let mut dice = Dice::new(seed);
     let mut net = Network::with_ca(seed, CaSetup::default());
+    net.set_reordering(true);
     let mut numbers = 0..;
     let mut enrol = |net: &mut Network| {
         let client = net.start(1, |builder| builder.start()).remove(0);

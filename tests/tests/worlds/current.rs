@@ -138,7 +138,7 @@ fn step() -> impl Strategy<Value = (Step, usize, u64)> {
 
 /// Checks every follower after each step.
 fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) {
-    let mut net = Network::new(seed);
+    let mut net = crate::network(seed);
     let clients = net.start(MEMBERS, move |builder| {
         let mut limits = Limits::default();
         limits.events = event_buffer;
@@ -242,7 +242,7 @@ fn joined(net: &mut Network, count: usize) -> Vec<Client> {
 #[test]
 fn values_of_an_earlier_generation_are_never_shown_again() {
     for downtime in [Duration::ZERO, 10 * SECOND] {
-        let mut net = Network::new(1);
+        let mut net = crate::network(1);
         let members = joined(&mut net, 5);
         let id = members[4].id();
         net.run(members[4].values().set("ready", "yes")).expect("value fits");
@@ -268,7 +268,7 @@ fn values_of_an_earlier_generation_are_never_shown_again() {
 #[ignore = "slow; run by .ci/run"]
 fn newcomers_are_not_complete_by_agreeing_with_each_other() {
     for seed in 0..2 {
-        let mut net = Network::new(seed);
+        let mut net = crate::network(seed);
         for member in joined(&mut net, 5) {
             net.run(member.values().set("port", "8080")).expect("value fits");
         }
@@ -284,7 +284,7 @@ fn newcomers_are_not_complete_by_agreeing_with_each_other() {
 
 #[test]
 fn streams_and_requests_fail_when_their_peer_is_down() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     let members = joined(&mut net, 4);
     let (client, id) = (&members[0], members[3].id());
     let mut stream = net.run(client.open_stream(id)).expect("stream opens");
@@ -319,13 +319,13 @@ fn panic_in_handler(net: &mut Network) {
 #[test]
 #[should_panic(expected = "index out of bounds")]
 fn panic_in_a_handler_fails_the_test() {
-    panic_in_handler(&mut Network::new(1));
+    panic_in_handler(&mut crate::network(1));
 }
 
 #[test]
 #[should_panic(expected = "bug in a task")]
 fn panic_in_a_task_fails_the_test() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     net.start(1, |builder| async {
         tokio::spawn(async { panic!("bug in a task") });
         builder.start().await
@@ -335,14 +335,14 @@ fn panic_in_a_task_fails_the_test() {
 
 #[test]
 fn panics_can_be_allowed() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     net.allow_panics();
     panic_in_handler(&mut net);
 }
 
 #[test]
 fn isolated_member_reports_that_its_broadcast_was_cut_off() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     let members = joined(&mut net, 4);
     net.cut(&[0]);
     net.run_for(90 * SECOND);

@@ -40,7 +40,7 @@ fn strike_twice(
     problem: ProblemKind,
     fault: impl Fn(&mut Network, bool),
 ) -> (Vec<Client>, [Event; 2]) {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     let members = net.start(5, member);
     let mut events = members[0].events();
     net.run_for(Duration::from_secs(30));
@@ -67,7 +67,7 @@ fn packet_loss_is_reported_until_it_ends() {
 
 #[test]
 fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     let members = net.start(12, member);
     let warning = |net: &mut Network| {
         members.iter().filter(|member| is_open(net, member, ProblemKind::Lossy)).count()
@@ -86,7 +86,7 @@ fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
 
 #[test]
 fn local_packet_loss_ends_with_the_last_peer() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     let members = net.start(5, member);
     let mut events = members[0].events();
 
@@ -122,7 +122,7 @@ fn member_behind_a_relay_is_reported_until_it_answers_directly() {
 
 #[test]
 fn healthy_network_has_no_problems() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     net.set_loss(0.01);
     let members = net.start(5, member);
     let mut events = members[0].events();
@@ -136,7 +136,7 @@ fn healthy_network_has_no_problems() {
 #[test]
 fn explanation_tells_a_partition_from_a_crash() {
     let explain = |fault: fn(&mut Network)| {
-        let mut net = Network::new(1);
+        let mut net = crate::network(1);
         let members = net.start(5, member);
         fault(&mut net);
         net.run_for(Duration::from_secs(20));
@@ -154,7 +154,7 @@ fn explanation_tells_a_partition_from_a_crash() {
 
 #[test]
 fn restarts_are_not_explained_as_rebuttals_or_pauses() {
-    let mut net = Network::new(1);
+    let mut net = crate::network(1);
     let members = net.start(5, member);
     for _ in 0..2 {
         net.crash(4);

@@ -20,3 +20,10 @@ mod rules;
 mod scenario;
 mod strategies;
 mod world;
+
+/// Creates a network for applications that reorders packets, which exposes more races.
+fn network(seed: u64) -> ifrit_sim::app::Network {
+    let mut net = ifrit_sim::app::Network::new(seed);
+    net.set_reordering(true);
+    net
+}

@@ -36,7 +36,7 @@ pub(super) fn by_name(name: &str) -> Option<Result<String, String>> {
 
     let seed = seed.parse().ok()?;
     Some(match themes::THEMES.iter().find(|(name, _)| *name == theme) {
-        Some((_, theme)) => Ok(with_expectations(themes::scenario(seed, Some(*theme)))),
+        Some((_, theme)) => Ok(with_expectations(unordered(&themes::scenario(seed, Some(*theme))))),
         None => Err(format!(
             "unknown theme `{theme}`; expected one of: {}",
             Vec::from_iter(theme_names()).join(", ")
@@ -68,7 +68,17 @@ pub fn generate(seed: u64) -> String {
         text = text.replacen("until = \"80s\"", "until = \"700s\"", 1);
     }
 
-    with_expectations(text)
+    with_expectations(unordered(&text))
+}
+
+/// Lets packets overtake each other, which exposes more races.
+fn unordered(text: &str) -> String {
+    const TABLE: &str = "\n[links]\nordered = false\n";
+    if text.contains("\n[links]\n") {
+        text.replacen("\n[links]\n", TABLE, 1)
+    } else {
+        text.replacen("\n[", &format!("{TABLE}\n["), 1)
+    }
 }
 
 /// Appends what the guarantees promise. Any `[expect]` table must be the last.

@@ -1,6 +1,9 @@
 //! Network conditions: latency, loss and partitions.
 
-use super::paths::{PathFault, PathFaults};
+use super::{
+    order::PathOrder,
+    paths::{PathFault, PathFaults},
+};
 use crate::rng::{CounterRng, Decision, below, exponential};
 use core::time::Duration;
 use ifrit_core::Mono;
@@ -129,6 +132,9 @@ pub struct Conditions {
     pub duplicate_ppm: u32,
     /// Fraction of packets delayed so that later packets overtake them, in ppm.
     pub reorder_ppm: u32,
+    /// Whether a packet with a short latency waits for the earlier packets of its path.
+    pub is_ordered: bool,
+    order: PathOrder,
     /// Local delay before each dial starts.
     pub dial_delay: Duration,
     /// Per member, its partition group. Packets only pass within a group.
@@ -153,6 +159,8 @@ impl Conditions {
             member_delay: vec![Duration::ZERO; members],
             duplicate_ppm: 0,
             reorder_ppm: 0,
+            is_ordered: false,
+            order: PathOrder::default(),
             dial_delay: Duration::ZERO,
             groups: vec![0; members],
             oneway: false,
@@ -192,6 +200,7 @@ impl Conditions {
     /// Begins and ends the bursts of loss that are due by `now`.
     pub(in crate::world) fn advance(&mut self, now: Mono) {
         self.path_faults.advance(self.rng, now);
+        self.order.evict_idle(now);
     }
 
     /// Returns `true` if packets from `source` can reach `destination` at all.
@@ -240,8 +249,7 @@ impl Conditions {
 
     /// Returns the latency of the `n`-th packet from `source` to `destination`.
     pub fn transit_time(&self, source: usize, destination: usize, n: u64) -> Duration {
-        let draw =
-            |n| self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n));
+        let draw = |n| self.draw_latency(source, destination, n);
         let is_reordered =
             self.rng.chance(self.reorder_ppm, Decision::Reorder, source, destination, n);
         let extra = if is_reordered { draw(!n) + self.latency.mean() * 2 } else { Duration::ZERO };
@@ -249,6 +257,30 @@ impl Conditions {
             + self.member_delay[destination]
             + self.path_faults.impairment(source, destination).delay;
         draw(n) + extra + added
+    }
+
+    fn draw_latency(&self, source: usize, destination: usize, n: u64) -> Duration {
+        self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n))
+    }
+
+    /// Returns the arrival time of the `n`-th packet from `source` to `destination`, which leaves at `sent`.
+    pub(super) fn arrival(
+        &mut self,
+        source: usize,
+        destination: usize,
+        n: u64,
+        sent: Mono,
+    ) -> Mono {
+        let at = sent + self.transit_time(source, destination, n);
+        if !self.is_ordered {
+            return at;
+        }
+
+        // Only the drawn latency is ordered, and only within its range. A packet that a fault has delayed
+        // therefore holds up no others once the fault has ended.
+        let drawn = self.draw_latency(source, destination, n);
+        let slack = self.latency.maximum().saturating_sub(drawn);
+        at + self.order.hold((source, destination), sent + drawn, slack)
     }
 
     /// Returns QUIC's probe timeout.
@@ -307,6 +339,33 @@ mod tests {
         let reordered =
             (0..10_000).filter(|n| conditions.transit_time(0, 1, *n) == ms(60 + 30)).count();
         assert!((900..1100).contains(&reordered), "{reordered}");
+    }
+
+    #[test]
+    fn ordered_path_reorders_only_on_request() {
+        let ms = Duration::from_millis;
+        let is_sorted = |is_ordered, reorder_ppm| {
+            let mut conditions =
+                Conditions::new(CounterRng::new(1), 2, Latency::Uniform(ms(1), ms(5)), 0);
+            conditions.is_ordered = is_ordered;
+            conditions.reorder_ppm = reorder_ppm;
+            (0..1000).map(|n| conditions.arrival(0, 1, n, Mono(n * 10_000))).is_sorted()
+        };
+        assert_eq!(
+            [is_sorted(true, 0), is_sorted(false, 0), is_sorted(true, 10_000)],
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn ordered_path_is_fast_again_as_soon_as_a_delay_ends() {
+        let ms = Duration::from_millis;
+        let mut conditions = Conditions::new(CounterRng::new(1), 2, Latency::Fixed(ms(60_000)), 0);
+        conditions.is_ordered = true;
+        conditions.arrival(0, 1, 0, Mono(0));
+
+        conditions.latency = Latency::Uniform(ms(1), ms(5));
+        assert!(conditions.arrival(0, 1, 1, Mono(0)) <= Mono(0) + ms(5));
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod flows;
 mod frames;
 mod handshake;
 mod link;
+mod order;
 mod paths;
 mod tamper;
 mod uplink;
@@ -56,7 +57,7 @@ const PROBES: u32 = 6;
 
 /// The links of all members, and the network conditions.
 ///
-/// - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
+/// - **Packets** are delayed, reordered and lost as the [`Conditions`] say.
 /// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to
 ///   send emits an ACK-only packet: at once for a datagram, as `ifrit-node` does, and otherwise
 ///   after 25 ms. [`Input::PeerAlive`](ifrit_core::Input::PeerAlive) fires once per ping, when the
@@ -250,7 +251,7 @@ impl Net {
             return;
         }
 
-        let at = schedule.now() + queued + self.conditions.transit_time(node, link.peer, count);
+        let at = self.conditions.arrival(node, link.peer, count, schedule.now() + queued);
         let packet = Packet { sent: schedule.now(), acks: Mono(0), payload: Payload::Close };
         deliver(schedule, link.peer, at, other_end(node, link), packet);
     }
@@ -324,7 +325,7 @@ impl Net {
             return false;
         };
 
-        let at = sent + uplink + self.conditions.transit_time(node, link.peer, count);
+        let at = self.conditions.arrival(node, link.peer, count, sent + uplink);
         deliver(schedule, link.peer, at, other_end(node, link), Packet { sent, acks, payload });
         true
     }
@@ -515,15 +516,12 @@ impl Net {
             return;
         };
 
-        let mut arrive = |count| {
-            let transit = queued + self.conditions.transit_time(node, peer, count);
-            let at = schedule.now() + transit + schedule.spent();
+        let sent = schedule.now() + queued + schedule.spent();
+        let duplicate = self.conditions.duplicates(node, peer, count).then_some(count | (1 << 63));
+        for count in [count].into_iter().chain(duplicate) {
+            let at = self.conditions.arrival(node, peer, count, sent);
             let event = EventKind::Udp { from, port, ecn, bytes: bytes.into() };
             schedule.enqueue_for_any_generation(peer, at, event);
-        };
-        arrive(count);
-        if self.conditions.duplicates(node, peer, count) {
-            arrive(count | (1 << 63));
         }
     }
 }

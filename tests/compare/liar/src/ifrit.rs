@@ -15,6 +15,7 @@ format = 1
 name = "one-liar"
 members = 100
 until = "390s"
+links.ordered = false
 [network_params]
 members = 1000
 epsilon = 0.000001

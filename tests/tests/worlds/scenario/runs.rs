@@ -5,7 +5,9 @@ use ifrit_sim::{self, Outcome, run, scenario::Scenario};
 pub(super) fn outcome(text: &str, seed: u64) -> Outcome {
     let head = "format = 1\nname = \"x\"\n";
     let scenario = Scenario::parse("x.toml", &format!("{head}{text}"), None);
-    run(&scenario.unwrap_or_else(|error| panic!("{error}")), seed).unwrap()
+    let mut scenario = scenario.unwrap_or_else(|error| panic!("{error}"));
+    scenario.links.ordered = false;
+    run(&scenario, seed).unwrap()
 }
 
 /// Writes an `[[at]]` table for each time and action.
@@ -209,7 +211,12 @@ fn crash_that_nobody_detected_misses_the_expectation() {
 fn timeline(steps: &[(&str, &str)], until: &str, expect: &str) -> Scenario {
     let steps = entries(steps);
     let head = format!("format = 1\nname = \"x\"\nmembers = 5\nuntil = \"{until}\"");
-    Scenario::parse("x.toml", &format!("{head}\n{steps}[expect]\n{expect}"), None).unwrap()
+    Scenario::parse(
+        "x.toml",
+        &format!("{head}\nlinks.ordered = false\n{steps}[expect]\n{expect}"),
+        None,
+    )
+    .unwrap()
 }
 
 const CRASH: &str = "crash = { ids = [1] }";
