@@ -47,6 +47,8 @@
 //! - sockets other than Ifrit's: `tokio::net` panics;
 //! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use
 //!   `tokio::time::Instant` and [`Client::now`] instead;
+//! - comparing the `tokio::time::Instant`s of different members, whose runtimes have unrelated clocks. To measure
+//!   across members, use [`Runtime::now`](ifrit_driver::driver::Runtime::now);
 //! - threads (including `spawn_blocking`), smol timers, and operating system randomness.
 //!   `tokio::select!` polls its branches in random order unless you specify `biased;`, and
 //!   `HashMap` iteration order is also random;
@@ -80,6 +82,7 @@ pub use crate::world::{
     client::{Backup, Disk, Virtual, VirtualSocket},
 };
 pub use ifrit_ca;
+pub use ifrit_core::params::Preset;
 
 use crate::{
     adversary,
@@ -139,7 +142,7 @@ impl Network {
     /// The network has no CA server. Each member receives a certificate that is valid for a year,
     /// and has other members as its seeds.
     pub fn new(seed: u64) -> Self {
-        Self::create(seed, None)
+        Self::builder(seed).build()
     }
 
     /// Like [`Network::new`], but members enrol with the real CA, get their contacts from it, and renew their
@@ -165,24 +168,32 @@ impl Network {
     /// # Panics
     /// Panics if the CA rejects the lifetime or a role.
     pub fn with_ca(seed: u64, ca: CaSetup) -> Self {
-        Self::create(seed, Some(ca))
+        Self::builder(seed).ca(ca).build()
     }
 
-    fn create(seed: u64, ca: Option<CaSetup>) -> Self {
-        let setup = Setup {
-            ca,
-            members: 0,
-            newcomers: MEMBERS_MAX,
-            is_ordered: true,
-            stack: Stack::Client,
-            crypto: Crypto::Real,
-            ..Setup::new(EXPECTED_MEMBERS, seed)
-        };
-        let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(seed)).shared();
-        let world = World::unenrolled(pki, setup);
-
-        let test = TestRuntime::new(Arc::clone(&world.clients.shared));
-        Self { seed, world, members: 0, test, revoked: Vec::new() }
+    /// Configures what cannot change once a network exists.
+    ///
+    /// ```
+    /// # use {ifrit_sim::app::{Network, Preset}, std::time::Duration};
+    /// let mut net = Network::builder(7).preset(Preset::Wan).build();
+    ///
+    /// // Member 2 is far away, behind a narrow and lossy link.
+    /// net.set_member_delay(2, Duration::from_millis(80));
+    /// net.set_member_bandwidth(2, Some(1_000_000));
+    /// net.set_member_loss(2, 0.02);
+    /// let members = net.start(3, |builder| builder.start());
+    /// ```
+    pub fn builder(seed: u64) -> NetworkBuilder {
+        NetworkBuilder {
+            setup: Setup {
+                members: 0,
+                newcomers: MEMBERS_MAX,
+                is_ordered: true,
+                stack: Stack::Client,
+                crypto: Crypto::Real,
+                ..Setup::new(EXPECTED_MEMBERS, seed)
+            },
+        }
     }
 
     /// Starts `count` members that run `program`, and returns their clients once all have started.
@@ -418,6 +429,27 @@ impl Network {
         self.world.net.conditions.latency = Latency::Uniform(min, max.max(min));
     }
 
+    /// Drops this fraction, from 0 to 1, of the packets that a member sends or receives, in addition to the
+    /// [network's loss](Self::set_loss). The member need not have started yet.
+    pub fn set_member_loss(&mut self, member: usize, rate: f64) {
+        self.enrol(member + 1);
+        self.world.net.conditions.member_loss_ppm[member] = ppm(rate.clamp(0.0, 1.0));
+    }
+
+    /// Delays each packet that a member sends or receives, in addition to the [network's
+    /// delay](Self::set_delay). The member need not have started yet.
+    pub fn set_member_delay(&mut self, member: usize, delay: Duration) {
+        self.enrol(member + 1);
+        self.world.net.conditions.member_delay[member] = delay;
+    }
+
+    /// Limits the bytes per second that a member can send, or lifts the limit. Its uplink queues packets for up
+    /// to 200 ms, and drops the rest. The member need not have started yet.
+    pub fn set_member_bandwidth(&mut self, member: usize, bytes_per_second: Option<u64>) {
+        self.enrol(member + 1);
+        self.world.set_bandwidth(member, bytes_per_second);
+    }
+
     /// Runs the network until the future `test` completes. Virtual time only advances while the
     /// future is pending.
     ///
@@ -518,6 +550,42 @@ impl fmt::Debug for Network {
             .field("seed", &self.seed)
             .field("now", &self.now())
             .finish_non_exhaustive()
+    }
+}
+
+/// The settings of a [`Network`] that has yet to be created. See [`Network::builder`].
+#[derive(Debug)]
+#[must_use]
+pub struct NetworkBuilder {
+    setup: Setup,
+}
+
+impl NetworkBuilder {
+    /// Sets the timing preset, as `ifrit ca init --preset` does. The default is [`Preset::Lan`]. This does not
+    /// change the [latency](Network::set_delay) of the simulated network.
+    pub fn preset(mut self, preset: Preset) -> Self {
+        self.setup.spec.preset = preset;
+        self
+    }
+
+    /// Runs the real CA. See [`Network::with_ca`].
+    pub fn ca(mut self, ca: CaSetup) -> Self {
+        self.setup.ca = Some(ca);
+        self
+    }
+
+    /// Creates the network, which has no members yet.
+    ///
+    /// # Panics
+    /// Panics if the CA rejects the lifetime or a role.
+    pub fn build(self) -> Network {
+        let Self { setup } = self;
+        let seed = setup.seed;
+        let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(seed)).shared();
+        let world = World::unenrolled(pki, setup);
+
+        let test = TestRuntime::new(Arc::clone(&world.clients.shared));
+        Network { seed, world, members: 0, test, revoked: Vec::new() }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Human-readable number formatting.
 
+use std::collections::BTreeMap;
+
 /// Formats an integer with thousands separators: `12`, `1,234,567`.
 pub(crate) fn count(value: u64) -> String {
     let digits = value.to_string();
@@ -74,18 +76,44 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
     format!("{} {noun}{suffix}", self::count(count as u64))
 }
 
-/// Formats a member list: `member 3`, `members 3 and 7`, `members 1, 2, 3 and 40 more`.
+/// Formats a member list: `member 3`, `members 3 and 7`, `members 0–5, 9 and 40 more`.
 pub(crate) fn member_list(listed: &[usize]) -> String {
-    const SHOWN: usize = 6;
-    let total = listed.len();
-    let shown: Vec<_> = listed.iter().take(SHOWN).map(usize::to_string).collect();
-    let more = total.saturating_sub(shown.len());
+    const SHOWN: usize = 8;
 
-    match (shown.as_slice(), more) {
-        ([], _) => members(total),
-        ([only], 0) => format!("member {only}"),
-        ([first @ .., last], 0) => format!("members {} and {last}", first.join(", ")),
-        _ => format!("members {} and {} more", shown.join(", "), count(more as u64)),
+    // Three or more consecutive numbers form a range.
+    let runs = listed.chunk_by(|a, b| a + 1 == *b);
+    let parts =
+        Vec::from_iter(runs.flat_map(|run| run.chunks(if run.len() > 2 { run.len() } else { 1 })));
+    let (shown, rest) = parts.split_at(if parts.len() > SHOWN + 1 { SHOWN } else { parts.len() });
+
+    let mut words = Vec::from_iter(shown.iter().map(|part| match part {
+        [first, .., last] => format!("{first}–{last}"),
+        _ => part[0].to_string(),
+    }));
+    if !rest.is_empty() {
+        words.push(format!("{} more", count(rest.concat().len() as u64)));
+    }
+
+    match listed {
+        [] => members(0),
+        [only] => format!("member {only}"),
+        _ => format!("members {}", list(&words)),
+    }
+}
+
+/// Like [`member_list`], but with the name of the group that has exactly these members: `east (members 0–5)`.
+pub(crate) fn group_or_list(groups: &BTreeMap<String, Vec<usize>>, listed: &[usize]) -> String {
+    match groups.iter().find(|(_, members)| *members == listed) {
+        Some((name, _)) => format!("{name} ({})", member_list(listed)),
+        None => member_list(listed),
+    }
+}
+
+/// Joins words: `a`, `a and b`, `a, b and c`.
+pub(crate) fn list(words: &[String]) -> String {
+    match words {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => words.concat(),
     }
 }
 
@@ -106,7 +134,11 @@ mod tests {
             ["0 B", "812 B", "1.24 kB", "45.6 kB", "3.10 MB"]
         );
         assert_eq!([member_list(&[3]), member_list(&[3, 7])], ["member 3", "members 3 and 7"]);
-        assert_eq!(member_list(&Vec::from_iter(0..500)), "members 0, 1, 2, 3, 4, 5 and 494 more");
+        assert_eq!(
+            member_list(&Vec::from_iter((0..100).step_by(2))),
+            "members 0, 2, 4, 6, 8, 10, 12, 14 and 42 more"
+        );
+        assert_eq!(member_list(&[0, 1, 2, 3, 7, 8]), "members 0–3, 7 and 8");
         assert_eq!(member_list(&[]), "0 members");
     }
 }

@@ -18,7 +18,8 @@ impl Invariant for Confirmed {
         let Notification::Joined { unconfirmed: false } = observation.notice else { return };
 
         let observer = observation.observer;
-        let contacts = snapshot.world.seeds(observer).len();
+        let contacts =
+            snapshot.world.seeds(observer).len() + snapshot.world.named_seeds(observer).count();
         let too_few = (1..snapshot.params.contacts).contains(&contacts);
         if too_few
             && !snapshot.world.had_records(observer)

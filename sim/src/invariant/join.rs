@@ -159,7 +159,7 @@ fn contacts(
     let is_available = move |contact: &usize| {
         truth.is_steady(*contact, since) && truth.history.could_talk(newcomer, *contact, since)
     };
-    findable_contacts(snapshot, newcomer).filter(is_available).take(CONTACTS_MAX)
+    findable_contacts(snapshot, newcomer, since).filter(is_available).take(CONTACTS_MAX)
 }
 
 impl Synced {

@@ -1,10 +1,10 @@
-//! Ongoing disturbances: loss, latency, cuts, pauses, partitions and clock skew. Disturbances may
-//! overlap.
+//! Ongoing disturbances: loss, latency, cuts, pauses, partitions, clock skew, limits of hosts
+//! and DNS outages. Disturbances may overlap.
 
 use crate::{
-    scenario::ppm,
+    scenario::{Scenario, ppm},
     world::{
-        World,
+        Cpu, World,
         net::{Impairment, Latency, PathEffect, PathFault},
         snapshot::{GroundTruth, MemberConditions, MemberFacts, Period},
     },
@@ -39,6 +39,12 @@ pub(super) enum DisturbanceKind {
         groups: Vec<Vec<usize>>,
         oneway: bool,
     },
+    /// The fraction of a core that each member may use.
+    Cpu(f64),
+    /// The bytes per second that each member can send.
+    Bandwidth(u64),
+    /// The lookups of these members fail. That exempts nobody, because only joins need them.
+    DnsOutage(Vec<usize>),
     Expired,
 }
 
@@ -46,6 +52,8 @@ pub(super) enum DisturbanceKind {
 pub(super) struct Disturbances {
     latency: Latency,
     loss: f64,
+    /// The limits of all members throughout the run.
+    limits: HostLimits,
     /// Maximum clock skew in milliseconds.
     max_clock_skew: u64,
     gossip_time: Duration,
@@ -66,6 +74,27 @@ pub(super) struct Disturbances {
     pub(super) exempt: Vec<bool>,
 }
 
+/// The resources of a member's host. `None` means unlimited.
+#[derive(Clone, Copy, Debug)]
+struct HostLimits {
+    cpu_share: Option<f64>,
+    bandwidth: Option<u64>,
+}
+
+impl HostLimits {
+    fn tighten(&mut self, kind: &DisturbanceKind) {
+        match *kind {
+            DisturbanceKind::Cpu(share) => {
+                self.cpu_share = Some(share.min(self.cpu_share.unwrap_or(share)))
+            }
+            DisturbanceKind::Bandwidth(rate) => {
+                self.bandwidth = Some(rate.min(self.bandwidth.unwrap_or(rate)))
+            }
+            _ => {}
+        }
+    }
+}
+
 /// The end times of a member's last disturbance and of the last partition that included it.
 #[derive(Clone, Copy, Debug)]
 struct Ended {
@@ -74,10 +103,12 @@ struct Ended {
 }
 
 impl Disturbances {
-    pub(super) fn new(latency: Latency, loss: f64, members: usize, params: &Params) -> Self {
+    pub(super) fn new(scenario: &Scenario, members: usize, params: &Params) -> Self {
+        let cpu_share = if let Some(Cpu::Share(share)) = scenario.cpu { Some(share) } else { None };
         Self {
-            latency,
-            loss,
+            latency: scenario.links.latency,
+            loss: scenario.links.loss,
+            limits: HostLimits { cpu_share, bandwidth: scenario.links.bandwidth },
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
             gossip_time: params.gossip_time,
             round_trip_max: params.max_round_trip,
@@ -136,6 +167,8 @@ impl Disturbances {
     pub(super) fn apply(&mut self, world: &mut World, truth: &mut GroundTruth) {
         self.mark_disturbed(truth, world.now());
         self.apply_partition(world, truth);
+        self.apply_limits(world);
+        self.apply_dns_outages(world, truth);
 
         let mut period = self.conditions(truth);
         let network = period.network;
@@ -303,6 +336,35 @@ impl Disturbances {
         let is_far =
             |ahead: i64| ahead.abs_diff(slowest).max(ahead.abs_diff(fastest)) > self.max_clock_skew;
         clocks.iter().filter(|(_, ahead)| is_far(*ahead)).map(|(member, _)| *member).collect()
+    }
+
+    /// Gives each member the tightest of the limits that apply to it.
+    fn apply_limits(&self, world: &mut World) {
+        let mut limits = vec![self.limits; world.len()];
+        for Disturbance { members, kind, .. } in self.active.values() {
+            match members {
+                Some(members) => members.iter().for_each(|member| limits[*member].tighten(kind)),
+                None => limits.iter_mut().for_each(|limits| limits.tighten(kind)),
+            }
+        }
+
+        for (member, limits) in limits.into_iter().enumerate() {
+            world.set_cpu_share(member, limits.cpu_share);
+            world.set_bandwidth(member, limits.bandwidth);
+        }
+    }
+
+    fn apply_dns_outages(&self, world: &World, truth: &mut GroundTruth) {
+        let mut failing = BTreeSet::new();
+        for disturbance in self.active.values() {
+            let DisturbanceKind::DnsOutage(members) = &disturbance.kind else { continue };
+            for member in members.iter().copied() {
+                let until = &mut truth.facts[member].dns_outage_until;
+                *until = disturbance.until.max(*until);
+                failing.insert(member);
+            }
+        }
+        world.fail_lookups(failing);
     }
 
     /// Applies the most recent partition, which overrides any earlier partitions.

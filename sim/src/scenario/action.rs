@@ -1,6 +1,6 @@
 //! The entries of a scenario's timeline.
 
-use super::{CaAction, DiskAction, Line, Load, Selector, attack::Act, is_default, value};
+use super::{CaAction, Contact, DiskAction, Line, Load, Selector, attack::Act, is_default, value};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +51,7 @@ impl At {
 
 /// The action performed by a timeline entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase", deny_unknown_fields)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ScenarioAction {
     /// Crashes processes.
     Crash(Selector),
@@ -77,7 +77,7 @@ pub enum ScenarioAction {
         contacts: ContactPool,
         /// The contacts to use, instead of a random choice from the pool.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        through: Vec<usize>,
+        through: Vec<Contact>,
     },
     /// Makes members crash and restart, each at its own exponentially distributed times.
     Churn {
@@ -102,6 +102,34 @@ pub enum ScenarioAction {
         /// Duration of the pause.
         #[serde(rename = "for", with = "value::duration")]
         span: Duration,
+    },
+    /// Limits the CPU time of members.
+    Cpu {
+        /// The affected members, or `None` for all.
+        members: Option<Selector>,
+        /// The fraction of a core that each may use.
+        share: f64,
+        /// Duration of the limit.
+        #[serde(rename = "for", default, with = "value::duration")]
+        span: Option<Duration>,
+    },
+    /// Limits the uplinks of members.
+    Bandwidth {
+        /// The affected members, or `None` for all.
+        members: Option<Selector>,
+        /// The bytes per second that each can send.
+        rate: u64,
+        /// Duration of the limit.
+        #[serde(rename = "for", default, with = "value::duration")]
+        span: Option<Duration>,
+    },
+    /// Makes the DNS lookups of members fail.
+    DnsOutage {
+        /// The affected members, or `None` for all.
+        members: Option<Selector>,
+        /// Duration of the outage.
+        #[serde(rename = "for", default, with = "value::duration")]
+        span: Option<Duration>,
     },
     /// Adds latency to the selected packets, or to all packets if none are selected.
     Latency {
@@ -278,6 +306,9 @@ impl ScenarioAction {
             Self::Churn { .. } => "churn",
             Self::Heal {} => "heal",
             Self::Pause { .. } => "pause",
+            Self::Cpu { .. } => "cpu",
+            Self::Bandwidth { .. } => "bandwidth",
+            Self::DnsOutage { .. } => "dns-outage",
             Self::Latency { .. } => "latency",
             Self::Skew { .. } => "skew",
             Self::Loss { .. } => "loss",
@@ -335,7 +366,10 @@ impl ScenarioAction {
             Self::Latency { .. } | Self::Loss { .. } | Self::Cut { .. } => {
                 return self.paths().map(PathKeys::selectors).unwrap_or_default();
             }
-            Self::Churn { members, .. } => (members.as_ref(), None),
+            Self::Churn { members, .. }
+            | Self::Cpu { members, .. }
+            | Self::Bandwidth { members, .. }
+            | Self::DnsOutage { members, .. } => (members.as_ref(), None),
             Self::Pause { members, .. }
             | Self::Skew { members, .. }
             | Self::Certificate { members, .. }
@@ -397,6 +431,25 @@ impl ScenarioAction {
         )
     }
 
+    /// Returns `true` if the action concerns hosts rather than processes, so that it can name a member that
+    /// has yet to join.
+    pub(crate) fn applies_to_hosts(&self) -> bool {
+        self.paths().is_some()
+            || matches!(
+                self,
+                Self::Partition { .. }
+                    | Self::Skew { .. }
+                    | Self::Tamper(_)
+                    | Self::Churn { .. }
+                    | Self::Load(_)
+                    | Self::Cpu { .. }
+                    | Self::Bandwidth { .. }
+                    | Self::DnsOutage { .. }
+                    | Self::Ca(CaAction::Cut(_))
+                    | Self::Disk(DiskAction::Fill(_) | DiskAction::Free(_))
+            )
+    }
+
     /// Returns the number of new processes that the action starts.
     pub(crate) fn newcomers(&self) -> usize {
         match self {
@@ -414,6 +467,9 @@ impl ScenarioAction {
             | Self::Loss { span, .. }
             | Self::Cut { span, .. }
             | Self::Churn { span, .. }
+            | Self::Cpu { span, .. }
+            | Self::Bandwidth { span, .. }
+            | Self::DnsOutage { span, .. }
             | Self::Partition { span, .. } => *span,
             Self::Certificate { valid, .. } => Some(*valid),
             _ => None,

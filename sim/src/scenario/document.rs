@@ -2,7 +2,7 @@
 
 use super::{Line, Setting};
 use serde::de::DeserializeOwned;
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 use toml::{
     Spanned,
     de::{DeTable, DeValue, Deserializer},
@@ -79,6 +79,56 @@ impl<'a> Document<'a> {
         Ok(())
     }
 
+    /// Replaces each selector `{ group = NAME }` by `{ ids = LIST }`, given the list of each name.
+    pub(super) fn expand_groups(
+        &mut self,
+        lists: &'a BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        let mut root = self.root.get_ref().clone();
+        for key in ["adversary", "at"] {
+            if let Some(value) = root.get_mut(key) {
+                self.expand_groups_in(key, value.get_mut(), lists)?;
+            }
+        }
+
+        *self.root.get_mut() = root;
+        Ok(())
+    }
+
+    fn expand_groups_in(
+        &self,
+        key: &str,
+        value: &mut DeValue<'a>,
+        lists: &'a BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        match value {
+            DeValue::Table(table) if table.len() == 1 && table.contains_key("group") => {
+                let key = format!("{key}.group");
+                let group = table.remove("group").expect("the table has this key");
+                let name =
+                    group.get_ref().as_str().ok_or_else(|| self.error(&key, "must be a string"))?;
+                let list =
+                    lists.get(name).ok_or_else(|| self.unknown_group(&key, name, lists.keys()))?;
+
+                let list =
+                    DeValue::parse(list).map_err(|error| self.error(&key, error.message()))?;
+                table.insert(Spanned::new(group.span(), "ids".into()), list);
+            }
+            DeValue::Table(table) => {
+                for (name, value) in table.iter_mut() {
+                    self.expand_groups_in(&format!("{key}.{name}"), value.get_mut(), lists)?;
+                }
+            }
+            DeValue::Array(list) => {
+                for (i, value) in list.iter_mut().enumerate() {
+                    self.expand_groups_in(&format!("{key}[{i}]"), value.get_mut(), lists)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Rejects shapes that serde would accept: a list in place of a struct, and a table in place of
     /// a unit variant.
     ///
@@ -96,8 +146,8 @@ impl<'a> Document<'a> {
         while let Some((key, value)) = pending.pop() {
             let name = key.rsplit('.').next().unwrap_or(&key);
             match value {
-                // Strategies check their own parameters.
-                DeValue::Table(_) if name == "params" => {}
+                // Strategies check their own parameters, and a group may have any name.
+                DeValue::Table(_) if name == "params" || key == "groups" => {}
                 DeValue::Table(_) if strings.contains(&name) => {
                     return Err(self.error(&key, "must be a string"));
                 }
@@ -148,6 +198,15 @@ impl<'a> Document<'a> {
 
         match (message.split(" `").next(), &quoted[..]) {
             (Some("missing field"), [name]) => self.error(&child(*name), "is missing"),
+            // serde never sees the selector `group`, so it does not list it.
+            (Some("unknown variant"), [name, "count", "fraction", "ids"]) => {
+                let known = ["count", "fraction", "ids", "group"];
+                match self.locate(&child(*name)) {
+                    Ok(_) => self.unknown_key(&child(*name), name, &known),
+                    Err(_) => self
+                        .error(path, format!("must be a selector, such as {{ group = {name:?} }}")),
+                }
+            }
             (Some(kind @ ("unknown field" | "unknown variant")), [name, known @ ..]) => {
                 if self.locate(&child(*name)).is_ok() {
                     self.unknown_key(&child(*name), name, known)
@@ -170,6 +229,20 @@ impl<'a> Document<'a> {
 
     pub(super) fn unknown_value(&self, key: &str, name: &str, known: &[&str]) -> Error {
         self.error(key, format!("unknown value `{name}`; {}", suggestion(name, known)))
+    }
+
+    pub(super) fn unknown_group<'n>(
+        &self,
+        key: &str,
+        name: &str,
+        known: impl Iterator<Item = &'n String>,
+    ) -> Error {
+        match &Vec::from_iter(known.map(String::as_str))[..] {
+            [] => self.error(key, format!("unknown group `{name}`; define it in `[groups]`")),
+            known => {
+                self.error(key, format!("unknown group `{name}`; {}", suggestion(name, known)))
+            }
+        }
     }
 
     pub(super) fn error(&self, key: &str, reason: impl Into<String>) -> Error {

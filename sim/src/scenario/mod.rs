@@ -10,6 +10,7 @@ mod document;
 mod expect;
 mod fault_trace;
 pub(crate) mod generate;
+mod groups;
 mod identity;
 mod load;
 mod selector;
@@ -19,7 +20,10 @@ mod validate;
 mod value;
 mod write;
 
-pub use crate::world::loads::{CallKind, Route};
+pub use crate::world::{
+    Contact, Groups,
+    loads::{CallKind, Route},
+};
 pub(crate) use action::PathKeys;
 pub use action::{At, ContactPool, ScenarioAction};
 pub use bundled::{BUNDLED, Bundled, description};
@@ -63,7 +67,7 @@ pub struct Scenario {
     #[serde(
         default = "default_seeds",
         skip_serializing_if = "are_default_seeds",
-        with = "value::seeds"
+        with = "value::list_or_range"
     )]
     pub seeds: Vec<u64>,
     /// Duration of the run.
@@ -96,11 +100,15 @@ pub struct Scenario {
     /// member as its seed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
-    pub contacts: Vec<usize>,
+    pub contacts: Vec<Contact>,
     /// Whether applications greet each member as soon as it is reported up.
     #[serde(default, skip_serializing_if = "is_default")]
     #[doc(hidden)]
     pub greet_on_up: bool,
+    /// Named groups of members. Parsing replaces each selector that names a group by its members.
+    #[serde(default, deserialize_with = "groups::deserialize")]
+    #[doc(hidden)]
+    pub groups: Groups,
     /// Network parameters set by the CA.
     #[serde(default)]
     #[doc(hidden)]
@@ -312,6 +320,7 @@ impl Scenario {
             cpu: None,
             contacts: Vec::new(),
             greet_on_up: false,
+            groups: Groups::new(),
             network_params: ParamsTable::default(),
             ca: None,
             links: LinkConditions::default(),
@@ -451,6 +460,7 @@ impl Scenario {
             // Members with TLS always use real signatures.
             crypto: if self.stack == Stack::Core { self.crypto } else { Crypto::Real },
             contacts: self.contacts.clone(),
+            groups: self.groups.clone(),
             stack: self.stack,
             has_packets: self.links.packets,
             has_idle_timeout: self.links.idle_timeout,
@@ -477,8 +487,8 @@ impl Scenario {
         world.net.conditions.duplicate_ppm = ppm(self.links.duplicate);
         world.net.conditions.reorder_ppm = ppm(self.links.reorder);
 
-        if let Some(bandwidth) = self.links.bandwidth {
-            world.limit_bandwidth(bandwidth);
+        for member in 0..world.len() {
+            world.set_bandwidth(member, self.links.bandwidth);
         }
         if let Some(packets) = self.links.receive_buffer {
             world.limit_receive_buffer(packets);

@@ -161,6 +161,7 @@ fn links(scenario: &Scenario) -> Candidates {
         set("the lack of an idle timeout", |to| to.links.idle_timeout = true),
         set("the silent addresses", |to| to.links.silent_address = false),
         set("greetings", |to| to.greet_on_up = false),
+        set("the names of groups", |to| to.groups.clear()),
         set("common contacts", |to| to.contacts.clear()),
     ];
     changes.into_iter().flatten().collect()
@@ -279,7 +280,10 @@ fn selector(action: &mut ScenarioAction) -> Option<&mut Selector> {
             [members.as_mut(), from.as_mut(), to.as_mut(), first_group].into_iter().flatten().next()
         }
         ScenarioAction::Load(load) => Some(&mut load.members),
-        ScenarioAction::Churn { members, .. } => members.as_mut(),
+        ScenarioAction::Churn { members, .. }
+        | ScenarioAction::Cpu { members, .. }
+        | ScenarioAction::Bandwidth { members, .. }
+        | ScenarioAction::DnsOutage { members, .. } => members.as_mut(),
         ScenarioAction::Partition { groups, .. } => groups.first_mut(),
         ScenarioAction::Join { .. }
         | ScenarioAction::Attack { .. }
@@ -297,6 +301,9 @@ fn span(action: &mut ScenarioAction) -> Option<&mut Duration> {
         | ScenarioAction::Loss { span, .. }
         | ScenarioAction::Cut { span, .. }
         | ScenarioAction::Churn { span, .. }
+        | ScenarioAction::Cpu { span, .. }
+        | ScenarioAction::Bandwidth { span, .. }
+        | ScenarioAction::DnsOutage { span, .. }
         | ScenarioAction::Partition { span, .. } => span.as_mut(),
         _ => None,
     }

@@ -1,9 +1,9 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Load, NO_STRATEGY,
-    PathKeys, Scenario, ScenarioAction, Selector, Setting, Source, Start, attack::SCRIPTED,
-    document::Document,
+    Adversary, At, CaAction, CaTable, CallKind, Contact, ContactPool, Error, Expect, Load,
+    NO_STRATEGY, PathKeys, Scenario, ScenarioAction, Selector, Setting, Source, Start,
+    attack::SCRIPTED, document::Document, groups::GroupsOnly,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STABLE},
@@ -75,6 +75,9 @@ pub(super) fn parse(file: &str, text: &str, settings: &[Setting]) -> Result<Scen
         return Err(document.error("format", "this program reads format 1"));
     }
 
+    let lists = document.deserialize::<GroupsOnly>()?.lists();
+    document.expand_groups(&lists)?;
+
     let mut scenario =
         match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, PAIRS, STRINGS)) {
             // A misspelt key also looks like a wrong shape, but serde's error has the suggestion.
@@ -130,15 +133,15 @@ impl Validator<'_> {
         self.ensure(is_core || scenario.links.packets, "links.packets", reason)?;
         self.ensure(is_core || scenario.links.idle_timeout, "links.idle_timeout", reason)?;
 
-        self.at_most("contacts", scenario.contacts.len(), SEEDS_MAX)?;
-        let are_initial = scenario.contacts.iter().all(|contact| *contact < scenario.members);
+        self.groups()?;
+        self.contacts("contacts", &scenario.contacts)?;
+        let is_later =
+            |contact: &Contact| matches!(contact, Contact::Member(it) if *it >= scenario.members);
+        let are_initial = !scenario.contacts.iter().any(is_later);
         self.ensure(are_initial, "contacts", "must be among the initial members")?;
 
         match scenario.cpu {
-            Some(Cpu::Share(share)) => {
-                self.ensure(share > 0.0, "cpu.share", "must be above 0")?;
-                self.ensure(share <= 1.0, "cpu.share", "must be at most 1")?;
-            }
+            Some(Cpu::Share(share)) => self.cpu_share("cpu.share", share)?,
             Some(Cpu::Cores(cores)) => {
                 self.ensure(cores > 0, "cpu.cores", "must be above 0")?;
                 self.at_most("cpu.cores", cores, MEMBERS_MAX)?;
@@ -162,6 +165,56 @@ impl Validator<'_> {
         let network =
             network.map_err(|error| self.document.error("network_params", error.to_string()))?;
         scenario.ca.as_ref().map_or(Ok(()), |ca| self.ca(ca, network.certificate_lifetime_min()))
+    }
+
+    fn groups(&self) -> Result<(), Error> {
+        for (name, members) in &self.scenario.groups {
+            let key = format!("groups.{name}");
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+            let is_label = (1..=63).contains(&name.len()) && name.chars().all(is_allowed);
+            self.ensure(is_label, &key, "must be named with 1 to 63 letters, digits, `-` and `_`")?;
+
+            self.ensure(!members.is_empty(), &key, "must not be empty")?;
+            members.iter().try_for_each(|member| self.member(&key, *member))?;
+        }
+        Ok(())
+    }
+
+    fn contacts(&self, key: &str, contacts: &[Contact]) -> Result<(), Error> {
+        self.at_most(key, contacts.len(), SEEDS_MAX)?;
+
+        let groups = &self.scenario.groups;
+        for (i, contact) in contacts.iter().enumerate() {
+            let key = format!("{key}[{i}]");
+            match contact {
+                Contact::Member(member) => self.member(&key, *member)?,
+                Contact::Name(name) if groups.contains_key(name) => {
+                    let reason =
+                        "is a DNS name, which only the library looks up: set `stack = \"client\"`";
+                    self.ensure(self.scenario.stack == Stack::Client, &key, reason)?;
+                }
+                Contact::Name(name) => {
+                    return Err(self.document.unknown_group(&key, name, groups.keys()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if some member looks up a seed or the CA by name.
+    fn has_lookups(&self) -> bool {
+        let scenario = self.scenario;
+        let of_joins = scenario.at.iter().flat_map(|at| match &at.action {
+            ScenarioAction::Join { through, .. } => &through[..],
+            _ => &[],
+        });
+        let mut contacts = scenario.contacts.iter().chain(of_joins);
+        scenario.ca.is_some() || contacts.any(|contact| matches!(contact, Contact::Name(_)))
+    }
+
+    fn cpu_share(&self, key: &str, share: f64) -> Result<(), Error> {
+        self.ensure(share > 0.0, key, "must be above 0")?;
+        self.ensure(share <= 1.0, key, "must be at most 1")
     }
 
     fn ca(&self, ca: &CaTable, lifetime_min: Duration) -> Result<(), Error> {
@@ -289,8 +342,24 @@ impl Validator<'_> {
                 let key = format!("{key}.through");
                 let is_clear = through.is_empty() || contacts == ContactPool::default();
                 self.ensure(is_clear, &key, "contradicts `contacts`")?;
-                self.at_most(&key, through.len(), SEEDS_MAX)?;
-                self.members(&key, through)?;
+                self.contacts(&key, through)?;
+            }
+            ScenarioAction::Cpu { share, .. } => {
+                let is_shared = matches!(self.scenario.cpu, Some(Cpu::Cores(_)));
+                self.ensure(
+                    !is_shared,
+                    key,
+                    "cannot be combined with `cpu.cores`: use `cpu.share`",
+                )?;
+                self.cpu_share(&format!("{key}.share"), share)?;
+            }
+            ScenarioAction::Bandwidth { rate, .. } => {
+                self.ensure(rate > 0, &format!("{key}.rate"), "must be above 0")?;
+            }
+            ScenarioAction::DnsOutage { .. } => {
+                let reason =
+                    "has no effect: name a group in `contacts` or `through`, or add `[ca]`";
+                self.ensure(self.has_lookups(), key, reason)?;
             }
             ScenarioAction::Twin(ref selector) => {
                 let reason = "cannot copy a client's directory: use `stack = \"core\"`";
@@ -478,11 +547,20 @@ impl Validator<'_> {
 
     /// Checks that a list names only members that may exist.
     fn members(&self, key: &str, ids: &[usize]) -> Result<(), Error> {
-        let last = self.member_count() - 1;
-        let Some(i) = ids.iter().position(|id| *id > last) else { return Ok(()) };
+        ids.iter().enumerate().try_for_each(|(i, id)| self.member(&format!("{key}[{i}]"), *id))
+    }
 
-        let reason = format!("there is no member {}: members are numbered 0 to {last}", ids[i]);
-        Err(self.document.error(&format!("{key}[{i}]"), reason))
+    fn member(&self, key: &str, id: usize) -> Result<(), Error> {
+        if id < self.scenario.members {
+            return Ok(());
+        }
+
+        let last = self.member_count() - 1;
+        self.ensure(
+            id <= last,
+            key,
+            &format!("there is no member {id}: members are numbered 0 to {last}"),
+        )
     }
 
     /// Returns an upper bound on the number of members, including those that join later.

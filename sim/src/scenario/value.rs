@@ -105,11 +105,11 @@ pub(super) enum PresetName {
     Local,
 }
 
-/// Seeds, written as a list or as `{ from, count }`.
-pub(super) mod seeds {
+/// Numbers, written as a list or as `{ from, count }`.
+pub(super) mod list_or_range {
     use super::*;
 
-    /// Maximum length of a range of seeds, which is expanded in memory.
+    /// Maximum length of a range of numbers, which is expanded in memory.
     const COUNT_MAX: u64 = 1_000_000;
 
     #[derive(Serialize, Deserialize)]
@@ -120,15 +120,16 @@ pub(super) mod seeds {
     }
 
     pub(crate) fn serialize<S: Serializer>(
-        seeds: &[u64],
+        numbers: &[u64],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let is_range = |from: u64| seeds.iter().copied().eq((from..=u64::MAX).take(seeds.len()));
-        match seeds {
-            [from, ..] if seeds.len() > 8 && is_range(*from) => {
-                Range { from: *from, count: seeds.len() as u64 }.serialize(serializer)
+        let is_range =
+            |from: u64| numbers.iter().copied().eq((from..=u64::MAX).take(numbers.len()));
+        match numbers {
+            [from, ..] if numbers.len() > 8 && is_range(*from) => {
+                Range { from: *from, count: numbers.len() as u64 }.serialize(serializer)
             }
-            _ => seeds.serialize(serializer),
+            _ => numbers.serialize(serializer),
         }
     }
 
@@ -145,7 +146,7 @@ pub(super) mod seeds {
         type Value = Vec<u64>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a list of seeds, or { from, count }")
+            f.write_str("a list of numbers, or { from, count }")
         }
 
         fn visit_seq<A: de::SeqAccess<'de>>(self, list: A) -> Result<Vec<u64>, A::Error> {
@@ -162,7 +163,7 @@ pub(super) mod seeds {
 
             let end = from
                 .checked_add(count)
-                .ok_or_else(|| de::Error::custom("seeds must be below 2⁶⁴"))?;
+                .ok_or_else(|| de::Error::custom("numbers must be below 2⁶⁴"))?;
             Ok((from..end).collect())
         }
     }

@@ -8,7 +8,7 @@ use crate::{
     rng::CounterRng,
     run::CERTIFICATE_AGE,
     scenario::{
-        Adversary, At, ContactPool, Line, Scenario, ScenarioAction, Selector,
+        Adversary, At, Contact, ContactPool, Line, Scenario, ScenarioAction, Selector,
         attack::{Accused, Act, Epoch, FrameKind, SCRIPTED, TrafficKind},
     },
     world::{World, pki::Pki},
@@ -222,7 +222,11 @@ impl Writer<'_> {
             }
             Kind::Join => {
                 let liars = roles.liars.iter().filter(|_| step[plan::FAR] > 1);
-                let through = liars.chain(roles.covered.iter().take(3)).copied().collect();
+                let through = liars
+                    .chain(roles.covered.iter().take(3))
+                    .copied()
+                    .map(Contact::Member)
+                    .collect();
                 ScenarioAction::Join { count: 1, contacts: ContactPool::default(), through }
             }
             Kind::Expire => self.expiry(step, t),

@@ -19,15 +19,18 @@ pub(super) struct BandLog {
     faults: Vec<(Band, Vec<usize>)>,
     /// Per member with a wrong clock, the index of that fault.
     skews: BTreeMap<usize, usize>,
-    /// The application's work, by the name of its action. One band covers all of a kind, so that it
+    /// The `load` entries.
+    loads: Vec<Band>,
+    /// The application's other work, by the name of its action. One band covers all of a kind, so that it
     /// does not crowd out the faults.
     workloads: BTreeMap<&'static str, Workload>,
 }
 
 #[derive(Debug)]
 struct Workload {
-    /// The first occurrence.
-    action: ScenarioAction,
+    kind: &'static str,
+    /// The label of the first occurrence.
+    label: String,
     from_s: f64,
     until_s: f64,
     times: usize,
@@ -53,9 +56,17 @@ impl BandLog {
         groups: &[Vec<usize>],
     ) {
         let members = groups.concat();
+        if let ScenarioAction::Load(load) = action {
+            let label = labels::label(snapshot, action, groups);
+            let until_s = Some(now_s + load.span.as_secs_f64());
+            self.loads.push(Band { kind: action.name().into(), label, from_s: now_s, until_s });
+            return;
+        }
+
         if !action.is_fault() {
             let workload = self.workloads.entry(action.name()).or_insert_with(|| Workload {
-                action: action.clone(),
+                kind: action.name(),
+                label: labels::label(snapshot, action, groups),
                 from_s: now_s,
                 until_s: now_s,
                 times: 0,
@@ -63,7 +74,7 @@ impl BandLog {
             });
             workload.until_s = now_s;
             workload.times += 1;
-            workload.members.extend(members);
+            workload.members.extend(&groups[0]);
             return;
         }
 
@@ -139,7 +150,7 @@ impl BandLog {
 
     /// Returns all bands, ordered by start time.
     pub(super) fn finish(self, left_out: &mut Vec<String>) -> Vec<Band> {
-        let faults = self.faults.into_iter().map(|(band, _)| band);
+        let faults = self.faults.into_iter().map(|(band, _)| band).chain(self.loads);
         let mut bands =
             Vec::from_iter(faults.chain(self.workloads.into_values().map(Workload::band)));
         bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
@@ -157,16 +168,11 @@ impl Workload {
     fn band(self) -> Band {
         let members = Vec::from_iter(self.members);
         let label = match self.times {
-            1 => labels::describe(&self.action, &[members]),
+            1 => self.label,
             times => {
-                format!("{times} × {} by {}", self.action.name(), numbers::member_list(&members))
+                format!("{times} × {} by {}", self.kind, numbers::member_list(&members))
             }
         };
-        Band {
-            kind: self.action.name().into(),
-            label,
-            from_s: self.from_s,
-            until_s: Some(self.until_s),
-        }
+        Band { kind: self.kind.into(), label, from_s: self.from_s, until_s: Some(self.until_s) }
     }
 }

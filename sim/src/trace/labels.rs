@@ -2,9 +2,10 @@
 
 use crate::{
     duration::format_duration,
-    numbers::{self, member_list},
+    numbers::{self, group_or_list, member_list},
     scenario::{
-        Adversary, CaAction, DiskAction, LinkConditions, PathKeys, Scenario, ScenarioAction, Start,
+        Adversary, CaAction, CallKind, Contact, DiskAction, Groups, LinkConditions, PathKeys,
+        Scenario, ScenarioAction, Start,
     },
     world::{Cpu, Latency, WorldSnapshot},
 };
@@ -16,7 +17,7 @@ pub fn label(
     action: &ScenarioAction,
     groups: &[Vec<usize>],
 ) -> String {
-    let label = describe(action, groups);
+    let label = describe(action, groups, snapshot.world.groups());
     if !matches!(action, ScenarioAction::Restart(_) | ScenarioAction::Join { .. }) {
         return label;
     }
@@ -31,9 +32,10 @@ pub fn label(
     }
 }
 
-pub(super) fn describe(action: &ScenarioAction, groups: &[Vec<usize>]) -> String {
-    let who = member_list(&groups.concat());
-    let paths = || action.paths().map(|keys| paths(keys, groups)).unwrap_or_default();
+fn describe(action: &ScenarioAction, groups: &[Vec<usize>], names: &Groups) -> String {
+    let lists = Vec::from_iter(groups.iter().map(|group| group_or_list(names, group)));
+    let who = lists.first().map_or("all members", String::as_str);
+    let paths = || action.paths().map(|keys| paths(keys, &lists)).unwrap_or_default();
 
     match action {
         ScenarioAction::Crash(_)
@@ -52,7 +54,19 @@ pub(super) fn describe(action: &ScenarioAction, groups: &[Vec<usize>]) -> String
         ScenarioAction::Rotate(_) => format!("root rotation, known to {who}"),
         ScenarioAction::Tamper(_) => format!("tampering with the packets of {who}"),
         ScenarioAction::Leave(_) => format!("departure of {who}"),
-        ScenarioAction::Join { .. } => format!("start of new {who}"),
+        ScenarioAction::Join { through, .. } if through.is_empty() => {
+            format!("first start of {who}")
+        }
+        ScenarioAction::Join { through, .. } => {
+            format!("first start of {who}, through {}", contacts(through))
+        }
+        ScenarioAction::Cpu { share, .. } => {
+            format!("CPU limit of {} of a core for {who}", percent(*share))
+        }
+        ScenarioAction::Bandwidth { rate, .. } => {
+            format!("uplink limit of {}/s for {who}", numbers::bytes(*rate as f64))
+        }
+        ScenarioAction::DnsOutage { .. } => format!("DNS outage for {who}"),
         ScenarioAction::Revoke { .. } => format!("revocation of {who}"),
         ScenarioAction::Heal {} => "end of partitions and cuts".into(),
         ScenarioAction::Churn { uptime, downtime, .. } => {
@@ -62,7 +76,7 @@ pub(super) fn describe(action: &ScenarioAction, groups: &[Vec<usize>]) -> String
         ScenarioAction::Certificate { valid, .. } => {
             format!("certificate of {who} valid for only {}", format_duration(*valid))
         }
-        ScenarioAction::Skew { by_ms, .. } => describe_skew(&who, *by_ms),
+        ScenarioAction::Skew { by_ms, .. } => describe_skew(who, *by_ms),
         ScenarioAction::Cut { .. } => format!("cut {}", paths()),
         ScenarioAction::Latency { add, .. } => {
             format!("{} more latency {}", format_duration(*add), paths())
@@ -74,20 +88,22 @@ pub(super) fn describe(action: &ScenarioAction, groups: &[Vec<usize>]) -> String
         ScenarioAction::Loss { rate, .. } => format!("{} loss {}", percent(*rate), paths()),
         ScenarioAction::Partition { oneway, .. } => {
             let way = if *oneway { "one-way partition" } else { "partition" };
-            let groups = Vec::from_iter(groups.iter().map(|group| member_list(group)));
-            format!("{way}: {} | the rest", groups.join(" | "))
+            format!("{way}: {} | the rest", lists.join(" | "))
         }
         ScenarioAction::Publish { bytes, .. } => format!("values of {bytes} B from {who}"),
         ScenarioAction::Send { bytes, count, .. } => {
-            format!("{} of {bytes} B from {who}", numbers::plural(*count as usize, "message"))
+            let messages = numbers::plural(*count as usize, "message");
+            format!("{messages} of {bytes} B from {}", lists.join(" to "))
+        }
+        ScenarioAction::Load(load) if load.to.is_none() && load.call != CallKind::Broadcast => {
+            format!("{}s from {who} to the owners of keys", load.call.as_str())
         }
         ScenarioAction::Load(load) => {
-            let calls = numbers::plural(load.concurrency, load.call.as_str());
-            format!("{calls} at a time from {who}")
+            format!("{}s from {}", load.call.as_str(), lists.join(" to "))
         }
         ScenarioAction::Greet(_) => format!("greetings among {who}"),
         ScenarioAction::Attack { .. } => format!("attack by {who}"),
-        ScenarioAction::Ca(action) => describe_ca(action, &who),
+        ScenarioAction::Ca(action) => describe_ca(action, who),
         ScenarioAction::Disk(DiskAction::Fill(_)) => format!("full disk of {who}"),
         ScenarioAction::Disk(DiskAction::Free(_)) => format!("room on the disk of {who}"),
         ScenarioAction::Disk(DiskAction::PowerLoss(_)) => format!("power failure of {who}"),
@@ -139,8 +155,8 @@ pub fn adversary_label(adversary: &Adversary, members: &[usize]) -> String {
 }
 
 /// Says which packets a fault affects.
-fn paths(keys: PathKeys<'_>, groups: &[Vec<usize>]) -> String {
-    match &Vec::from_iter(groups.iter().map(|group| member_list(group)))[..] {
+fn paths(keys: PathKeys<'_>, lists: &[String]) -> String {
+    match lists {
         [one, other] if keys.between.is_some() => format!("between {one} and {other}"),
         [from, to] => format!("from {from} to {to}"),
         [from] if keys.from.is_some() => format!("from {from}"),
@@ -148,6 +164,20 @@ fn paths(keys: PathKeys<'_>, groups: &[Vec<usize>]) -> String {
         [members] => format!("to and from {members}"),
         _ => "everywhere".into(),
     }
+}
+
+fn contacts(contacts: &[Contact]) -> String {
+    let mut members = Vec::new();
+    let mut words = Vec::new();
+    for contact in contacts {
+        match contact {
+            Contact::Member(member) => members.push(*member),
+            Contact::Name(group) => words.push(format!("the DNS name of {group}")),
+        }
+    }
+
+    words.extend((!members.is_empty()).then(|| member_list(&members)));
+    numbers::list(&words)
 }
 
 fn percent(rate: f64) -> String {
@@ -183,13 +213,14 @@ pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
         links
             .receive_buffer
             .map(|len| format!("receive buffers of {}", numbers::plural(len, "packet"))),
+        flag(!links.ordered, "unordered paths"),
         flag(!links.packets, "no packets without a link"),
         flag(!links.idle_timeout, "no idle timeout"),
         flag(links.silent_address, "a silent first address"),
         scenario.cpu.map(cpu),
         scenario.network_params.lease.map(|lease| format!("lease {}", format_duration(lease))),
         flag(scenario.network_params.audits == Some(false), "no audits"),
-        flag(!scenario.contacts.is_empty(), &format!("seeds: {}", member_list(&scenario.contacts))),
+        flag(!scenario.contacts.is_empty(), &format!("seeds: {}", contacts(&scenario.contacts))),
     ];
     conditions.into_iter().flatten().collect()
 }
@@ -206,6 +237,9 @@ pub(super) fn is_ongoing(action: &ScenarioAction) -> bool {
         | ScenarioAction::Loss { .. }
         | ScenarioAction::Cut { .. }
         | ScenarioAction::Churn { .. }
+        | ScenarioAction::Cpu { .. }
+        | ScenarioAction::Bandwidth { .. }
+        | ScenarioAction::DnsOutage { .. }
         | ScenarioAction::Partition { .. }
         | ScenarioAction::Certificate { .. } => true,
         ScenarioAction::Crash(_)

@@ -8,8 +8,8 @@ use super::{
 use std::sync::Arc;
 
 impl World {
-    /// Makes each of `members` put `load` on each member in `to`, or on the owners of keys.
-    pub(crate) fn start_load(&mut self, load: &Workload, members: &[usize], to: Option<&[usize]>) {
+    /// Adds a flow from each of `members` to each member in `to`, or to the owners of keys.
+    pub(crate) fn add_load(&mut self, load: &Workload, members: &[usize], to: Option<&[usize]>) {
         let load = Arc::new(load.clone());
         let recipients = match to {
             Some(to) => to.iter().copied().map(Some).collect(),
@@ -17,11 +17,29 @@ impl World {
         };
 
         for from in members.iter().copied() {
-            let Some(Program::Client(client)) = &self.processes[from].program else { continue };
             for to in recipients.iter().copied() {
-                let flow = Flow { load: Arc::clone(&load), from, to, began: self.now() };
-                client.start_flow(self.loads.flows.len(), &flow, to.map(|to| self.id(to)));
-                self.loads.flows.push(flow);
+                self.loads.flows.push(Flow {
+                    load: Arc::clone(&load),
+                    from,
+                    to,
+                    began: self.now(),
+                });
+            }
+        }
+    }
+
+    /// Starts the flows of a member that have not ended, unless its current process already runs them.
+    pub(crate) fn start_flows(&mut self, member: usize) {
+        let Some(Program::Client(client)) = &mut self.processes[member].program else { return };
+        if client.client().is_none() {
+            return;
+        }
+        let first = core::mem::replace(&mut client.known_flows, self.loads.flows.len());
+
+        let Some(Program::Client(client)) = &self.processes[member].program else { return };
+        for (index, flow) in self.loads.flows.iter().enumerate().skip(first) {
+            if flow.from == member && self.now() < flow.began + flow.load.span {
+                client.start_flow(index, flow, flow.to.map(|to| self.id(to)));
             }
         }
         self.wake_clients();

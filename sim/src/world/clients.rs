@@ -7,6 +7,7 @@ use super::{
         Virtual, VirtualHost, panics,
     },
     event::EventKind,
+    groups::dns_name,
     process::Program,
     quic::tls::TlsRng,
 };
@@ -97,6 +98,9 @@ impl World {
             builder = builder.identity(self.node_identity(node));
             for seed in process.seeds.iter().take(SEEDS_MAX) {
                 builder = builder.seed_addr(self.processes[*seed].addr);
+            }
+            for group in &process.seed_names {
+                builder = builder.seed_addr(dns_name(group));
             }
         }
         if self.setup.has_silent_address {

@@ -20,6 +20,7 @@ use ifrit_core::{
     certificate::{Grant, GrantError},
     crypto::P256Signer,
     internals::SharedView,
+    params::Params,
 };
 use ifrit_driver::store::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE};
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
@@ -208,6 +209,7 @@ impl World {
         self.by_addr.remove(addr);
         addr.set_port(addr.port() + 1);
         self.by_addr.insert(*addr, node);
+        self.publish_names();
 
         for peer in 0..self.len() {
             self.net.sever(node, peer);
@@ -312,6 +314,18 @@ impl World {
 
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
+        self.start_cpu_accounting(Some(cpu));
+    }
+
+    /// Gives one member a fraction of a core from now on, or lifts its limit.
+    pub(crate) fn set_cpu_share(&mut self, node: usize, share: Option<f64>) {
+        if share.is_some() && !self.schedule.is_cpu_limited() {
+            self.start_cpu_accounting(None);
+        }
+        self.schedule.set_cpu_share(node, share);
+    }
+
+    fn start_cpu_accounting(&mut self, cpu: Option<Cpu>) {
         self.schedule.limit_cpu(cpu, self.params().max_round_trip);
 
         // No event is being handled, so this only records the work done so far as a baseline.
@@ -385,10 +399,11 @@ impl World {
         }
     }
 
-    /// Limits the bytes per second that each member can send from now on.
-    pub fn limit_bandwidth(&mut self, bytes_per_second: u64) {
+    /// Limits the bytes per second that a member can send from now on, or lifts its limit.
+    pub fn set_bandwidth(&mut self, node: usize, bytes_per_second: Option<u64>) {
         // Each direction may take half of the max round-trip time.
-        self.net.limit_bandwidth(bytes_per_second, self.params().max_round_trip / 2);
+        let tolerated_delay = || Params::derive(&self.network).max_round_trip / 2;
+        self.net.set_bandwidth(node, bytes_per_second, tolerated_delay, self.schedule.now());
     }
 
     /// Ends all partitions.
@@ -412,6 +427,7 @@ impl World {
     /// Sets the seeds that `node` uses from its next start onwards.
     pub fn set_seeds(&mut self, node: usize, seeds: Vec<usize>) {
         self.processes[node].seeds = seeds;
+        self.processes[node].seed_names.clear();
     }
 
     /// Renews a member's certificate so that it expires after `valid`, according to the world's

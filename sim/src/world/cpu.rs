@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// adversary's work is free and runs alongside its member's, because attackers may have better
 /// machines.
 ///
-/// - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code
+/// - **Ordering.** With QUIC, packets are queued in arrival order and production code
 ///   does the rest. With the bare core, frames are handled after all other events, higher-priority
 ///   lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
 /// - **Limits.** A socket buffers 180 packets by default, and drops any excess. Frames are queued
@@ -100,7 +100,9 @@ struct ProcessQueue {
     reached: [u64; 1 + Lane::ALL.len()],
     /// Nanoseconds used of the current time slice on a shared core.
     slice: u64,
-    /// With [`Cpu::Share`], the time by which the quota covers all work done so far.
+    /// The fraction of a core that the process may use, if it has a quota.
+    share: Option<f64>,
+    /// With a share, the time by which the quota covers all work done so far.
     paid: Mono,
     /// Total work according to the member's counters when they were last read.
     counted: u64,
@@ -156,7 +158,6 @@ struct CurrentEvent {
 /// The processors of all members, and their queued events.
 #[derive(Debug)]
 pub(super) struct Processors {
-    cpu: Cpu,
     /// The longest time to answer a packet that the guarantees allow (R36).
     answer_time_max: Duration,
     /// Time at which each core of the shared machine becomes free. Empty if each member has its own
@@ -172,12 +173,16 @@ pub(super) struct Processors {
 }
 
 impl Processors {
-    pub(super) fn new(cpu: Cpu, members: usize, answer_time_max: Duration) -> Self {
-        let cores =
-            if let Cpu::Cores(cores) = cpu { vec![Mono(0); cores.max(1)] } else { Vec::new() };
-        let processes = (0..members).map(|_| ProcessQueue::default()).collect();
+    /// Creates the processors. Without `cpu`, a member's work takes no time until it is given a share.
+    pub(super) fn new(cpu: Option<Cpu>, members: usize, answer_time_max: Duration) -> Self {
+        let (cores, share) = match cpu {
+            Some(Cpu::Cores(cores)) => (vec![Mono(0); cores.max(1)], None),
+            Some(Cpu::Share(share)) => (Vec::new(), Some(share)),
+            None => (Vec::new(), None),
+        };
+        let processes =
+            (0..members).map(|_| ProcessQueue { share, ..ProcessQueue::default() }).collect();
         Self {
-            cpu,
             answer_time_max,
             cores,
             processes,
@@ -186,6 +191,29 @@ impl Processors {
             planned: None,
             working: None,
         }
+    }
+
+    /// Changes the quota of a member that has its own core. Throttling under the old quota ends at once.
+    pub(super) fn set_share(&mut self, node: usize, share: Option<f64>, now: Mono) {
+        let process = &mut self.processes[node];
+        if process.share == share {
+            return;
+        }
+
+        process.share = share;
+        process.paid = now;
+        process.delay = process.delay.saturating_sub(process.busy_until.since(now));
+        process.busy_until = process.busy_until.min(now);
+        if !process.waiting.is_empty() {
+            self.ready.retain(|(_, other)| *other != node);
+            self.ready.insert((now, node));
+        }
+    }
+
+    /// Returns `true` if a member's events have to queue: it has a limit, or a backlog from an earlier one.
+    pub(super) fn is_limited(&self, node: usize) -> bool {
+        let process = &self.processes[node];
+        !self.cores.is_empty() || process.share.is_some() || !process.waiting.is_empty()
     }
 
     pub(super) fn enqueue(&mut self, event: SimEvent, now: Mono) {
@@ -261,8 +289,10 @@ impl Processors {
             process.slice = 0;
         }
         if !process.waiting.is_empty() {
-            // Within its time slice, a process keeps its place in the queue.
-            let since = if keeps_core { since } else { process.busy_until };
+            // Within its time slice, a process keeps its place in the queue for the shared cores. With a core
+            // of its own, it would only hold up the other processes there.
+            let since =
+                if keeps_core && !self.cores.is_empty() { since } else { process.busy_until };
             self.ready.insert((since, node));
         }
 
@@ -295,7 +325,7 @@ impl Processors {
         process.worked += work;
         working.spent += work;
 
-        if let Cpu::Share(share) = self.cpu {
+        if let Some(share) = process.share {
             process.paid = process.paid.max(working.began)
                 + Duration::from_nanos((work as f64 / share) as u64);
 
@@ -361,7 +391,7 @@ mod tests {
 
     #[test]
     fn frames_are_served_last_in_round_robin_order() {
-        let mut processors = Processors::new(Cpu::Share(1.0), 1, Duration::MAX);
+        let mut processors = Processors::new(Some(Cpu::Share(1.0)), 1, Duration::MAX);
         let frames = [
             (5, Lane::Sync),
             (6, Lane::Records),
@@ -381,7 +411,8 @@ mod tests {
     #[test]
     fn member_is_overloaded_only_while_packets_wait_too_long() {
         let overloaded_at = |packets| {
-            let mut processors = Processors::new(Cpu::Share(1.0), 1, Duration::from_millis(5));
+            let mut processors =
+                Processors::new(Some(Cpu::Share(1.0)), 1, Duration::from_millis(5));
             for _ in 0..packets {
                 let from = ([127, 0, 0, 1], 1).into();
                 let packet =
@@ -396,9 +427,19 @@ mod tests {
     }
 
     #[test]
+    fn members_with_their_own_cores_do_not_wait_for_each_other() {
+        let mut processors = Processors::new(Some(Cpu::Share(1.0)), 2, Duration::MAX);
+        for node in [0, 0, 1, 1] {
+            processors.enqueue(event(node, EventKind::Wake), Mono(0));
+        }
+        let starts = Vec::from_iter(serve(&mut processors, 10).into_iter().map(|(ms, ..)| ms));
+        assert_eq!(starts, [0, 0, 1, 1]);
+    }
+
+    #[test]
     fn quota_throttles_process_and_cores_limit_parallelism() {
         let at = |cpu| {
-            let mut processors = Processors::new(cpu, 3, Duration::MAX);
+            let mut processors = Processors::new(Some(cpu), 3, Duration::MAX);
             for node in 0..3 {
                 processors.enqueue(event(node, EventKind::Wake), Mono(0));
             }
@@ -410,7 +451,7 @@ mod tests {
                 .map(|(ms, node, _)| (ms, node))
                 .collect::<Vec<_>>()
         };
-        let mut processors = Processors::new(Cpu::Share(0.1), 1, Duration::MAX);
+        let mut processors = Processors::new(Some(Cpu::Share(0.1)), 1, Duration::MAX);
         for _ in 0..13 {
             processors.enqueue(event(0, EventKind::Wake), Mono(0));
         }

@@ -47,6 +47,7 @@ pub(crate) mod cpu;
 mod disk;
 mod event;
 pub(crate) mod greetings;
+mod groups;
 pub(crate) mod interceptor;
 mod journal;
 pub(crate) mod loads;
@@ -67,6 +68,7 @@ pub use self::{
     ca::{AdmissionMethod, CaSetup, SimulatedCa},
     call_error::{CallError, CallFailure},
     cpu::Cpu,
+    groups::{Contact, Groups},
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
     net::{Conditions, Latency, Net},
     pki::{Credentials, Crypto, Ideal, IdealSigner, Pki},
@@ -127,7 +129,9 @@ pub struct Setup {
     /// Number of members that can start later. They are numbered after the initial members.
     pub newcomers: usize,
     /// The members through which the initial members join. If this is empty, the world chooses one for each member.
-    pub contacts: Vec<usize>,
+    pub contacts: Vec<Contact>,
+    /// The named groups of members.
+    pub groups: Groups,
     /// Seed for all random decisions.
     pub seed: u64,
     /// Network parameters set by the CA. The expected member count defaults to `members`.
@@ -170,6 +174,7 @@ impl Setup {
             members,
             newcomers: 0,
             contacts: Vec::new(),
+            groups: Groups::new(),
             seed,
             spec: NetworkSpec { members: expected, ..default_spec() },
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
@@ -340,6 +345,7 @@ impl World {
         for index in self.len()..count {
             self.add_process(index);
         }
+        self.publish_names();
     }
 
     /// Creates a world in which all members except newcomers start within 200 ms. No member has
@@ -366,7 +372,6 @@ impl World {
         let number = u32::try_from(index).expect("at most 2²⁴ members");
         let addr = SocketAddr::from((Ipv4Addr::from(0x0a00_0000 | number), 7000));
         let origin = Duration::from_nanos(self.rng.bits(Decision::Clock, index, 0, 0) >> 20);
-        let contacts = if self.setup.contacts.is_empty() { &[0][..] } else { &self.setup.contacts };
 
         self.by_id.insert(credentials.id, index);
         self.by_addr.insert(addr, index);
@@ -382,7 +387,8 @@ impl World {
             disk: Disk::default(),
             had_records: false,
             remembered: Vec::new(),
-            seeds: contacts.iter().copied().filter(|contact| *contact != index).collect(),
+            seeds: Vec::new(),
+            seed_names: Vec::new(),
             clock: Clock::new(origin),
             timer: WakeTimer::default(),
             idle_wakeups: IdleWakeups::default(),
@@ -391,6 +397,12 @@ impl World {
             paused_until: Mono(0),
             packets_sent: 0,
         });
+
+        let mut contacts = self.setup.contacts.clone();
+        if contacts.is_empty() {
+            contacts.push(Contact::Member(0));
+        }
+        self.set_contacts(index, &contacts);
     }
 
     /// Returns `false` if the setup has turned audits off.

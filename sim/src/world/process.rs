@@ -34,6 +34,8 @@ pub(super) struct Process {
     pub(super) remembered: Vec<usize>,
     /// The configured seeds, indexed by seed number.
     pub(super) seeds: Vec<usize>,
+    /// The groups whose DNS names are further seeds.
+    pub(super) seed_names: Vec<String>,
     pub(super) clock: Clock,
     pub(super) timer: WakeTimer,
     pub(super) idle_wakeups: IdleWakeups,

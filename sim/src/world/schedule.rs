@@ -185,8 +185,15 @@ impl Schedule {
 
 /// CPU accounting. These methods are no-ops unless CPU time is limited.
 impl Schedule {
-    pub(super) fn limit_cpu(&mut self, cpu: Cpu, answer_time_max: Duration) {
+    pub(super) fn limit_cpu(&mut self, cpu: Option<Cpu>, answer_time_max: Duration) {
         self.cpu = Some(Box::new(Processors::new(cpu, self.generations.len(), answer_time_max)));
+    }
+
+    pub(super) fn set_cpu_share(&mut self, node: usize, share: Option<f64>) {
+        if let Some(cpu) = &mut self.cpu {
+            cpu.set_share(node, share, self.now);
+        }
+        self.schedule_work();
     }
 
     pub(super) fn is_cpu_limited(&self) -> bool {
@@ -211,6 +218,7 @@ impl Schedule {
             | EventKind::Resume => {
                 return Admission::Handle(event);
             }
+            _ if !cpu.is_limited(event.node) => return Admission::Handle(event),
             EventKind::Start => cpu.enqueue(event, self.now),
             _ if !is_running => return Admission::Handle(event),
             _ => cpu.enqueue(event, self.now),

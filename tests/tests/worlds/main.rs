@@ -3,6 +3,7 @@
 
 mod app;
 mod broadcast;
+mod conditions;
 mod current;
 mod diagnosis;
 mod enumeration;

@@ -3,7 +3,7 @@
 use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Scheduled};
 use crate::{
     run::timeline::Occurrence,
-    scenario::{ContactPool, Error, ScenarioAction, Selector},
+    scenario::{Contact, ContactPool, Error, ScenarioAction, Selector},
     world::{FailedStart, Publication, World, net::PathEffect},
 };
 use core::time::Duration;
@@ -47,10 +47,13 @@ impl Runner<'_> {
         let has_joined = |member: &usize| {
             *member < launched || facts.get(*member).is_some_and(|it| it.started.is_some())
         };
+        let can_apply = |member: &usize| {
+            has_joined(member) || (entry.action.applies_to_hosts() && *member < facts.len())
+        };
         let selector = match selector {
             Selector::Count(count) if entry.is_lenient() => Selector::Count(pool.len().min(*count)),
             Selector::Ids(ids) if entry.is_lenient() => {
-                Selector::Ids(ids.iter().copied().filter(has_joined).collect())
+                Selector::Ids(ids.iter().copied().filter(can_apply).collect())
             }
             selector => selector.clone(),
         };
@@ -59,7 +62,7 @@ impl Runner<'_> {
             .chooser
             .choose(&selector, place(occurrence, group), &pool, population)
             .map_err(|reason| self.error(occurrence, reason))?;
-        if let Some(member) = chosen.iter().find(|member| !has_joined(member)) {
+        if let Some(member) = chosen.iter().find(|member| !can_apply(member)) {
             return Err(self.error(occurrence, format!("member {member} has not joined yet")));
         }
         Ok(chosen)
@@ -180,6 +183,30 @@ impl Runner<'_> {
             | ScenarioAction::Cut { .. } => {
                 return self.impair(action, occurrence);
             }
+            ScenarioAction::Cpu { members, share, span } => {
+                return self.limit(
+                    members.as_ref(),
+                    DisturbanceKind::Cpu(*share),
+                    *span,
+                    occurrence,
+                );
+            }
+            ScenarioAction::Bandwidth { members, rate, span } => {
+                return self.limit(
+                    members.as_ref(),
+                    DisturbanceKind::Bandwidth(*rate),
+                    *span,
+                    occurrence,
+                );
+            }
+            ScenarioAction::DnsOutage { members, span } => {
+                let members =
+                    members.as_ref().map(|it| self.choose(it, occurrence, 0)).transpose()?;
+                let failing =
+                    members.clone().unwrap_or_else(|| (0..self.state.world.len()).collect());
+                self.disturb(None, DisturbanceKind::DnsOutage(failing), *span);
+                return Ok(Vec::from_iter(members));
+            }
             ScenarioAction::Churn { members, .. } => {
                 self.begin_churn(members.as_ref(), occurrence)?
             }
@@ -233,7 +260,7 @@ impl Runner<'_> {
                 for pair in members.iter().flat_map(|from| to.iter().map(|to| (*from, *to))) {
                     self.messages.send(&mut self.state.world, pair, *bytes, *count);
                 }
-                members
+                return Ok(vec![members, to]);
             }
             ScenarioAction::Publish { members, bytes } => {
                 let members = self.choose_workers(members, occurrence)?;
@@ -251,13 +278,25 @@ impl Runner<'_> {
             }
             ScenarioAction::Load(load) => {
                 let chooser = self.chooser.clone();
-                let mut members = self.choose(&load.members, occurrence, 0)?;
+                let members = self.choose(&load.members, occurrence, 0)?;
                 let to = load.to.as_ref().map(|to| self.choose(to, occurrence, 1)).transpose()?;
                 self.chooser = chooser;
 
-                members.retain(|member| self.is_active(*member));
-                self.state.world.start_load(&load.workload(), &members, to.as_deref());
-                members
+                // The real CA has yet to choose the id of such a recipient.
+                let is_unknown = |member: &&usize| self.has_ca() && **member >= self.next_newcomer;
+                if let Some(member) = to.iter().flatten().find(is_unknown) {
+                    return Err(
+                        self.error(occurrence, format!("member {member} has not enrolled yet"))
+                    );
+                }
+
+                self.state.world.add_load(&load.workload(), &members, to.as_deref());
+                for member in members.iter().copied() {
+                    if self.is_active(member) {
+                        self.state.world.start_flows(member);
+                    }
+                }
+                return Ok([members].into_iter().chain(to).collect());
             }
             ScenarioAction::Greet(selector) => {
                 let members = self.choose_workers(selector, occurrence)?;
@@ -497,7 +536,7 @@ impl Runner<'_> {
         &mut self,
         count: usize,
         contacts: ContactPool,
-        through: &[usize],
+        through: &[Contact],
         occurrence: Occurrence,
     ) -> Vec<usize> {
         let now = self.state.world.now();
@@ -514,7 +553,7 @@ impl Runner<'_> {
             }
         };
         let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
-        let is_alone = !through.is_empty() && count == 1 && through == members;
+        let is_alone = count == 1 && through == [Contact::Member(self.next_newcomer)];
         if is_alone || (contacts == ContactPool::Liars && pool.is_empty()) {
             return Vec::new();
         }
@@ -522,17 +561,16 @@ impl Runner<'_> {
         self.next_newcomer += count;
         let wanted = self.state.params.contacts;
         for (i, member) in members.iter().enumerate() {
-            // Sample one extra, because the pool may include the newcomer itself.
-            let mut contacts = self.chooser.sample(place(occurrence, i), &pool, wanted + 1);
-            contacts.retain(|contact| contact != member);
-            contacts.truncate(wanted);
-            if !through.is_empty() {
-                let exists =
-                    |contact: &usize| *contact < self.state.world.len() && contact != member;
-                contacts = through.iter().copied().filter(exists).collect();
+            if through.is_empty() {
+                // Sample one extra, because the pool may include the newcomer itself.
+                let mut contacts = self.chooser.sample(place(occurrence, i), &pool, wanted + 1);
+                contacts.retain(|contact| contact != member);
+                contacts.truncate(wanted);
+                self.state.world.set_seeds(*member, contacts);
+            } else {
+                self.state.world.set_contacts(*member, through);
             }
 
-            self.state.world.set_seeds(*member, contacts);
             self.start(*member, now);
         }
         members
@@ -590,6 +628,19 @@ impl Runner<'_> {
             paused.iter().for_each(|member| self.chooser.release(*member));
         }
         paused
+    }
+
+    /// Limits a resource of the selected members, or of all. Returns the selected members as a group.
+    fn limit(
+        &mut self,
+        selector: Option<&Selector>,
+        kind: DisturbanceKind,
+        span: Option<Duration>,
+        occurrence: Occurrence,
+    ) -> Result<Vec<Vec<usize>>, Error> {
+        let members = selector.map(|selector| self.choose(selector, occurrence, 0)).transpose()?;
+        self.disturb(members.clone(), kind, span);
+        Ok(Vec::from_iter(members))
     }
 
     /// Begins a disturbance and, if it has a `span`, schedules its end.

@@ -182,12 +182,7 @@ impl<'a> Runner<'a> {
             messages: Messages::default(),
             call_counter: CallCounter::default(),
             message_counter: CallCounter::default(),
-            disturbances: Disturbances::new(
-                scenario.links.latency,
-                scenario.links.loss,
-                members,
-                &params,
-            ),
+            disturbances: Disturbances::new(scenario, members, &params),
             expected: Expected::new(members),
             stats: Stats::new(members),
             invariants: Vec::new(),
@@ -361,16 +356,11 @@ impl<'a> Runner<'a> {
 
     /// Tells the ground truth which uplinks have been saturated.
     fn record_saturation(&mut self) {
-        if self.scenario.links.bandwidth.is_none() {
-            return;
-        }
-
         let RunState { world, truth, .. } = &mut self.state;
-        for member in 0..world.len() {
-            let at = world.net.saturated_at(member);
+        for (member, at) in world.net.saturated() {
             truth.history.record_saturation(member, at);
             // Records may have to pass through this member.
-            truth.slow_until = truth.slow_until.max(at.unwrap_or_default());
+            truth.slow_until = truth.slow_until.max(at);
         }
     }
 
@@ -471,6 +461,7 @@ impl<'a> Runner<'a> {
             Notification::Joined { .. } => {
                 self.state.truth.facts[observer].joined.get_or_insert(observed.at);
                 self.stats.on_join(observer, observed.at);
+                self.state.world.start_flows(observer);
 
                 // A member that has expired by its own clock sees itself as live again.
                 if self.state.views.set(observer, observer, true, observed.at) {
@@ -738,9 +729,7 @@ impl<'a> Runner<'a> {
             overflowed: (0..world.len())
                 .filter(|member| world.overflowed_at(*member).is_some())
                 .collect(),
-            saturated: (0..world.len())
-                .filter(|member| world.net.saturated_at(*member).is_some())
-                .collect(),
+            saturated: world.net.saturated().map(|(member, _)| member).collect(),
             records: usage.records(),
             traffic: usage.traffic(),
             cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),

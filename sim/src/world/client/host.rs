@@ -37,8 +37,10 @@ pub(in crate::world) struct VirtualHost {
 
 impl Host for VirtualHost {
     fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
-        let addr = if name == CA_NAME { Some((CA_IP, 8300).into()) } else { name.parse().ok() };
-        Ok(vec![addr.ok_or_else(|| io::Error::other("the name is unknown"))?])
+        match name.parse() {
+            Ok(addr) => Ok(vec![addr]),
+            Err(_) => lock(&self.shared.dns).resolve(self.member, name),
+        }
     }
 
     fn source_towards(&self, target: SocketAddr) -> Option<IpAddr> {

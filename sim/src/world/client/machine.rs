@@ -1,5 +1,6 @@
 //! The state that a client's tasks share with the world: time, timers and sockets.
 
+use super::dns::NameServer;
 use crate::{
     rng::Rng,
     world::{
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     /// Milliseconds for which all machines have been switched off. Only the wall clocks show them.
     slept_ms: AtomicU64,
     pub(in crate::world) ca: Mutex<CaRoute>,
+    pub(in crate::world) dns: Mutex<NameServer>,
 }
 
 /// What lies between the members and the CA.
@@ -100,6 +102,7 @@ impl Shared {
             runtimes: Mutex::default(),
             slept_ms: AtomicU64::new(0),
             ca: Mutex::default(),
+            dns: Mutex::default(),
         }
     }
 

@@ -10,6 +10,7 @@
 //! with the other stacks.
 
 mod disk;
+mod dns;
 mod host;
 mod load;
 mod machine;

@@ -46,6 +46,8 @@ pub(in crate::world) struct ClientProcess {
     node: Option<Box<Node>>,
     /// Number of the scenario's messages that have no outcome yet.
     pub(in crate::world) unsent: usize,
+    /// Number of the world's flows among which this process has started its own.
+    pub(in crate::world) known_flows: usize,
     /// The node's counters as last seen, because the event loop drops the node when it ends.
     pub(in crate::world) counters: Counters,
 }
@@ -83,6 +85,7 @@ impl ClientProcess {
             slot: None,
             node: None,
             unsent: 0,
+            known_flows: 0,
             counters: Counters::default(),
         }
     }

@@ -95,8 +95,8 @@ pub struct Net {
     pub(super) tamperer: tamper::Tamperer,
     pub(super) flows: flows::Flows,
     endpoints: Vec<Endpoint>,
-    /// Per member, its uplink. Empty unless the bandwidth is limited.
-    uplinks: Vec<Uplink>,
+    /// The uplinks of the members whose bandwidth is limited, or has been.
+    uplinks: BTreeMap<usize, Uplink>,
     /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
     /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
@@ -115,7 +115,7 @@ impl Net {
             tamperer: tamper::Tamperer::default(),
             flows: flows::Flows::default(),
             endpoints,
-            uplinks: Vec::new(),
+            uplinks: BTreeMap::new(),
             generations: BTreeMap::new(),
             dials: BTreeMap::new(),
             severed: BTreeSet::new(),
@@ -148,25 +148,34 @@ impl Net {
 
     /// Returns the number of bytes that `node` has sent, including headers.
     pub(super) fn sent(&self, node: usize) -> u64 {
-        self.uplinks.get(node).map_or(self.endpoints[node].sent, Uplink::carried)
+        self.uplinks.get(&node).map_or(self.endpoints[node].sent, Uplink::carried)
     }
 
-    /// Limits what each member can send. An uplink is saturated when it drops a packet, or delays
-    /// one for longer than `tolerated_delay`.
-    pub(super) fn limit_bandwidth(&mut self, bytes_per_second: u64, tolerated_delay: Duration) {
-        let uplink = |node| Uplink::new(bytes_per_second, tolerated_delay, self.sent(node));
-        self.uplinks = (0..self.endpoints.len()).map(uplink).collect();
+    /// Limits what a member can send, or lifts its limit. An uplink is saturated when it drops a packet, or
+    /// delays one for longer than `tolerated_delay`.
+    pub(super) fn set_bandwidth(
+        &mut self,
+        node: usize,
+        bytes_per_second: Option<u64>,
+        tolerated_delay: impl FnOnce() -> Duration,
+        now: Mono,
+    ) {
+        if let Some(uplink) = self.uplinks.get_mut(&node) {
+            uplink.set_rate(bytes_per_second.unwrap_or(u64::MAX), now);
+        } else if let Some(rate) = bytes_per_second {
+            self.uplinks.insert(node, Uplink::new(rate, tolerated_delay(), self.sent(node)));
+        }
     }
 
-    /// Returns the last time at which the uplink of `node` was saturated.
-    pub(crate) fn saturated_at(&self, node: usize) -> Option<Mono> {
-        self.uplinks.get(node)?.saturated_at()
+    /// Returns the members whose uplinks have been saturated, each with the last such time.
+    pub(crate) fn saturated(&self) -> impl Iterator<Item = (usize, Mono)> {
+        self.uplinks.iter().filter_map(|(node, uplink)| Some((*node, uplink.saturated_at()?)))
     }
 
     /// Queues a packet on the uplink of `node`. Returns the time until it has been sent, or `None`
     /// if it is dropped.
     fn uplink(&mut self, node: usize, bytes: u64, now: Mono) -> Option<Duration> {
-        match self.uplinks.get_mut(node) {
+        match self.uplinks.get_mut(&node) {
             Some(uplink) => uplink.send(bytes, now),
             None => Some(Duration::ZERO),
         }

@@ -24,6 +24,14 @@ impl Uplink {
         Self { bytes_per_second, tolerated_delay, busy_until: Mono(0), carried, saturated_at: None }
     }
 
+    pub(super) fn set_rate(&mut self, bytes_per_second: u64, now: Mono) {
+        if self.bytes_per_second != bytes_per_second {
+            self.bytes_per_second = bytes_per_second;
+            // At a very low rate, a single packet would occupy the uplink long after the limit has ended.
+            self.busy_until = self.busy_until.min(now + QUEUE_DELAY_MAX);
+        }
+    }
+
     /// Queues a packet. Returns the time until it has been sent, or `None` if it is dropped.
     pub(super) fn send(&mut self, bytes: u64, now: Mono) -> Option<Duration> {
         let nanos = bytes.saturating_mul(1_000_000_000) / self.bytes_per_second.max(1);

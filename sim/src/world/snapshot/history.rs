@@ -158,8 +158,8 @@ impl ConditionHistory {
     }
 
     /// Records the last time at which the uplink of `member` was saturated.
-    pub(crate) fn record_saturation(&mut self, member: usize, at: Option<Mono>) {
-        self.saturated_at[member] = at;
+    pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
+        self.saturated_at[member] = Some(at);
     }
 
     /// Records that `member` has only dead links, and may not have replaced them before `until`.

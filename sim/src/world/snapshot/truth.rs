@@ -44,6 +44,8 @@ pub struct MemberFacts {
     /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
     /// or the last overflow of that observer's socket, if it was later.
     pub overloaded_at: Option<Mono>,
+    /// End time of the last period in which the member's lookups fail, or `Mono(0)` if there was none.
+    pub dns_outage_until: Mono,
     /// Expiry time of the member's certificate, if it was issued during the run.
     pub expires: Option<Wall>,
     /// End time of the last partition that includes the member.
@@ -171,6 +173,7 @@ impl GroundTruth {
             disturbed_until: Mono(0),
             paused_until: Mono(0),
             overloaded_at: None,
+            dns_outage_until: Mono(0),
             expires: None,
             partitioned_until: Mono(0),
             group: 0,

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod calls;
+mod deployments;
 mod extremes;
 mod faults;
 mod features;
