@@ -18,6 +18,7 @@ mod explanations;
 mod heat_map;
 mod json;
 mod labels;
+mod narrator;
 mod recorder;
 mod removals;
 mod replay;
@@ -25,6 +26,7 @@ mod samples;
 
 pub use json::ReadError;
 pub use labels::{adversary_label, label};
+pub use narrator::Narrator;
 pub use recorder::TraceRecorder;
 pub use replay::{ReplayResult, TraceDifference, rerun};
 

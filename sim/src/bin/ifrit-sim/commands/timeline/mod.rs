@@ -6,7 +6,7 @@
 //!   simulation ── a Narrator per member ─┘
 //! ```
 
-mod narrator;
+mod cast;
 mod printer;
 mod recordings;
 mod selection;

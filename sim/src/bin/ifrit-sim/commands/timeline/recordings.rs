@@ -7,7 +7,7 @@
 //! monotonic clocks. Their order is therefore only as exact as the hosts' clocks were.
 
 use super::{
-    narrator::{Cast, Narrator},
+    cast::Cast,
     printer::{Entry, Format, Line, Printer},
     selection::{Moment, Selection, system_time},
 };
@@ -17,6 +17,7 @@ use ifrit_core::{
     view::{State, View},
 };
 use ifrit_node::{Member, pki::RingVerifier};
+use ifrit_sim::trace::Narrator;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, mpsc},
@@ -239,10 +240,12 @@ impl<'a> Reader<'a> {
 
         let mut entries = if self.selection.steps { self.decode(step) } else { Vec::new() };
         entries.extend(
-            events.into_iter().filter_map(|event| self.narrator.entry(event, self.cast, view, now)),
+            events
+                .into_iter()
+                .filter_map(|event| self.cast.entry(event, &self.narrator, view, now)),
         );
         if self.remaining_steps == 0 {
-            entries.extend(self.narrator.states(self.cast, view, now));
+            entries.extend(self.cast.states(&self.narrator, view, now));
         }
 
         let line = |entry| Line { moment, observer: Some(self.cast.name(&view.me())), entry };

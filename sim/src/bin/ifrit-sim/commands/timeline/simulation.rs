@@ -1,7 +1,7 @@
 //! The timeline of a simulated run: its faults, what each correct member saw, and what checks found.
 
 use super::{
-    narrator::{Cast, Narrator},
+    cast::Cast,
     printer::{Entry, Format, Line, Printer},
     selection::{Moment, Selection, Time, system_time},
 };
@@ -10,7 +10,7 @@ use ifrit_node::Event;
 use ifrit_sim::{
     Expected, Listener, Violation,
     scenario::{Adversary, Scenario, ScenarioAction},
-    trace,
+    trace::{self, Narrator},
     world::{CoreStep, Observation, WorldSnapshot},
 };
 use std::{
@@ -185,9 +185,8 @@ impl SimulationTimeline {
         let now = snapshot.world.clocks(observer).mono;
         let narrator = self.narrators.entry(observer).or_default();
         let events = events(narrator, &view, now).into_iter();
-        let entries = Vec::from_iter(
-            events.filter_map(|event| narrator.entry(event, &self.cast, &view, now)),
-        );
+        let entries =
+            Vec::from_iter(events.filter_map(|event| self.cast.entry(event, narrator, &view, now)));
 
         for entry in entries {
             self.add(snapshot, snapshot.now(), Some(observer), entry);
@@ -208,7 +207,7 @@ impl SimulationTimeline {
 
             let now = snapshot.world.clocks(observer).mono;
             for entry in
-                self.narrators.entry(observer).or_default().states(&self.cast, &member.view(), now)
+                self.cast.states(self.narrators.entry(observer).or_default(), &member.view(), now)
             {
                 self.add(snapshot, snapshot.now(), Some(observer), entry);
             }
