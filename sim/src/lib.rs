@@ -73,7 +73,9 @@ pub mod world;
 #[doc(hidden)]
 pub use self::{
     duration::parse_duration,
-    report::{Plot, Series, excused_removals, report_page, report_summary, run_command},
+    report::{
+        Plot, Series, excused_removals, recordings_page, report_page, report_summary, run_command,
+    },
     run::{
         Completion, Expectation, Expected, Listener, NOT_EXERCISED, Operation, Options, run_with,
     },

@@ -208,6 +208,9 @@ fn shrinking_a_slow_detection_keeps_the_crash_and_the_input() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
 }
 
+/// The content of a message and a value in the recordings.
+const SECRET: &str = "correct-horse";
+
 /// A survivor's recording of 30 s, in which another member crashes after 10 s.
 struct Recording {
     file: tempfile::NamedTempFile,
@@ -224,6 +227,8 @@ impl Recording {
         let spawn = recorded::recorded::<{ usize::MAX }>;
         let mut world = World::bootstrap(Setup { crypto: Crypto::Real, spawn, ..Setup::new(3, 1) });
         world.run_for(Duration::from_secs(10));
+        world.send_message(0, 2, SECRET.as_bytes()).unwrap();
+        world.publish(0, SECRET, Some(SECRET.as_bytes()));
         world.crash(1);
         world.run_for(Duration::from_secs(20));
 
@@ -313,6 +318,55 @@ fn recordings_merge_into_one_timeline() {
     let time = lines.iter().find(|line| line["event"] == "down").unwrap()["time"].as_str().unwrap();
     let later = recording.text(&["--from", &time[11..19]]);
     assert!(later.contains("is down") && !later.contains("is up"), "{later}");
+}
+
+#[test]
+fn page_of_recordings_has_only_their_views_and_no_secret() {
+    let recording = Recording::new();
+    let [file, other] = [&recording.file, &recording.other].map(|file| file.path().display());
+    assert!(String::from_utf8_lossy(&std::fs::read(&recording.file).unwrap()).contains(SECRET));
+
+    let dir = tempfile::tempdir().unwrap();
+    succeeds_in(&dir, &format!("report {file} {other} --out x.html"));
+    let page = std::fs::read_to_string(dir.path().join("x.html")).unwrap();
+    assert!(
+        page.contains(&format!("saw {} as down<", recording.crashed)) && !page.contains(SECRET)
+    );
+
+    let data = page.split_once(r#"application/json">"#).unwrap().1.split_once('<').unwrap().0;
+    let data: Value = serde_json::from_str(data).unwrap();
+    let len = |key: &str| data[key].as_array().unwrap().len();
+    assert_eq!((len("views"), len("names"), &data["truth"]), (2, 3, &Value::Null));
+
+    // The page explains an event in the terminal's words.
+    let timeline = recording.text(&["--timeline"]);
+    let detail = timeline.lines().find(|line| line.contains("last heard from it")).unwrap();
+    assert!(page.contains(detail.trim()), "{detail}");
+}
+
+#[test]
+fn every_output_has_the_same_counts() {
+    let split = "[[at]]\nt = '1s'\ndo.partition.groups = [{ ids = [0] }]";
+    let send = "[[at]]\nt = '7s'\ndo.send = { members.ids = [2], to.ids = [0, 3] }";
+    let dir = crash_scenario("x", &format!("{split}\n{send}\n[expect]\nremovals = 4"));
+    let read = |file| std::fs::read_to_string(dir.path().join(file)).unwrap();
+
+    let text = succeeds_in(&dir, "run x.toml --set until=30s --report x.html");
+    for text in [Vec::from_iter(text.split_whitespace()).join(" "), read("x.html")] {
+        assert!(text.contains("1 failed (1 unreachable); 4 removals"), "{text}");
+    }
+
+    let json: Value =
+        succeeds_in(&dir, "sweep x.toml --set until=30s --json --csv x.csv").parse().unwrap();
+    let csv = read("x.csv");
+    let (headings, row) = csv.split_once('\n').unwrap();
+    let cells = Vec::from_iter(headings.split(',').zip(row.split(',')));
+    for (name, count) in
+        [("removals", "4"), ("messages_made", "2"), ("messages_errors_unreachable", "1")]
+    {
+        assert!(cells.contains(&(name, count)), "{name}: {csv}");
+        assert_eq!(name.split('_').fold(&json, |json, key| &json[key]).to_string(), count);
+    }
 }
 
 /// Writes a scenario in which member 1 of 4 crashes, and returns its directory.

@@ -1,39 +1,55 @@
-//! Time-series plots of view sizes, view errors and traffic.
+//! Time-series plots of calls, view sizes, view errors and traffic.
 
 use super::{
     scale::{Scale, nice},
-    time,
+    time, words,
 };
 use crate::{
     numbers,
-    trace::{Sample, Trace},
+    run::{CallLatency, Operation},
+    trace::{
+        Sample, Trace,
+        playback::{Playback, ViewLog},
+    },
 };
 use maud::{Markup, html};
-use std::fmt::Write as _;
+use std::{collections::BTreeSet, fmt::Write as _};
 
 /// Height of a plot.
-const PLOT: f64 = 130.0;
+const PLOT: f64 = 90.0;
 /// Space above a plot, for its title and the ticks of the plot above it.
 const GAP: f64 = 56.0;
 
-/// Plots the events, the view sizes, the wrong pairs and the traffic on one time axis.
+/// Plots the events, the calls, the view sizes, the wrong pairs and the traffic on one time axis.
 pub(super) fn charts(trace: &Trace) -> Markup {
     let samples = &trace.samples;
-    let chart = time::chart(trace, &alt_text(trace), |time| {
+    let operations = Vec::from_iter(words::operations(trace).map(|(operation, _)| operation));
+
+    let chart = time::chart(trace.header.until_s, &alt_text(trace), |time| {
         let (lanes, height) = time::lanes(trace, time);
-        let top = |plot: u8| height + 34.0 + f64::from(plot) * (PLOT + GAP);
+        let top = |plot: usize| height + 34.0 + plot as f64 * (PLOT + GAP);
+        let first = 2 * operations.len();
 
         let content = html! {
             (lanes)
-            @for plot in 0..3 { (time::axis(time, top(plot), top(plot) + PLOT)) }
-            (views(samples, time, top(0)))
-            (wrong_pairs(samples, time, top(1)))
-            (traffic(samples, time, top(2)))
+            @for plot in 0..first + 3 { (time::axis(time, top(plot), top(plot) + PLOT)) }
+            @for (index, operation) in operations.iter().enumerate() {
+                (outcomes(samples, *operation, time, top(2 * index)))
+                (latency(samples, *operation, time, top(2 * index + 1)))
+            }
+            (views(samples, time, top(first)))
+            (wrong_pairs(samples, time, top(first + 1)))
+            (traffic(samples, time, top(first + 2)))
         };
-        (content, top(2) + PLOT)
+        (content, top(first + 2) + PLOT)
     });
 
     html! {
+        svg.definitions aria-hidden="true" {
+            pattern #hatching width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
+                rect width="3.5" height="5" {}
+            }
+        }
         (chart)
         p.legend {
             (key("mean", "mean")) (key("spread", "smallest to largest view")) (key("expected", "expected view"))
@@ -42,6 +58,95 @@ pub(super) fn charts(trace: &Trace) -> Markup {
             (key("most", "highest traffic of a member"))
         }
         p.soft { "A pair of members is wrong if the first sees the second as live although it has stopped, or as not live although it is running." }
+    }
+}
+
+/// Plots the size of each recorded view.
+pub(super) fn recorded_views(playback: &Playback) -> Markup {
+    let top = 30.0;
+    let scale = Scale {
+        from: 0.0,
+        to: nice(playback.names.len().max(4) as f64),
+        start: top + 2.0 * PLOT,
+        end: top,
+    };
+
+    time::chart(
+        playback.until_ms as f64 / 1e3,
+        "The size of each recorded view over time",
+        |time| {
+            let content = html! {
+                (time::axis(time, top, scale.start))
+                (time::values(scale, time, "live members in each recorded view", time::label))
+                @for view in &playback.views {
+                    @let end = view.until_ms.map_or(time.to, |until_ms| until_ms as f64 / 1e3);
+                    path.mean d=(steps(&view_sizes(view), Scale { to: end, end: time.at(end), ..time }, scale)) {
+                        title { (playback.names[view.observer]) }
+                    }
+                }
+            };
+            (content, scale.start)
+        },
+    )
+}
+
+fn view_sizes(view: &ViewLog) -> Points {
+    let mut live = BTreeSet::from([view.observer]);
+    let mut points = vec![(view.from_ms as f64 / 1e3, 1.0)];
+    for entry in &view.entries {
+        if entry.state.is_live() {
+            live.insert(entry.member);
+        } else {
+            live.remove(&entry.member);
+        }
+        points.push((entry.at_ms as f64 / 1e3, live.len() as f64));
+    }
+    points
+}
+
+/// Plots the failures per second on top of the successes.
+fn outcomes(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> Markup {
+    let succeeded = rates(samples, |sample| sample.rates(operation).succeeded);
+    let all =
+        rates(samples, |sample| sample.rates(operation).succeeded + sample.rates(operation).failed);
+    let most = all.iter().map(|(_, rate)| *rate).fold(1.0, f64::max);
+    let scale = Scale { from: 0.0, to: most * 1.1, start: top + PLOT, end: top };
+
+    let name = format!("{}s per second: succeeded, failed (hatched)", operation.noun());
+    html! {
+        (time::values(scale, time, &name, time::label))
+        path.spread d=(area(&rates(samples, |_| 0.0), &succeeded, time, scale)) {}
+        path.wrong d=(area(&succeeded, &all, time, scale)) {}
+    }
+}
+
+fn latency(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> Markup {
+    let latencies = || samples.iter().filter_map(|sample| sample.rates(operation).latency);
+    let most = latencies().map(|latency| latency.p99_ms).fold(1.0, f64::max);
+    let least = latencies().map(|latency| latency.p50_ms).fold(most, f64::min);
+    let scale = log_scale(least, most, top + PLOT, top);
+
+    // The line has a gap wherever nothing has succeeded.
+    let line = |value: fn(CallLatency) -> f64| {
+        let mut path = String::new();
+        let mut from_s = 0.0;
+        let mut command = 'M';
+        for sample in samples {
+            let latency = sample.rates(operation).latency;
+            if let Some(y) = latency.map(|latency| scale.at(value(latency).max(1.0).log10())) {
+                path += &format!("{command}{} {y}H{}", time.at(from_s), time.at(sample.at_s));
+            }
+            command = if latency.is_some() { 'L' } else { 'M' };
+            from_s = sample.at_s;
+        }
+        path
+    };
+
+    let name = format!("{} latency (log scale): p50, p99 (dotted)", operation.noun());
+    html! {
+        (time::values(scale, time, &name, |power| numbers::millis(10_f64.powf(power))))
+        path.most d=(line(|latency| latency.p99_ms)) {}
+        path.mean d=(line(|latency| latency.p50_ms)) {}
     }
 }
 

@@ -1,13 +1,13 @@
 //! Human-readable reports: an HTML page with charts, and a terminal summary.
 //!
-//! A page is a single self-contained file without scripts. It follows the reader's light or dark
-//! colour scheme, and never conveys information by colour alone. The `maud` templates escape all
-//! text from scenarios and traces. Charts are inline SVG, so one style sheet serves both schemes.
+//! A page is a single self-contained file, in which only the replay needs a script. It follows the reader's light
+//! or dark colour scheme, and never conveys information by colour alone. The `maud` templates escape all text from
+//! scenarios and traces. Charts are inline SVG, so one style sheet serves both schemes.
 
 mod curves;
-mod grid;
+mod incidents;
+mod player;
 mod plot;
-mod ring;
 mod rows;
 mod scale;
 mod tables;
@@ -19,13 +19,20 @@ pub use plot::{Plot, Series};
 pub use terminal::{excused_removals, report_summary};
 pub use words::run_command;
 
+use self::words::Sentence;
 use crate::{
     numbers,
-    trace::{ExplainedFailure, Trace},
+    trace::{ExplainedFailure, Trace, playback::Playback},
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 const STYLE: &str = include_str!("style.css");
+/// Forbids the page to load or send anything.
+const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'";
+/// Number of sentences of the story that are not folded away.
+const SENTENCES_SHOWN: usize = 20;
+/// Maximum number of sentences of the story.
+const SENTENCES_MAX: usize = 500;
 
 /// Renders the HTML report for a simulation.
 pub fn report_page(trace: &Trace) -> String {
@@ -34,6 +41,10 @@ pub fn report_page(trace: &Trace) -> String {
     let is_pass = outcome.passed();
     let verdict = if is_pass { "pass" } else { "fail" };
     let title = format!("{}: {}, seed {}", header.name, verdict, header.seed);
+
+    let playback = &trace.playback;
+    let sentences = [words::actions(trace), incidents::sentences(playback)].concat();
+    let scripts = player::scripts(playback, &trace.bands, opening(&sentences));
 
     let body = html! {
         header {
@@ -55,31 +66,57 @@ pub fn report_page(trace: &Trace) -> String {
         @if !trace.explanations.is_empty() {
             section { h2 { "What went wrong" } @for it in &trace.explanations { (explanation(trace, it)) } }
         }
-        section { h2 { "What applications saw" } (curves::charts(trace)) }
-        section { h2 { "What happened" } (sentences(&words::story(trace))) }
-        section { h2 { "Wrong views" } (grid::heat(trace)) }
-        section { h2 { "Accusations" } (grid::accusations(trace)) (ring::diagrams(trace)) }
+        section { (story(sentences, playback)) p { (words::views(trace)) } }
+        (player::section(playback, &curves::charts(trace)))
         section { h2 { "Violations" } (tables::violations(trace)) }
-        section { h2 { "Removed members" } (tables::removals(trace)) }
         section { h2 { "Statistics" } (tables::stats(trace)) }
         section { h2 { "Scenario" } (scenario(trace)) }
     };
 
-    document(&title, &body)
+    document(&title, &body, &scripts)
 }
 
-fn document(title: &str, body: &Markup) -> String {
+/// Renders the HTML report for recordings of real members. `sources` has a line about each file.
+pub fn recordings_page(playback: &Playback, start: &str, sources: &[String]) -> String {
+    let title = format!("{} from {start}", numbers::plural(sources.len(), "recording"));
+    let sentences = incidents::sentences(playback);
+    let scripts = player::scripts(playback, &[], opening(&sentences));
+
+    let body = html! {
+        header {
+            h1 { (title) }
+            p {
+                "This page shows only what the recorded members saw, which may differ from what really happened. "
+                "Times are in seconds since the start, and are only as accurate as those members' clocks."
+            }
+            ul.soft { @for source in sources { li { (source) } } }
+        }
+        section { (story(sentences, playback)) }
+        (player::section(playback, &curves::recorded_views(playback)))
+    };
+
+    document(&title, &body, &scripts)
+}
+
+/// Returns the time at which the replay opens: that of the sentence about the most pairs, preferably of views.
+fn opening(sentences: &[Sentence]) -> f64 {
+    let largest = sentences.iter().max_by_key(|it| (it.topic == "views", it.pairs));
+    largest.map_or(0.0, |sentence| sentence.best_s)
+}
+
+fn document(title: &str, body: &Markup, scripts: &Markup) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
+                meta http-equiv="Content-Security-Policy" content=(POLICY);
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (title) }
                 style { (PreEscaped(STYLE)) }
             }
-            body { main { (body) } }
+            body { main { (body) } (scripts) }
         }
     };
     page.into_string()
@@ -95,12 +132,40 @@ fn explanation(trace: &Trace, explanation: &ExplainedFailure) -> Markup {
     }
 }
 
-fn sentences(sentences: &[words::Sentence]) -> Markup {
-    html! {
-        ol.story {
-            @for sentence in sentences {
-                li { span.when { (sentence.when) } span { (sentence.text) } }
+/// Lists sentences in order of time, each with a link into the replay.
+fn story(mut sentences: Vec<Sentence>, playback: &Playback) -> Markup {
+    sentences.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
+    let omitted = sentences.len().saturating_sub(SENTENCES_MAX);
+    sentences.truncate(SENTENCES_MAX);
+    let (shown, folded) = sentences.split_at(sentences.len().min(SENTENCES_SHOWN));
+
+    let list = |sentences: &[Sentence]| {
+        html! {
+            ol.story {
+                @for Sentence { topic, from_s, until_s, best_s, text, .. } in sentences {
+                    li {
+                        a.when href={ "#t=" (best_s) } { (numbers::time_range(*from_s, *until_s)) }
+                        span.topic.(topic) { (topic) }
+                        span { (text) }
+                    }
+                }
             }
+        }
+    };
+
+    html! {
+        h2 { "What happened" }
+        @for caveat in &playback.caveats { p.caveat { (caveat) } }
+        (list(shown))
+        @if !folded.is_empty() {
+            details {
+                summary { (folded.len()) " more" }
+                (list(folded))
+                @if omitted > 0 { p.soft { "The replay shows the other " (omitted) "." } }
+            }
+        }
+        @if omitted == 0 && sentences.iter().all(|sentence| sentence.topic != "views") {
+            p { "No observer on this page saw a member as down or unreachable." }
         }
     }
 }

@@ -31,7 +31,8 @@ impl<'a> Row<'a> {
             }
         };
 
-        let until_s = bands.iter().map(|band| band.until_s.unwrap_or(end)).fold(0.0, f64::max);
+        let until_s =
+            bands.iter().map(|band| band.until_s.unwrap_or(end)).fold(0.0, f64::max).min(end);
         Self { label, from_s: first.from_s, until_s, bands }
     }
 

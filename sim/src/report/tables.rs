@@ -1,9 +1,9 @@
-//! Report tables: expectations, violations, removed members and statistics.
+//! Report tables: expectations, violations and statistics.
 
 use crate::{
     numbers,
     run::{Outcome, Violation},
-    trace::{SubjectState, Trace},
+    trace::Trace,
 };
 use maud::{Markup, html};
 
@@ -87,57 +87,6 @@ fn rest(rows: usize) -> Markup {
         @if rows > ROWS {
             p.soft { (numbers::count((rows - ROWS) as u64)) " more are in the trace." }
         }
-    }
-}
-
-/// Renders the removed members and the evidence against them.
-pub(super) fn removals(trace: &Trace) -> Markup {
-    let removals = &trace.removals;
-    html! {
-        @if removals.is_empty() {
-            p.calm { "None." }
-        } @else {
-            table {
-                caption { "Members declared down by correct members, false removals first, with the first observer's evidence" }
-                thead { tr {
-                    th.n scope="col" { "member" }
-                    th scope="col" { "actual state" }
-                    th.n scope="col" { "observers" }
-                    th.n scope="col" { "first – last" }
-                    th scope="col" { "first observer" }
-                    th scope="col" { "evidence" }
-                } }
-                tbody {
-                    @for removal in removals.iter().take(ROWS) {
-                        tr {
-                            td.n { (removal.subject) }
-                            td {
-                                @if removal.was == SubjectState::Healthy {
-                                    strong.fail { (state_label(removal.was)) }
-                                } @else {
-                                    (state_label(removal.was))
-                                }
-                            }
-                            td.n { (numbers::count(removal.observers as u64)) }
-                            td.n { (numbers::time_range(removal.first_s.into(), removal.last_s.into())) }
-                            td { "member " (removal.observer) }
-                            td { (removal.cause()) ", epoch " (removal.epoch) }
-                        }
-                    }
-                }
-            }
-            (rest(removals.len()))
-        }
-    }
-}
-
-fn state_label(state: SubjectState) -> &'static str {
-    match state {
-        SubjectState::Healthy => "✗ healthy: false removal",
-        SubjectState::Apart => "cut off",
-        SubjectState::Disturbed => "disturbed",
-        SubjectState::Liar => "Byzantine",
-        SubjectState::Gone => "crashed or left",
     }
 }
 

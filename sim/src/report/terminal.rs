@@ -8,7 +8,7 @@ use super::{
 use crate::{
     numbers,
     run::{Expectation, Violation},
-    trace::{ExplainedFailure, MemberSummary, Sample, SubjectState, Trace},
+    trace::{ExplainedFailure, Sample, Trace},
     world::snapshot::Excuse,
 };
 use anstyle::{AnsiColor, Style};
@@ -199,6 +199,7 @@ fn views(columns: &[Vec<&Sample>]) -> String {
             |sample: &&Sample| f64::from(sample.view.min) / f64::from(sample.expected.max(1));
         match samples.iter().map(share).reduce(f64::min) {
             None => " ".into(),
+            Some(_) if samples.iter().all(|sample| sample.view.max == 0) => paint(DIM, '·'),
             Some(_) if samples.iter().all(|sample| (sample.wrong, sample.excused) == (0, 0)) => {
                 paint(GOOD, BARS[7])
             }
@@ -289,38 +290,24 @@ fn tolerated<'a>(why: &str, violations: impl Iterator<Item = &'a Violation>) -> 
     by_name.into_values().map(|entry| paint(DIM, indented(&line(entry), 0))).collect()
 }
 
-/// Lists falsely removed members, followed by members whose views were wrong for longer than the
-/// median.
+/// Lists the members whose views were wrong for longer than the median.
 fn worst(trace: &Trace) -> Vec<String> {
-    let mut lines = Vec::new();
-    for removal in trace.removals.iter().filter(|removal| removal.was == SubjectState::Healthy) {
-        let by = numbers::members(removal.observers);
-        let first = numbers::seconds(removal.first_s.into());
-        let why = removal.cause();
+    let mut spans = Vec::from_iter(trace.wrong_s.iter().copied().enumerate());
+    spans.sort_by_key(|(_, wrong_s)| std::cmp::Reverse(*wrong_s));
+    let median = spans.get(spans.len().saturating_sub(1) / 2).map_or(0, |(_, wrong_s)| *wrong_s);
+
+    spans.retain(|(_, wrong_s)| *wrong_s > median);
+    if spans.is_empty() {
+        return Vec::new();
+    }
+
+    let mut lines = vec![paint(DIM, "worst affected")];
+    for (member, wrong_s) in spans.into_iter().take(WORST) {
         lines.push(format!(
-            "member {}: falsely removed by {by}, first at {first}, {why}",
-            removal.subject
+            "  member {member}: view was wrong for {wrong_s} s (median: {median} s)"
         ));
     }
-
-    let mut spans: Vec<_> = trace.members.iter().map(|summary| summary.wrong_s).collect();
-    spans.sort_unstable();
-    let median = spans.get(spans.len() / 2).copied().unwrap_or(0);
-
-    let mut outliers: Vec<_> =
-        trace.members.iter().filter(|summary| summary.wrong_s > median).collect();
-    outliers.sort_by_key(|summary| std::cmp::Reverse(summary.wrong_s));
-    for MemberSummary { member, wrong_s, .. } in outliers {
-        lines.push(format!("member {member}: view was wrong for {wrong_s} s (median: {median} s)"));
-    }
-
-    if lines.is_empty() {
-        return lines;
-    }
-
-    let mut section = vec![paint(DIM, "worst affected")];
-    section.extend(lines.iter().take(WORST).map(|line| indented(line, 2)));
-    section
+    lines
 }
 
 fn stats(trace: &Trace) -> Vec<String> {

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 /// The widths at which every chart with a time axis is drawn, by CSS class. The style sheet shows
 /// the one that fits the screen.
-const WIDTHS: [(&str, f64); 2] = [("wide", 1120.0), ("narrow", 380.0)];
+const WIDTHS: [(&str, f64); 2] = [("wide", 1200.0), ("narrow", 380.0)];
 /// X coordinate at which the time axis starts. The value axis labels are to its left.
 const LEFT: f64 = 64.0;
 const RIGHT: f64 = 18.0;
@@ -21,16 +21,16 @@ const CHARACTER: f64 = 6.9;
 const TICK_GAP: f64 = 80.0;
 
 /// Renders a chart at each width. `draw` returns its content, and the bottom of its last plot.
-pub(super) fn chart(trace: &Trace, label: &str, draw: impl Fn(Scale) -> (Markup, f64)) -> Markup {
-    let last = trace.samples.last().map_or(0.0, |sample| sample.at_s);
+pub(super) fn chart(until_s: f64, label: &str, draw: impl Fn(Scale) -> (Markup, f64)) -> Markup {
     html! {
         figure {
             @for (class, width) in WIDTHS {
-                @let time = Scale { from: 0.0, to: trace.header.until_s.max(last), start: LEFT, end: width - RIGHT };
+                @let time = Scale { from: 0.0, to: until_s, start: LEFT, end: width - RIGHT };
                 @let (content, bottom) = draw(time);
-                svg.(class) viewBox={ "0 0 " (width) " " (bottom + 42.0) } role="img" aria-label=(label) {
+                svg.(class) viewBox={ "0 0 " (width) " " (bottom + 42.0) } role="img" aria-label=(label) data-start=(time.start) data-end=(time.end) {
                     (content)
-                    (name(time, bottom, "virtual time, seconds"))
+                    (name(time, bottom, "seconds"))
+                    line.cursor.scripted hidden x1=(time.start) x2=(time.start) y1="0" y2=(bottom) {}
                 }
             }
         }
@@ -89,7 +89,13 @@ pub(super) fn lanes(trace: &Trace, time: Scale) -> (Markup, f64) {
 }
 
 fn lane(row: &Row<'_>, time: Scale, top: f64) -> Markup {
-    let class = if row.is_adversary() { "lie" } else { "fault" };
+    let class = if row.is_adversary() {
+        "lie"
+    } else if row.bands[0].is_workload() {
+        "work"
+    } else {
+        "fault"
+    };
 
     let mut label = format!("{}: {}", row.when(), row.label);
     let room = (time.end / CHARACTER) as usize;

@@ -1,47 +1,39 @@
 //! Prose description of a run.
 
-use super::rows::rows;
+use super::rows::{Row, rows};
 use crate::{
     numbers,
     run::{CallStats, CrashDetection, Operation, Violation},
-    trace::{Band, ExplainedFailure, SubjectState, Trace},
+    trace::{Band, ExplainedFailure, Trace},
     world::CallError,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A sentence about a point or interval in the run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Sentence {
-    /// The formatted time. Empty if the sentence is about the whole run.
-    pub(crate) when: String,
-    pub(crate) text: String,
+#[derive(Clone, Debug)]
+pub(super) struct Sentence {
+    /// One word for what it is about.
+    pub(super) topic: &'static str,
+    pub(super) from_s: f64,
+    pub(super) until_s: f64,
+    /// The moment that shows it best.
+    pub(super) best_s: f64,
+    /// Number of pairs of members that it is about.
+    pub(super) pairs: usize,
+    pub(super) text: String,
 }
 
-fn untimed(text: String) -> Sentence {
-    Sentence { when: String::new(), text }
-}
-
-/// Describes the events of the run, their consequences and the final state.
-pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
-    let mut timed: Vec<_> = rows(trace)
-        .into_iter()
-        .map(|row| (row.from_s, Sentence { when: row.when(), text: format!("{}.", row.label) }))
-        .collect();
-    let states = [
-        SubjectState::Healthy,
-        SubjectState::Gone,
-        SubjectState::Apart,
-        SubjectState::Disturbed,
-        SubjectState::Liar,
-    ];
-    timed.extend(states.into_iter().filter_map(|was| removed(trace, was)));
-    timed.sort_by(|a, b| a.0.total_cmp(&b.0));
-
-    let mut story = vec![untimed(setting(trace))];
-    story.extend(timed.into_iter().map(|(_, sentence)| sentence));
-    story.push(untimed(format!("Correct members signed {}.", records(trace))));
-    story.push(untimed(views(trace)));
-    story
+/// Describes what the scenario has done.
+pub(super) fn actions(trace: &Trace) -> Vec<Sentence> {
+    let sentence = |Row { from_s, until_s, label, .. }| Sentence {
+        topic: "scenario",
+        from_s,
+        until_s,
+        best_s: from_s,
+        pairs: 0,
+        text: label,
+    };
+    rows(trace).into_iter().map(sentence).collect()
 }
 
 /// Says which checks have failed, and what the applications have seen.
@@ -189,7 +181,8 @@ pub(super) fn explanation(
 /// Summarises the detection of the crashes, if there were any.
 pub(super) fn crashes(trace: &Trace) -> Option<String> {
     let crashes = &trace.outcome.crashes;
-    let mut parts = vec![numbers::plural(crashes.len(), "crash")];
+    let has_stops = trace.bands.iter().any(|band| band.kind == "stop");
+    let mut parts = vec![numbers::plural(crashes.len(), if has_stops { "exit" } else { "crash" })];
 
     if let Some(slowest) = crashes.iter().filter_map(|crash| crash.last_s).reduce(f64::max) {
         parts.push(format!("slowest detection {}", numbers::seconds(slowest)));
@@ -215,59 +208,8 @@ pub(super) fn records(trace: &Trace) -> String {
     )
 }
 
-fn setting(trace: &Trace) -> String {
-    let header = &trace.header;
-    let liars = trace.members.iter().filter(|summary| summary.lies.is_some()).count();
-    let byzantine = match liars {
-        0 => "All members are correct.".to_owned(),
-        1 => "One member is Byzantine.".to_owned(),
-        liars => format!("{liars} members are Byzantine."),
-    };
-
-    format!(
-        "{} on {} rings, tolerating {} among a member's {} predecessors. The gossip time is {}, and all members should detect a crash within {}, given a correct monitor. {byzantine}",
-        numbers::members(header.members),
-        header.rings,
-        numbers::plural(header.tolerance.into(), "Byzantine member"),
-        header.rings,
-        numbers::seconds(header.gossip_time_s),
-        numbers::seconds(header.detection_s),
-    )
-}
-
-/// Describes the removals of members in the given state. Also returns the time of the first one.
-fn removed(trace: &Trace, was: SubjectState) -> Option<(f64, Sentence)> {
-    let removals: Vec<_> = trace.removals.iter().filter(|removal| removal.was == was).collect();
-    let first = removals.iter().map(|removal| removal.first_s).min()?;
-    let last = removals.iter().map(|removal| removal.last_s).max()?;
-
-    let members: Vec<_> = removals.iter().map(|removal| removal.subject).collect();
-    let who = numbers::member_list(&members);
-
-    let fewest = removals.iter().map(|removal| removal.observers).min()?;
-    let most = removals.iter().map(|removal| removal.observers).max()?;
-    let by = if fewest == most {
-        numbers::members(most)
-    } else {
-        format!("{fewest} to {} each", numbers::members(most))
-    };
-
-    let why = match was {
-        SubjectState::Healthy => "FALSELY: correct, running and reachable",
-        SubjectState::Apart => "cut off from the observer",
-        SubjectState::Disturbed => "while they or the observer were disturbed",
-        SubjectState::Liar => "Byzantine and unresponsive",
-        SubjectState::Gone => "crashed or left",
-    };
-
-    let sentence = Sentence {
-        when: numbers::time_range(first.into(), last.into()),
-        text: format!("Removed ({why}): {who}, by {by}."),
-    };
-    Some((first.into(), sentence))
-}
-
-fn views(trace: &Trace) -> String {
+/// Describes the final views.
+pub(super) fn views(trace: &Trace) -> String {
     let outcome = &trace.outcome;
     let view = &outcome.view;
     let largest = numbers::members(view.max as usize);

@@ -163,6 +163,17 @@ impl Disturbances {
             .collect()
     }
 
+    /// Tells the ground truth which members the `cpu` entries have overloaded.
+    pub(super) fn record_starvation(&self, world: &World, truth: &mut GroundTruth) {
+        for Disturbance { members, kind, .. } in self.active.values() {
+            let DisturbanceKind::Cpu(_) = kind else { continue };
+            for member in members.clone().unwrap_or_else(|| (0..world.len()).collect()) {
+                truth.facts[member].overloaded_at = world.overloaded_at(member);
+                truth.history.record_starvation(member, world.overloaded_at(member));
+            }
+        }
+    }
+
     /// Applies the active disturbances to the world and the ground truth.
     pub(super) fn apply(&mut self, world: &mut World, truth: &mut GroundTruth) {
         self.mark_disturbed(truth, world.now());

@@ -25,7 +25,7 @@ mod timeline;
 mod usage;
 mod witness;
 
-pub(crate) use {calls::CallCounter, runner::Runner, script::CERTIFICATE_AGE};
+pub(crate) use {calls::CallCounter, outcome::round, runner::Runner, script::CERTIFICATE_AGE};
 
 pub use calls::{Completion, Operation};
 pub use expectations::{Expectation, NOT_EXERCISED};

@@ -12,6 +12,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The results and statistics of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Outcome {
     /// Format version. Always 1.
     pub format: u32,
@@ -86,6 +87,7 @@ pub struct Outcome {
 
 /// The parameters on which the results of a run depend most.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct NetworkSummary {
     /// The number of rings.
     pub rings: u8,
@@ -117,6 +119,7 @@ pub enum Verdict {
 
 /// An invariant or an expectation that was violated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Violation {
     /// Name of the invariant or expectation.
     pub invariant: String,
@@ -140,6 +143,7 @@ impl Violation {
 
 /// What became of the applications' calls or messages, as their senders saw it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct CallStats {
     /// The number that were begun: the sum of the next three fields.
     pub made: u64,
@@ -157,6 +161,7 @@ pub struct CallStats {
 
 /// Milliseconds from the start of a call to its success, including any back-pressure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct CallLatency {
     /// The median.
     pub p50_ms: f64,
@@ -168,6 +173,7 @@ pub struct CallLatency {
 
 /// View sizes, counted as live members including the observer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ViewSizes {
     /// Smallest view size.
     pub min: u64,
@@ -181,6 +187,7 @@ pub struct ViewSizes {
 
 /// Transitions between live and not live. The first sighting of a member does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Transitions {
     /// Total number of transitions over all pairs of healthy members.
     pub healthy: u64,
@@ -192,6 +199,7 @@ pub struct Transitions {
 /// Seconds from a crash to its detection, over all pairs of crashed member and healthy observer.
 /// The fields are `null` if no member crashed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Detection {
     /// Fastest detection time.
     pub first_s: Option<f64>,
@@ -205,6 +213,7 @@ pub struct Detection {
 
 /// The detection of one crash by the healthy members that saw the crashed member as live.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct CrashDetection {
     /// The member that crashed.
     pub member: usize,
@@ -222,6 +231,7 @@ pub struct CrashDetection {
 
 /// Numbers of records during the run, summed over the correct members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct RecordCounts {
     /// Accusations that they signed.
     pub accusations: u64,
@@ -235,6 +245,7 @@ pub struct RecordCounts {
 
 /// Traffic sent by correct members during the run, including headers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct TrafficStats {
     /// Send rates, each averaged over the member's uptime.
     pub bytes_per_member_per_s: Rates,
@@ -262,6 +273,7 @@ impl TrafficStats {
 /// Distribution of a rate across members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "field names are self-explanatory")]
+#[non_exhaustive]
 pub struct Rates {
     pub mean: f64,
     pub p99: f64,
@@ -299,6 +311,6 @@ impl Outcome {
 }
 
 /// Rounds to three decimal places to keep printed numbers short.
-pub(super) fn round(value: f64) -> f64 {
+pub(crate) fn round(value: f64) -> f64 {
     (value * 1e3).round() / 1e3
 }

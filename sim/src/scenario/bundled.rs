@@ -23,6 +23,7 @@ macro_rules! bundle {
 
 /// The bundled scenarios, grouped by purpose.
 pub const BUNDLED: &[Bundled] = bundle! {
+    "public incidents": "split-sites", "failing-switch", "lossy-gateway", "mass-reboot", "starved-hosts";
     "crashes and pauses": "crash", "crash-half", "pauses", "churn-study";
     "operations": "leave", "restart", "rolling-restart";
     "network faults": "partition-alone", "one-bad-link", "outages", "bursts", "two-regions";

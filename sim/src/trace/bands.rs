@@ -15,8 +15,8 @@ const FAULTS_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct BandLog {
-    /// The faults and adversaries, each with the members that it affects, or none for all.
-    faults: Vec<(Band, Vec<usize>)>,
+    /// The faults and adversaries.
+    faults: Vec<Band>,
     /// Per member with a wrong clock, the index of that fault.
     skews: BTreeMap<usize, usize>,
     /// The `load` entries.
@@ -41,11 +41,12 @@ impl BandLog {
     pub(super) fn on_adversary(&mut self, adversary: &Adversary, members: &[usize]) {
         let band = Band {
             kind: "lie".into(),
+            groups: vec![members.to_vec()],
             label: labels::adversary_label(adversary, members),
             from_s: adversary.from.as_secs_f64(),
             until_s: adversary.until.map(|until| until.as_secs_f64()),
         };
-        self.faults.push((band, members.to_vec()));
+        self.faults.push(band);
     }
 
     pub(super) fn on_action(
@@ -59,7 +60,13 @@ impl BandLog {
         if let ScenarioAction::Load(load) = action {
             let label = labels::label(snapshot, action, groups);
             let until_s = Some(now_s + load.span.as_secs_f64());
-            self.loads.push(Band { kind: action.name().into(), label, from_s: now_s, until_s });
+            self.loads.push(Band {
+                kind: action.name().into(),
+                label,
+                groups: Vec::new(),
+                from_s: now_s,
+                until_s,
+            });
             return;
         }
 
@@ -96,8 +103,13 @@ impl BandLog {
             None => Some(now_s),
         };
         let label = labels::label(snapshot, action, groups);
-        self.faults
-            .push((Band { kind: action.name().into(), label, from_s: now_s, until_s }, members));
+        self.faults.push(Band {
+            kind: action.name().into(),
+            label,
+            groups: groups.to_vec(),
+            from_s: now_s,
+            until_s,
+        });
     }
 
     /// Ends the skews that `members` were the last to have, before their new one is added.
@@ -106,7 +118,7 @@ impl BandLog {
             BTreeSet::from_iter(members.iter().filter_map(|member| self.skews.remove(member)));
         for index in earlier {
             if self.skews.values().all(|other| *other != index) {
-                self.faults[index].0.until_s = Some(now_s);
+                self.faults[index].until_s = Some(now_s);
             }
         }
 
@@ -117,7 +129,7 @@ impl BandLog {
 
     /// Ends the open bands whose kind matches.
     fn close(&mut self, now_s: f64, matches: impl Fn(&str) -> bool) {
-        for (band, _) in &mut self.faults {
+        for band in &mut self.faults {
             if band.until_s.is_none_or(|until| until > now_s) && matches(&band.kind) {
                 band.until_s = Some(now_s);
             }
@@ -129,7 +141,8 @@ impl BandLog {
     pub(super) fn faults(&self, members: &[usize], since_s: f64, at_s: f64) -> [Vec<Band>; 2] {
         let mut own = Vec::new();
         let mut others = Vec::new();
-        for (band, struck) in self.faults.iter().filter(|(band, _)| band.from_s <= at_s) {
+        for band in self.faults.iter().filter(|band| band.from_s <= at_s) {
+            let struck = band.groups.concat();
             if members.iter().any(|member| struck.is_empty() || struck.contains(member)) {
                 own.push(band);
             } else if band.until_s.is_none_or(|until| until >= since_s) {
@@ -150,7 +163,7 @@ impl BandLog {
 
     /// Returns all bands, ordered by start time.
     pub(super) fn finish(self, left_out: &mut Vec<String>) -> Vec<Band> {
-        let faults = self.faults.into_iter().map(|(band, _)| band).chain(self.loads);
+        let faults = self.faults.into_iter().chain(self.loads);
         let mut bands =
             Vec::from_iter(faults.chain(self.workloads.into_values().map(Workload::band)));
         bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
@@ -173,6 +186,12 @@ impl Workload {
                 format!("{times} × {} by {}", self.kind, numbers::member_list(&members))
             }
         };
-        Band { kind: self.kind.into(), label, from_s: self.from_s, until_s: Some(self.until_s) }
+        Band {
+            kind: self.kind.into(),
+            groups: Vec::new(),
+            label,
+            from_s: self.from_s,
+            until_s: Some(self.until_s),
+        }
     }
 }

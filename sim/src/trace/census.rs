@@ -5,6 +5,7 @@ use crate::{
     world::{MemberFacts, Views, WorldSnapshot},
 };
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 /// Time for which a member that has started is not counted, unless it has joined. An application
 /// would notice a longer wait.
@@ -21,10 +22,8 @@ pub(super) struct Census {
     pub(super) wrong: u64,
     /// Number of wrong pairs with an excuse.
     pub(super) excused: u64,
-    /// Per member, the number of wrong pairs of either kind in which it is the observer.
-    pub(super) by_observer: Vec<u32>,
-    /// Per member, the number of those in which it is the subject.
-    pub(super) by_subject: Vec<u32>,
+    /// The observers of the wrong pairs of either kind.
+    pub(super) wrong_views: BTreeSet<usize>,
 }
 
 impl Census {
@@ -40,9 +39,8 @@ impl Census {
         let running =
             snapshot.bits(|fact| fact.is_running() && fact.left.is_none() && !is_starting(fact));
 
-        let zeros = vec![0; truth.facts.len()];
-        let mut census = Self { by_observer: zeros.clone(), by_subject: zeros, ..Self::default() };
-        census.expected = running.iter().map(|word| word.count_ones()).sum();
+        let size = running.iter().map(|word| word.count_ones()).sum();
+        let mut census = Self { expected: size, ..Self::default() };
 
         for (observer, fact) in truth.facts.iter().enumerate() {
             if !fact.is_present() || is_starting(fact) {
@@ -62,7 +60,7 @@ impl Census {
                     let is_missing = (seen_live >> bit) & 1 == 0;
                     let is_excused = (matters >> bit) & 1 == 0
                         || (is_missing && truth.excuse(observer, member, now).is_some());
-                    census.count(observer, member, is_excused);
+                    census.count(observer, is_excused);
                 }
             }
 
@@ -71,9 +69,8 @@ impl Census {
         census
     }
 
-    fn count(&mut self, observer: usize, member: usize, is_excused: bool) {
-        self.by_observer[observer] += 1;
-        self.by_subject[member] += 1;
+    fn count(&mut self, observer: usize, is_excused: bool) {
+        self.wrong_views.insert(observer);
         if is_excused {
             self.excused += 1;
         } else {

@@ -1,6 +1,6 @@
 //! JSON serialisation of traces. Trace files are untrusted, so they are fully validated when read.
 
-use super::{FORMAT, HeatMap, TRACE, Trace};
+use super::{FORMAT, TRACE, Trace};
 use serde::Deserialize;
 use std::io::Write;
 
@@ -59,19 +59,6 @@ impl Trace {
     }
 
     fn check(&self) -> Result<(), String> {
-        let members = self.header.members;
-        let in_edges = self.edges.iter().flat_map(|edge| [edge.accuser, edge.accused]);
-        let in_removals = self.removals.iter().flat_map(|removal| {
-            [removal.subject, removal.observer].into_iter().chain(removal.accuser)
-        });
-        let in_rings = self.rings.iter().flat_map(|ring| ring.order.iter().copied());
-        let in_summaries = self.members.iter().map(|summary| summary.member);
-
-        check_indices("edges", members, in_edges)?;
-        check_indices("removals", members, in_removals)?;
-        check_indices("rings", members, in_rings)?;
-        check_indices("members", members, in_summaries)?;
-
         if !self.samples.is_sorted_by(|a, b| a.at_s < b.at_s) {
             return Err("samples are not in chronological order".into());
         }
@@ -79,38 +66,6 @@ impl Trace {
             return Err(format!("invalid run duration: {} s", self.header.until_s));
         }
 
-        self.observers.check("observers", members)?;
-        self.subjects.check("subjects", members)
-    }
-}
-
-fn check_indices(
-    key: &str,
-    members: usize,
-    mut indices: impl Iterator<Item = usize>,
-) -> Result<(), String> {
-    match indices.find(|member| *member >= members) {
-        Some(member) => Err(format!("{key} refers to member {member} of {members}")),
-        None => Ok(()),
-    }
-}
-
-impl HeatMap {
-    fn check(&self, key: &str, members: usize) -> Result<(), String> {
-        let rows = self.cells.len();
-        let per_row = self.members_per_row;
-        if per_row == 0 || rows != members.div_ceil(per_row) {
-            return Err(format!("{key} has {rows} rows of {per_row} for {members} members"));
-        }
-
-        let columns = self.cells.first().map_or(0, Vec::len);
-        if self.cells.iter().any(|row| row.len() != columns) {
-            return Err(format!("{key} has rows of different lengths"));
-        }
-
-        if self.column_s <= 0.0 {
-            return Err(format!("{key} has columns of {} s", self.column_s));
-        }
-        Ok(())
+        self.playback.check()
     }
 }

@@ -1,7 +1,7 @@
 //! Turns the notifications of one member's core into the events that its application would see.
 
 use ifrit_core::{MemberId, Mono, Notification, view::View};
-use ifrit_node::{Event, Problems, Summary};
+use ifrit_node::{Event, Problem, Problems, Summary};
 use std::collections::BTreeMap;
 
 /// What one member has observed in one generation.
@@ -31,6 +31,14 @@ impl Narrator {
     /// Returns the problems that have begun or ended. A running member reviews them once a second.
     pub fn review(&mut self, view: &View<'_>, now: Mono) -> Vec<Event> {
         self.problems.review(view, now)
+    }
+
+    /// Returns `true` if an open problem says that there is no direct path or no link to a member.
+    pub(super) fn is_unreachable(&self, id: MemberId) -> bool {
+        self.problems.iter().any(|open| match &open.problem {
+            Problem::Unreachable { member } | Problem::NoLink { member, .. } => member.id == id,
+            _ => false,
+        })
     }
 
     /// Returns the lines below an event in a timeline, which say why a member is down.

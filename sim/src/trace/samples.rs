@@ -1,7 +1,7 @@
 //! The samples of a trace.
 
-use super::{CallRates, Sample, Seconds, Spread, bins::Merge};
-use crate::run::{CallCounter, Rates};
+use super::{CallRates, Sample, Spread, bins::Merge};
+use crate::run::{CallCounter, Rates, round};
 
 /// Maximum number of samples in a trace.
 pub(super) const SAMPLES_MAX: usize = 600;
@@ -70,11 +70,6 @@ pub(super) fn bytes(mut sent: Vec<u64>, seconds: f64) -> Rates {
     let p99 = *sent.select_nth_unstable(rank).1;
     let max = *sent.select_nth_unstable(last).1;
     Rates { mean, p99: round(p99 as f64 / seconds), max: round(max as f64 / seconds) }
-}
-
-/// Rounds to three decimal places to keep the file small.
-fn round(value: f64) -> f64 {
-    Seconds::from(value).into()
 }
 
 #[cfg(test)]

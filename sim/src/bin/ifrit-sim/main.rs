@@ -47,7 +47,7 @@ enum Command {
     Replay(commands::replay::Args),
     /// Shrink a failing scenario
     Shrink(commands::shrink::Args),
-    /// Generate an HTML report from a trace
+    /// Write an HTML page that replays a simulation, or recordings of real members
     Report(commands::report::Args),
 }
 

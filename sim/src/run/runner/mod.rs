@@ -538,6 +538,7 @@ impl<'a> Runner<'a> {
         self.record_saturation();
 
         let RunState { world, truth, .. } = &mut self.state;
+        self.disturbances.record_starvation(world, truth);
         truth.slowdown = (0..world.len())
             .filter(|member| !world.cpu_time(*member).is_zero())
             .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))

@@ -138,6 +138,8 @@ pub struct ConditionHistory {
     periods: Vec<(Mono, Period)>,
     /// Per member, the last time at which its uplink was saturated.
     saturated_at: Vec<Option<Mono>>,
+    /// Per member, the last time at which a `cpu` entry left it unable to keep up with its packets.
+    starved_at: Vec<Option<Mono>>,
     /// Per member, the time until which severed links may have cut it off.
     cut_until: Vec<Option<Mono>>,
     /// Per member, the start of its last long pause, and the time by which it has replaced any dead links afterwards.
@@ -151,6 +153,7 @@ impl ConditionHistory {
         Self {
             periods: Vec::new(),
             saturated_at: vec![None; members],
+            starved_at: vec![None; members],
             cut_until: vec![None; members],
             pauses: vec![None; members],
             round_trip_max,
@@ -160,6 +163,11 @@ impl ConditionHistory {
     /// Records the last time at which the uplink of `member` was saturated.
     pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
         self.saturated_at[member] = Some(at);
+    }
+
+    /// Records the last time at which `member` was overloaded under the limit of a `cpu` entry.
+    pub(crate) fn record_starvation(&mut self, member: usize, at: Option<Mono>) {
+        self.starved_at[member] = at;
     }
 
     /// Records that `member` has only dead links, and may not have replaced them before `until`.
@@ -208,7 +216,10 @@ impl ConditionHistory {
         let is_absent = |member: MemberConditions| member.is_paused || member.is_rejected;
         let is_either_absent =
             |period: &Period| is_absent(period.members[a]) || is_absent(period.members[b]);
-        self.excuse(a, b, since).is_none() && !self.since(since).any(is_either_absent)
+        let is_starved = self.starved_at[a].max(self.starved_at[b]) >= Some(since);
+        self.excuse(a, b, since).is_none()
+            && !is_starved
+            && !self.since(since).any(is_either_absent)
     }
 }
 

@@ -42,7 +42,7 @@ pub struct MemberFacts {
     /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
     /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
-    /// or the last overflow of that observer's socket, if it was later.
+    /// or the last overflow of that observer's socket, if it was later. Under a `cpu` entry, it is updated every second.
     pub overloaded_at: Option<Mono>,
     /// End time of the last period in which the member's lookups fail, or `Mono(0)` if there was none.
     pub dns_outage_until: Mono,

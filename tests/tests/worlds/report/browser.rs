@@ -11,7 +11,7 @@ const HEIGHT: u32 = 8000;
 /// Width of a typical window.
 pub(crate) const WIDTH: u32 = 1280;
 
-const FLAGS: [&str; 9] = [
+pub(crate) const FLAGS: [&str; 9] = [
     "--headless",
     "--no-sandbox",
     "--disable-gpu",
@@ -30,7 +30,7 @@ pub(crate) enum Scheme {
     Dark,
 }
 
-pub(crate) struct Browser(PathBuf);
+pub(crate) struct Browser(pub(crate) PathBuf);
 
 impl Browser {
     /// Returns the first browser found in `PATH`. Panics if there is none.

@@ -1,9 +1,13 @@
-// Reports layout properties of a page as lines of text. Used only in tests; reports contain no scripts.
+// Reports layout properties of a page as lines of text.
 const lines = [];
 const report = (kind, what) => lines.push(kind + "\t" + what);
 const excerpt = (element) => (element.textContent || "").trim().slice(0, 60);
+const isScrolledAway = (element) => {
+  const [box, list] = [element, element.closest("#timeline") ?? element].map((it) => it.getBoundingClientRect());
+  return box.top < list.top || box.bottom > list.bottom;
+};
 const texts = [...document.querySelectorAll("main *")].filter(
-  (element) => !element.closest("title, style, details") && [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim()),
+  (element) => !element.closest("title, style, details") && element.checkVisibility() && !isScrolledAway(element) && [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim()),
 );
 report("dark", matchMedia("(prefers-color-scheme: dark)").matches);
 report("width", document.documentElement.scrollWidth + " of " + innerWidth);

@@ -1,16 +1,19 @@
 //! Traces, and the HTML report and text summary generated from them.
 
 mod browser;
+mod playback;
+mod player;
 mod synthetic;
+mod tab;
 mod witnesses;
 
 use browser::{Browser, Scheme, WIDTH};
 use ifrit_sim::{
     Options,
     scenario::Scenario,
-    trace::{ReadError, SubjectState, Trace, TraceRecorder},
+    trace::{ReadError, Trace, TraceRecorder, playback::PeerState},
 };
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 fn json(trace: &Trace) -> String {
     let mut text = Vec::new();
@@ -37,14 +40,13 @@ fn invalid_trace_is_rejected_with_reason() {
         (r#""format":1"#, r#""format":2"#, "format 2"),
         (r#""trace":"ifrit-sim""#, r#""trace":"other""#, "\"other\""),
         (r#""left_out":"#, r#""surplus":1,"left_out":"#, "unknown field `surplus`"),
-        (r#""accuser":3"#, r#""accuser":10"#, "edges refers to member 10 of 10"),
-        (r#""accuser":3"#, r#""accuser":-1"#, "invalid value: integer `-1`"),
+        (r#""down",3"#, r#""down",10"#, "refers to member 10 of 10"),
+        (r#""down",3"#, r#""down",-1"#, "invalid value: integer `-1`"),
+        ("[0,1,1]", "[0,1,2]", "missing text"),
+        (r#""member 0","#, "", "does not have 9 members"),
         (r#""wrong":0"#, r#""wrong":0,"wrong":1"#, "duplicate field `wrong`"),
         (r#""at_s":2.0"#, r#""at_s":0.5"#, "chronological order"),
         (r#""until_s":60.0"#, r#""until_s":0.0"#, "invalid run duration: 0 s"),
-        (r#""members_per_row":1"#, r#""members_per_row":0"#, "observers has 10 rows of 0"),
-        (r#""column_s":1.0"#, r#""column_s":-1.0"#, "columns of -1 s"),
-        (r#""cells":[[0,"#, r#""cells":[["#, "rows of different length"),
     ] {
         let error = error_for(from, to);
         assert!(error.contains(reason), "{from} → {to}: {error}");
@@ -80,13 +82,16 @@ fn page_is_complete_and_escapes_trace_content() {
         "Shows that &lt;script&gt;alert(1)&lt;/script&gt; is text. In two lines.",
         "ifrit-sim run 'my scenarios/made up.toml' --seed 7 --set members=10",
         "1 pair &amp; &lt;i&gt;no&lt;/i&gt; more",
-        "✗ healthy: false removal",
+        "2 removals, 1 of them false",
+        "member 1 saw &lt;b&gt; (member 7) as down (really running)",
+        "601 calls: 556 succeeded (p99 85 ms), 44 failed (40 timeout, 4 unreachable), 1 unfinished",
         "10–40 s: false-accuser attack by member 3",
         "612 B",
     ] {
         assert!(page.contains(text), "page is missing {text}");
     }
-    for forbidden in ["<script", "<b>", "http:", "https:", "<link", "<img", "@import", "url(h"] {
+    assert_eq!(page.matches("<script").count(), 2, "only the data and the player");
+    for forbidden in ["<b>", "http:", "https:", "<link", "<img", "@import", "url(h"] {
         assert!(!page.contains(forbidden), "page must not contain {forbidden}");
     }
 }
@@ -165,12 +170,16 @@ converged_within = "10s"
 /// Runs a scenario and returns its trace, checking that it round-trips through JSON.
 fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     let scenario = Scenario::parse(file, text, Some(members)).expect("scenario is valid");
-    let mut recorder = TraceRecorder::new(&scenario, 1);
+    let mut recorder = TraceRecorder::new(&scenario, 1).with_playback();
     let outcome = ifrit_sim::run_with(&scenario, 1, Options { listeners: vec![&mut recorder] })
         .expect("scenario can be run");
     let trace = recorder.finish(outcome);
     assert_eq!(Trace::read(&json(&trace)).expect("serialised trace can be parsed"), trace);
     trace
+}
+
+fn bundled_trace(name: &str, members: usize) -> Trace {
+    trace_of(name, &Scenario::text(name.as_ref()).expect("scenario is bundled"), members)
 }
 
 /// The last crash is too late to be detected, and the workload would fill the list of events.
@@ -218,21 +227,18 @@ fn passed_run_explains_nothing() {
 #[test]
 #[ignore = "needs chromium"]
 fn false_accuser_trace_is_accurate() {
-    let file = ifrit_tests::root().join("sim/scenarios/liar.toml");
-    let text = fs::read_to_string(file).expect("failed to read the scenario");
-    let trace = trace_of("sim/scenarios/liar.toml", &text, 40);
-    let attackers: Vec<_> = trace.members.iter().filter(|summary| summary.lies.is_some()).collect();
+    let trace = bundled_trace("liar", 40);
+    let truth = trace.playback.truth.as_ref().unwrap();
+    let attackers = Vec::from_iter((0..40).filter(|member| truth[*member].strategy.is_some()));
     assert_eq!((attackers.len(), trace.bands.len(), trace.samples.len()), (1, 2, 120));
-    let by_attacker = trace.edges.iter().filter(|edge| edge.accuser == attackers[0].member);
-    assert!(
-        by_attacker.clone().count() > 3 && by_attacker.clone().all(|edge| edge.downs == 0),
-        "attacker should accuse several members and remove none"
-    );
-    let crashed = trace.outcome.crashes[0].member;
-    assert!(
-        trace.removals.iter().all(|out| (out.subject, out.was) == (crashed, SubjectState::Gone))
-    );
-    assert_eq!(trace.removals[0].observers, 38);
+
+    let entries = || trace.playback.views.iter().flat_map(|view| &view.entries);
+    let victims = entries().filter(|it| it.accuser == Some(attackers[0])).map(|it| it.member);
+    assert!(BTreeSet::from_iter(victims).len() > 3, "attacker should accuse several members");
+
+    let down = entries().filter(|it| it.state == PeerState::Down).map(|it| it.member);
+    assert_eq!(Vec::from_iter(down), [trace.outcome.crashes[0].member; 38]);
+
     let wrong: Vec<_> =
         trace.samples.iter().filter(|sample| sample.wrong > 0).map(|sample| sample.at_s).collect();
     assert!(
@@ -259,17 +265,8 @@ fn partition_trace_is_accurate() {
         (15, 0),
         "no member should see the other half any more"
     );
-    assert!(
-        trace.removals.len() == 30
-            && trace
-                .removals
-                .iter()
-                .all(|out| (out.was, out.observers) == (SubjectState::Apart, 15))
-    );
-    assert!(
-        trace.observers.cells.iter().all(|row| row[49] == 518),
-        "15 of 29 entries should be wrong"
-    );
+    assert_eq!((at(50).expected, at(50).excused, trace.outcome.removals), (30, 450, 450));
+
     let browser = Browser::find();
     check_rendering(&browser, "partition", &ifrit_sim::report_page(&trace));
 }

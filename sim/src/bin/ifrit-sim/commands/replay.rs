@@ -72,7 +72,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     }
 }
 
-fn about(file: &Path, error: impl std::fmt::Display) -> String {
+pub(super) fn about(file: &Path, error: impl std::fmt::Display) -> String {
     format!("{}: {error}", file.display())
 }
 
@@ -154,15 +154,7 @@ fn print_member_result(
 }
 
 fn describe(replayed: &Replayed) -> String {
-    let ending = match replayed.ended {
-        Ended::Complete => "the run ended normally",
-        Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
-        Ended::Truncated { mid_record: false } => {
-            "the recording stops there: the member was killed, or is still running"
-        }
-        Ended::Truncated { mid_record: true } => "the trace is truncated in the middle of a record",
-    };
-
+    let ending = describe_end(replayed.ended);
     format!(
         "equal: {} records from {}, recorded by version {}\n  {} events, {} actions, all matching the recording\n  {ending}",
         replayed.records,
@@ -171,6 +163,17 @@ fn describe(replayed: &Replayed) -> String {
         replayed.inputs,
         replayed.actions,
     )
+}
+
+pub(super) fn describe_end(ended: Ended) -> &'static str {
+    match ended {
+        Ended::Complete => "the run ended normally",
+        Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
+        Ended::Truncated { mid_record: false } => {
+            "the recording stops there: the member was killed, or is still running"
+        }
+        Ended::Truncated { mid_record: true } => "the trace is truncated in the middle of a record",
+    }
 }
 
 fn ended(ended: Ended) -> &'static str {

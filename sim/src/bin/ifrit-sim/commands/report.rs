@@ -1,18 +1,29 @@
-//! `report TRACE`: generates an HTML report for a simulation.
+//! `report FILE…`: writes the page of a simulation, or of recordings.
 
 use super::{
     CommandResult,
     file::{check_distinct, save},
+    output,
+    replay::{about, describe_end},
     settings::Settings,
+    timeline::{self, Recorded},
 };
+use ifrit_core::recorder::{MAGIC, ReplayError};
+use ifrit_node::internals::escaped;
 use ifrit_sim::{scenario::Scenario, trace::Trace};
 use std::{fs, path::PathBuf};
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  ifrit-sim report split-sites --out split.html
+  ifrit-sim report friday.ftrace --out friday.html
+  ifrit-sim report web-1.trace web-2.trace --out incident.html")]
 pub(crate) struct Args {
-    /// Trace file written by `ifrit-sim run --trace`. If the file is a scenario, it is run with its
-    /// first seed
-    trace: PathBuf,
+    /// Recordings from `ifrit agent --record`, or one trace from `ifrit-sim run --trace`. If the file is a
+    /// scenario, it is run with its first seed
+    #[arg(required = true)]
+    files: Vec<PathBuf>,
     /// The HTML file to write
     #[arg(long, value_name = "OUT.html")]
     out: PathBuf,
@@ -24,13 +35,15 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    check_distinct(&args.trace, &args.out)?;
+    args.files.iter().try_for_each(|file| check_distinct(file, &args.out))?;
 
-    if super::run::is_scenario(&args.trace) {
-        let scenario = Scenario::read_with(&args.trace, &args.settings.all())
-            .map_err(|error| error.to_string())?;
+    if let [file] = &args.files[..]
+        && super::run::is_scenario(file)
+    {
+        let scenario =
+            Scenario::read_with(file, &args.settings.all()).map_err(|error| error.to_string())?;
         return super::run::run(&super::run::Args {
-            file: args.trace.clone(),
+            file: file.clone(),
             seed: args.seed.or_else(|| scenario.seeds.first().copied()),
             settings: args.settings.clone(),
             report: Some(args.out.clone()),
@@ -38,21 +51,48 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         });
     }
 
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", args.trace.display());
+    let first = &args.files[0];
+    let read = |file: &PathBuf| fs::read(file).map_err(|error| about(file, error));
+    let contents = args.files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     if args.seed.is_some() || !args.settings.is_empty() {
-        return Err(with_path(&"this is not a scenario, so --seed and --set do not apply"));
+        return Err(about(first, "this is not a scenario, so --seed and --set do not apply"));
     }
 
-    let bytes = fs::read(&args.trace).map_err(|error| with_path(&error))?;
-    if bytes.starts_with(&ifrit_core::recorder::MAGIC) {
-        return Err(with_path(
-            &"a real member's recording has no report: use `ifrit-sim replay --timeline`",
-        ));
+    match contents.iter().position(|bytes| !bytes.starts_with(&MAGIC)) {
+        None => report_recordings(args, &contents),
+        Some(_) if contents.len() == 1 => {
+            let text = std::str::from_utf8(&contents[0]).map_err(|error| about(first, error))?;
+            let trace = Trace::read(text).map_err(|error| about(first, error))?;
+            save(&args.out, |out| out.write_all(ifrit_sim::report_page(&trace).as_bytes()))?;
+            Ok(true)
+        }
+        Some(index) => Err(about(&args.files[index], "only members' recordings can be merged")),
+    }
+}
+
+fn report_recordings(args: &Args, recordings: &[Vec<u8>]) -> CommandResult {
+    let Recorded { playback, start, results } = timeline::playback(recordings);
+
+    let mut sources = Vec::new();
+    for (file, result) in args.files.iter().zip(&results) {
+        let ending = match result {
+            Ok(replayed) => describe_end(replayed.ended),
+            // The difference may quote a payload, so it stays out of the page.
+            Err(ReplayError::Differs(_)) => {
+                let ending = "the replay differs from the recording, so the page shows only the part before that";
+                output::error(&about(
+                    file,
+                    format!("{ending}; `ifrit-sim replay` shows the difference"),
+                ));
+                ending
+            }
+            Err(error) => return Err(about(file, error)),
+        };
+        sources.push(escaped(&about(file, ending)));
     }
 
-    let text = std::str::from_utf8(&bytes).map_err(|error| with_path(&error))?;
-    let trace = Trace::read(text).map_err(|error| with_path(&error))?;
-    let page = ifrit_sim::report_page(&trace);
+    let start = humantime::format_rfc3339_millis(start).to_string();
+    let page = ifrit_sim::recordings_page(&playback, &start, &sources);
     save(&args.out, |out| out.write_all(page.as_bytes()))?;
-    Ok(true)
+    Ok(results.iter().all(Result::is_ok))
 }

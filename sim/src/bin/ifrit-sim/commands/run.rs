@@ -30,7 +30,7 @@ pub(crate) struct Args {
     /// Write a trace for `report` and `replay` (one seed only)
     #[arg(long, value_name = "OUT")]
     pub(super) trace: Option<PathBuf>,
-    /// Write an HTML report for the run (one seed only)
+    /// Write an HTML page that replays the run (one seed only)
     #[arg(long, value_name = "OUT.html")]
     pub(super) report: Option<PathBuf>,
     #[command(flatten)]
@@ -59,8 +59,13 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 
 fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
     // The JSON line alone needs no trace.
-    let needs_trace = !args.json || args.trace.is_some() || args.report.is_some();
-    let mut recorder = needs_trace.then(|| TraceRecorder::new(scenario, seed));
+    let recorder = || TraceRecorder::new(scenario, seed);
+    let mut recorder = if args.trace.is_some() || args.report.is_some() {
+        Some(recorder().with_playback())
+    } else {
+        (!args.json).then(recorder)
+    };
+
     let mut timeline = SimulationTimeline::new(&args.selection, scenario, args.json)?;
     let mut progress = timeline
         .is_none()

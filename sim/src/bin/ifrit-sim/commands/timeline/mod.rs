@@ -7,9 +7,15 @@
 //! ```
 
 mod cast;
+mod playback;
 mod printer;
 mod recordings;
 mod selection;
 mod simulation;
 
-pub(super) use self::{recordings::print, selection::Selection, simulation::SimulationTimeline};
+pub(super) use self::{
+    playback::{Recorded, playback},
+    recordings::print,
+    selection::Selection,
+    simulation::SimulationTimeline,
+};

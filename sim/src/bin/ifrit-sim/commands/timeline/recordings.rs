@@ -26,7 +26,7 @@ use std::{
 };
 
 /// Interval at which the view is reviewed for problems, as in a running member.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of lines by which the replay of a recording may be ahead of the output.
 const LINES_AHEAD: usize = 1_024;
 
@@ -110,7 +110,7 @@ fn merge(readers: Vec<Reader<'_>>, recordings: &[Vec<u8>], mut printer: Printer)
 
 /// The members that the recordings mention.
 #[derive(Default)]
-struct Members(BTreeMap<MemberId, Member>);
+pub(super) struct Members(BTreeMap<MemberId, Member>);
 
 impl Members {
     fn remember(&mut self, id: MemberId, view: &View<'_>) {
@@ -121,7 +121,7 @@ impl Members {
         }
     }
 
-    fn names(&self) -> BTreeMap<MemberId, String> {
+    pub(super) fn names(&self) -> BTreeMap<MemberId, String> {
         self.0.iter().map(|(id, member)| (*id, member.display_name())).collect()
     }
 
@@ -146,15 +146,18 @@ impl Members {
 
 /// What must be known about a recording before its first line is printed.
 #[derive(Default)]
-struct Survey {
+pub(super) struct Survey {
     /// The recorded member, unless the recording has no step.
-    member: Option<MemberId>,
+    pub(super) member: Option<MemberId>,
     /// The time of each step.
-    steps: Vec<Now>,
+    pub(super) steps: Vec<Now>,
 }
 
 impl Survey {
-    fn new(recording: &[u8], members: &mut Members) -> (Self, Result<Replayed, ReplayError>) {
+    pub(super) fn new(
+        recording: &[u8],
+        members: &mut Members,
+    ) -> (Self, Result<Replayed, ReplayError>) {
         let mut survey = Self::default();
         let result = recorder::replay_with(recording, Arc::new(RingVerifier), |step| {
             if survey.member.replace(step.view.me()).is_none() {
@@ -170,14 +173,16 @@ impl Survey {
     }
 
     /// Places one of the steps in a timeline that begins at `start`.
-    fn moment(&self, now: Now, start: SystemTime) -> Moment {
+    pub(super) fn moment(&self, now: Now, start: SystemTime) -> Moment {
         let first = self.steps[0];
         let offset = system_time(first.wall).duration_since(start).unwrap_or_default();
         Moment { elapsed: offset + now.mono.since(first.mono), wall: system_time(now.wall) }
     }
 }
 
-fn notifications<'a>(step: &Step<'a>) -> impl Iterator<Item = &'a Notification> + use<'a> {
+pub(super) fn notifications<'a>(
+    step: &Step<'a>,
+) -> impl Iterator<Item = &'a Notification> + use<'a> {
     step.actions.iter().filter_map(|action| match action {
         Action::Notify(notification) => Some(notification),
         _ => None,

@@ -10,7 +10,7 @@ use ifrit_node::Event;
 use ifrit_sim::{
     Expected, Listener, Violation,
     scenario::{Adversary, Scenario, ScenarioAction},
-    trace::{self, Narrator},
+    trace::{self, Narrator, Numbering},
     world::{CoreStep, Observation, WorldSnapshot},
 };
 use std::{
@@ -24,8 +24,7 @@ pub(in crate::commands) struct SimulationTimeline {
     has_steps: bool,
     member: Option<usize>,
     observer: Option<usize>,
-    /// The members' numbers, by their short ids.
-    numbers: BTreeMap<String, usize>,
+    numbering: Numbering,
     cast: Cast,
     /// Start time of the run.
     origin: Mono,
@@ -75,7 +74,7 @@ impl SimulationTimeline {
             has_steps: selection.steps,
             member: selection.member.as_ref().map(number).transpose()?,
             observer: selection.observer,
-            numbers: BTreeMap::new(),
+            numbering: Numbering::default(),
             cast: Cast { names: BTreeMap::new(), selected: None },
             origin: Mono(0),
             narrators: BTreeMap::new(),
@@ -95,7 +94,7 @@ impl SimulationTimeline {
         if let Some(unknown) = self.unknown_member() {
             return Err(format!(
                 "there is no member {unknown}: the members are 0 to {}",
-                self.numbers.len() - 1
+                self.cast.names.len() - 1
             ));
         }
 
@@ -106,7 +105,7 @@ impl SimulationTimeline {
     }
 
     fn unknown_member(&self) -> Option<usize> {
-        self.member.into_iter().chain(self.observer).find(|member| *member >= self.numbers.len())
+        self.member.into_iter().chain(self.observer).find(|member| *member >= self.cast.names.len())
     }
 
     /// Returns `true` if the timeline shows what `member` sees. An attacker's core runs too, but is
@@ -126,9 +125,9 @@ impl SimulationTimeline {
         self.add_adversaries(snapshot, elapsed);
 
         if let Entry::Event { message, .. } = &mut entry {
-            *message = self.with_numbers(message);
+            *message = self.numbering.rename(message);
         } else if let Entry::Input(step) | Entry::Action(step) = &mut entry {
-            step.message = self.with_numbers(&step.message);
+            step.message = self.numbering.rename(&step.message);
         }
         self.print(snapshot, elapsed, observer, entry);
     }
@@ -154,19 +153,6 @@ impl SimulationTimeline {
             let observer = observer.map(|observer| format!("member {observer}"));
             self.printer.add(Line { moment: Moment { elapsed, wall }, observer, entry });
         }
-    }
-
-    /// Replaces short ids, which are the only names that simulated members have for each other.
-    fn with_numbers(&self, text: &str) -> String {
-        let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
-        let rename = |part: &str| {
-            let word = part.trim_end_matches(is_separator);
-            match self.numbers.get(word) {
-                Some(number) => format!("member {number}{}", &part[word.len()..]),
-                None => part.to_owned(),
-            }
-        };
-        text.split_inclusive(is_separator).map(rename).collect()
     }
 
     /// Lets the narrator of `observer` produce events from its view, and prints them.
@@ -229,7 +215,7 @@ impl Listener for SimulationTimeline {
         self.origin = snapshot.now();
 
         for (number, id) in ids.iter().enumerate() {
-            self.numbers.insert(id.short().to_string(), number);
+            self.numbering.learn(world, number);
             self.cast.names.insert(*id, format!("member {number}"));
         }
         self.cast.selected =

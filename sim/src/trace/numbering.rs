@@ -1,0 +1,52 @@
+//! Calls simulated members by their numbers. They know each other only by their ids.
+
+use super::playback::Roster;
+use crate::world::World;
+use ifrit_core::MemberId;
+use ifrit_node::Event;
+use std::collections::BTreeMap;
+
+/// The numbers of the members of a run.
+#[derive(Debug, Default)]
+pub struct Numbering {
+    by_short_id: BTreeMap<String, usize>,
+    /// The current id of each member. An ephemeral member gets a new one when it enrols again.
+    ids: BTreeMap<usize, MemberId>,
+}
+
+impl Numbering {
+    /// Records the current id of a member.
+    pub fn learn(&mut self, world: &World, member: usize) {
+        let id = world.id(member);
+        self.by_short_id.insert(id.short().to_string(), member);
+        self.ids.insert(member, id);
+    }
+
+    /// Replaces each short id in `text` by `member N`.
+    pub fn rename(&self, text: &str) -> String {
+        let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
+        let rename = |part: &str| {
+            let word = part.trim_end_matches(is_separator);
+            match self.by_short_id.get(word) {
+                Some(number) => format!("member {number}{}", &part[word.len()..]),
+                None => part.to_owned(),
+            }
+        };
+        text.split_inclusive(is_separator).map(rename).collect()
+    }
+}
+
+impl Roster for Numbering {
+    fn index(&self, id: &MemberId) -> Option<usize> {
+        let member = *self.by_short_id.get(&id.short().to_string())?;
+        (self.ids[&member] == *id).then_some(member)
+    }
+
+    fn name(&self, id: &MemberId) -> String {
+        self.rename(&id.short().to_string())
+    }
+
+    fn describe(&self, event: &Event) -> String {
+        self.rename(&event.to_string())
+    }
+}
