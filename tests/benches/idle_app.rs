@@ -10,6 +10,7 @@ fn main() {
     for (count, has_task) in [(2, false), (2, true), (8, false), (8, true), (32, false), (32, true)]
     {
         let mut net = Network::new(1);
+        net.set_reordering(true);
         let _clients = net.start(count, move |builder| async move {
             if has_task {
                 tokio::spawn(async {

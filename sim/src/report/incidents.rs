@@ -28,7 +28,7 @@ enum Kind {
     Seen(PeerState, Option<Status>),
     /// Calls or messages to the member failed.
     Failed(Operation),
-    /// Calls without a recipient failed.
+    /// Broadcasts failed, or calls for which the sender found no recipient.
     Unsent,
 }
 
@@ -197,7 +197,9 @@ fn sentence(playback: &Playback, spells: &[&Spell]) -> Sentence {
             failed(spells, operation, &format!("between {who}"))
         }
         Kind::Failed(operation) => failed(spells, operation, &format!("from {who} to {whom}")),
-        Kind::Unsent => failed(spells, Operation::Call, &format!("from {who} without a recipient")),
+        Kind::Unsent => {
+            failed(spells, Operation::Call, &format!("from {who}, to no particular member,"))
+        }
     };
 
     let possible = observers.len() * members.len() - observers.intersection(&members).count();

@@ -103,7 +103,7 @@ function collectLines() {
       observer: from,
       member: to ?? from,
       kind: operation,
-      text: `✗ ${operation}s ${to === null ? "without a recipient" : `to ${data.names[to]}`} begin to fail`,
+      text: `✗ ${operation}s ${to === null ? "to no particular member" : `to ${data.names[to]}`} begin to fail`,
       details: [`until ${seconds(until_ms)}: ${counts.join(", ")}`],
     };
   });

@@ -64,10 +64,10 @@ pub(super) fn headline(trace: &Trace) -> String {
     parts.join("; ")
 }
 
-/// Returns the kinds of application traffic that the run has had.
+/// Returns the kinds of application traffic that the run has had, or should have had.
 pub(super) fn operations(trace: &Trace) -> impl Iterator<Item = (Operation, &CallStats)> {
     let all = Operation::ALL.into_iter().map(|it| (it, it.stats(&trace.outcome)));
-    all.filter(|(_, stats)| stats.made > 0)
+    all.filter(|(it, stats)| stats.made > 0 || (*it == Operation::Call && trace.header.has_load))
 }
 
 /// Summarises calls, as in `30 calls: 20 succeeded (p99 8.1 ms), 10 failed (10 timeout)`.

@@ -69,6 +69,8 @@ pub(super) struct Disturbances {
     skewed: BTreeSet<usize>,
     /// Members that a path fault disturbs.
     impaired: BTreeSet<usize>,
+    /// Members that a `cpu` entry has limited at some time.
+    throttled: BTreeSet<usize>,
     /// Per member, whether its view and its state in other views are exempt from checks. See
     /// [`Expected`](crate::Expected).
     pub(super) exempt: Vec<bool>,
@@ -118,12 +120,18 @@ impl Disturbances {
             partition: None,
             skewed: BTreeSet::new(),
             impaired: BTreeSet::new(),
+            throttled: BTreeSet::new(),
             exempt: vec![false; members],
         }
     }
 
     /// Starts a disturbance and returns its id.
     pub(super) fn begin(&mut self, disturbance: Disturbance) -> u64 {
+        if let DisturbanceKind::Cpu(_) = disturbance.kind {
+            let all = || (0..self.ended.len()).collect();
+            self.throttled.extend(disturbance.members.clone().unwrap_or_else(all));
+        }
+
         self.begun += 1;
         self.active.insert(self.begun, disturbance);
         self.begun
@@ -163,14 +171,11 @@ impl Disturbances {
             .collect()
     }
 
-    /// Tells the ground truth which members the `cpu` entries have overloaded.
+    /// Tells the ground truth which members the `cpu` entries have overloaded. A backlog outlasts its entry.
     pub(super) fn record_starvation(&self, world: &World, truth: &mut GroundTruth) {
-        for Disturbance { members, kind, .. } in self.active.values() {
-            let DisturbanceKind::Cpu(_) = kind else { continue };
-            for member in members.clone().unwrap_or_else(|| (0..world.len()).collect()) {
-                truth.facts[member].overloaded_at = world.overloaded_at(member);
-                truth.history.record_starvation(member, world.overloaded_at(member));
-            }
+        for member in self.throttled.iter().copied() {
+            truth.facts[member].overloaded_at = world.overloaded_at(member);
+            truth.history.record_starvation(member, world.overloaded_at(member));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Sends the messages of `send` entries, and checks what arrives (R34).
 
 use super::{Completion, Operation};
-use crate::world::{CallFailure, World, loads::MessageBatch};
+use crate::world::{CallError, CallFailure, World, loads::MessageBatch};
 use ifrit_core::{Mono, Refused, SendError};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) struct Messages {
     /// State per sender and recipient.
     pairs: BTreeMap<(usize, usize), Pair>,
+    /// The messages that their senders have rejected after leaving, until they are counted.
+    rejected: Vec<Completion>,
     pub(super) totals: MessageTotals,
     pub(super) last_send: Mono,
 }
@@ -51,6 +53,11 @@ fn payload(sequence: u64, len: usize) -> Vec<u8> {
     bytes
 }
 
+fn stopped((from, to): (usize, usize), began: Mono, ended: Mono) -> Completion {
+    let result = Err(CallFailure::new(CallError::Stopped, "the sender is stopping"));
+    Completion { operation: Operation::Message, from, to: Some(to), began, ended, result }
+}
+
 impl Messages {
     pub(super) fn send(
         &mut self,
@@ -90,11 +97,7 @@ impl Messages {
                         pair.backlog.push_front(Batch { len, count: remaining, queued });
                         return;
                     }
-                    Err(_) => {
-                        // The sender has left.
-                        pair.backlog.clear();
-                        return;
-                    }
+                    Err(_) => self.rejected.push(stopped((from, to), queued, world.now())),
                 }
             }
         }
@@ -135,6 +138,17 @@ impl Messages {
             ended: now,
             result: result.map_err(CallFailure::from),
         })
+    }
+
+    /// Returns the messages that have failed since the last call because their senders were stopping.
+    pub(super) fn take_stopped(&mut self, world: &mut World) -> Vec<Completion> {
+        let mut completions = core::mem::take(&mut self.rejected);
+        for (from, to, at) in world.loads.stopped_messages.drain(..) {
+            // The earlier messages may still get a response.
+            let began = self.pairs.get_mut(&(from, to)).and_then(|pair| pair.in_flight.pop_back());
+            completions.extend(began.map(|began| stopped((from, to), began, at)));
+        }
+        completions
     }
 
     pub(super) fn on_delivered(&mut self, pair: (usize, usize), bytes: &[u8]) {

@@ -13,6 +13,7 @@ const UNSTABLE: [&str; 2] = ["node", "attack"];
 
 /// An error in a scenario file.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Error {
     /// The file name, as given by the user.
     pub file: String,

@@ -177,7 +177,18 @@ fn adversaries(scenario: &Scenario) -> Candidates {
 
 fn members(scenario: &Scenario) -> Candidates {
     let fewer_members = |members: usize| {
-        Some((format!("members beyond {members}"), changed(scenario, |to| to.members = members)?))
+        let smaller = changed(scenario, |to| {
+            // Members that join later move up to the numbers that have become free.
+            let renumber = |member: &usize| match *member {
+                member if member < members => Some(member),
+                member => Some(member.checked_sub(scenario.members)? + members),
+            };
+            for group in to.groups.values_mut() {
+                *group = group.iter().filter_map(renumber).collect();
+            }
+            to.members = members;
+        })?;
+        Some((format!("members beyond {members}"), smaller))
     };
 
     let size = scenario.members;

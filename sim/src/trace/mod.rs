@@ -81,6 +81,8 @@ pub struct Header {
     pub settings: Vec<String>,
     /// The conditions of the whole run that differ from the defaults, such as `5 % loss`.
     pub conditions: Vec<String>,
+    /// Whether the scenario has a `load`, even one that makes no call.
+    pub has_load: bool,
     /// The version of the simulator.
     pub version: String,
     /// Number of members, including those that join later.

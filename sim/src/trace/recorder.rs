@@ -52,6 +52,7 @@ impl TraceRecorder {
             seed,
             settings: scenario.settings().iter().map(ToString::to_string).collect(),
             conditions: labels::conditions(scenario),
+            has_load: scenario.at.iter().any(|at| matches!(at.action, ScenarioAction::Load(_))),
             version: env!("CARGO_PKG_VERSION").into(),
             members: 0,
             until_s: scenario.until.as_secs_f64(),

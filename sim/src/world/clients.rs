@@ -124,7 +124,9 @@ impl World {
 
         self.clients.shared.set_now(now);
         self.journal.on_event();
+        let was_starting = client.client().is_none();
         let ((), panics) = panics::collect(|| client.step(now));
+        let has_started = was_starting && client.client().is_some();
         if let Some(at) = client.booted_at() {
             process.clock.boot(at);
         }
@@ -146,6 +148,8 @@ impl World {
         self.drain_actions(node);
         if has_exited {
             self.crash(node);
+        } else if has_started {
+            self.start_flows(node);
         }
         self.wake_clients();
     }
@@ -169,6 +173,9 @@ impl World {
                     self.observe(node, notice);
                 }
                 Output::Greeted(token, result) => _ = self.greetings.end(node, token, result),
+                Output::MessageStopped(to) => {
+                    self.loads.stopped_messages.push((node, self.index(&to), self.now()))
+                }
                 Output::CallBegan => self.loads.calls_made += 1,
                 Output::Called(call) => self.loads.calls.push(call),
                 Output::Left(departure) => self.loads.departures.push(departure),

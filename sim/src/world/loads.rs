@@ -112,4 +112,6 @@ pub(crate) struct Loads {
     pub(crate) calls: Vec<Call>,
     pub(crate) departures: Vec<Departure>,
     pub(crate) messages: Vec<MessageBatch>,
+    /// The sender, recipient and time of each message that a stopping client has failed, until it is counted.
+    pub(crate) stopped_messages: Vec<(usize, usize, Mono)>,
 }

@@ -391,8 +391,12 @@ impl<'a> Runner<'a> {
         self.take_calls();
     }
 
-    /// Counts the calls that have ended since the last time.
+    /// Counts the calls and messages that have ended without a notification.
     fn take_calls(&mut self) {
+        for completion in self.messages.take_stopped(&mut self.state.world) {
+            self.count(&completion);
+        }
+
         for index in self.call_counter.completed() as usize..self.state.world.loads.calls.len() {
             let world = &self.state.world;
             self.count(&Completion::of_call(&world.loads.calls[index], world));
@@ -461,7 +465,6 @@ impl<'a> Runner<'a> {
             Notification::Joined { .. } => {
                 self.state.truth.facts[observer].joined.get_or_insert(observed.at);
                 self.stats.on_join(observer, observed.at);
-                self.state.world.start_flows(observer);
 
                 // A member that has expired by its own clock sees itself as live again.
                 if self.state.views.set(observer, observer, true, observed.at) {

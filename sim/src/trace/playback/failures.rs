@@ -47,7 +47,7 @@ impl FailureLog {
         if self.omitted > 0 {
             let omitted = numbers::plural(self.omitted, "later failure");
             caveats.push(format!(
-                "To keep the page small, only the totals and charts include {omitted}."
+                "To keep the page small, the replay omits {omitted}. The totals and charts are complete."
             ));
         }
         self.groups

@@ -105,6 +105,8 @@ struct Loop {
 impl Loop {
     async fn run(mut self, until: Mono) {
         let machine = Arc::clone(&self.time.machine);
+        self.await_join(until).await;
+
         while machine.shared.now() < until {
             let began = machine.shared.now();
             let found = self.find_recipient().await;
@@ -121,6 +123,31 @@ impl Loop {
             machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
 
             self.time.sleep((began + self.load.interval).since(machine.shared.now())).await;
+        }
+    }
+
+    /// Waits for the sender to join, as an application would. Each timeout meanwhile counts as a failed call.
+    async fn await_join(&mut self, until: Mono) {
+        let machine = &self.time.machine;
+        while machine.shared.now() < until {
+            let began = machine.shared.now();
+            let joined = within(self.time.clone(), self.load.timeout, self.client.joined()).await;
+            if let Some(Ok(())) = joined {
+                return;
+            }
+
+            let ended = machine.shared.now();
+            let result = Err(CallFailure::new(CallError::Unreachable, "the sender has not joined"));
+            machine.output(Output::CallBegan);
+            machine.output(Output::Called(Call {
+                flow: self.flow,
+                to: None,
+                began,
+                ended,
+                result,
+            }));
+
+            self.time.sleep((began + self.load.interval).since(ended)).await;
         }
     }
 

@@ -226,6 +226,8 @@ pub(in crate::world) enum Output {
     Greeted(u64, Result<(), String>),
     Called(Call),
     CallBegan,
+    /// A message to this member has failed, because its sender is stopping.
+    MessageStopped(MemberId),
     Left(Departure),
 }
 

@@ -143,8 +143,8 @@ impl ClientProcess {
             let result = match client.send(to, bytes).await {
                 Ok(()) => Ok(()),
                 Err(MessageError::Send(error)) => Err(error),
-                // The member has stopped. Scenarios have no oversized messages.
-                Err(_) => return,
+                // Scenarios have no oversized messages.
+                Err(_) => return machine.output(Output::MessageStopped(to)),
             };
             notify(&machine, Notification::Sent { to, token: 0, result });
         });

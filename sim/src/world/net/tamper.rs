@@ -1,5 +1,5 @@
 //! An on-path attacker that targets selected members but has no key. It operates on real packets,
-//! so it requires `stack = "node"`.
+//! so it requires a stack with QUIC.
 //!
 //! The attacker withholds one in four of a victim's packets and, after the victim crashes, releases
 //! one for each packet sent to the victim. It also replays packets in both directions, races them

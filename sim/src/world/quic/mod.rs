@@ -1,4 +1,4 @@
-//! Real nodes (`stack = "node"`): QUIC, TLS and the core as in production, over virtual UDP.
+//! Real nodes: QUIC, TLS and the core as in production, over virtual UDP.
 
 pub(crate) mod tls;
 

@@ -159,6 +159,7 @@ format = 1
 name = "partition"
 members = 30
 until = "90s"
+links.ordered = false
 [[at]]
 t = "20s"
 do = { partition = { groups = [{ fraction = 0.5 }], for = "40s" } }
@@ -187,6 +188,7 @@ const LATE_CRASH: &str = r#"format = 1
 name = "late crash"
 members = 8
 until = "42s"
+links.ordered = false
 [[at]]
 t = "1s"
 every = "1s"

@@ -58,6 +58,7 @@ fn header() -> Header {
         seed: 7,
         settings: vec!["members=10".into()],
         conditions: vec!["5 % loss".into()],
+        has_load: true,
         version: "0.1.0".into(),
         members: 10,
         until_s: 60.0,

@@ -6,6 +6,7 @@ use ifrit_sim::trace::Trace;
 /// Runs ten members for 40 s. Member 2 crashes early, which has nothing to do with any failure.
 fn run(faults: &[(&str, &str)], expect: &str) -> Trace {
     let mut text = String::from("format = 1\nname = 'x'\nmembers = 10\nuntil = '40s'\n");
+    text += "links.ordered = false\n";
     for (t, action) in [("2s", "crash = { ids = [2] }")].iter().chain(faults) {
         text += &format!("[[at]]\nt = '{t}'\ndo = {{ {action} }}\n");
     }

@@ -1,7 +1,7 @@
 //! Named groups, faults of later members, limits of single hosts, and seed names.
 
 use super::runs::{entries, outcome};
-use ifrit_sim::{Excuse, Outcome, Scenario};
+use ifrit_sim::{CallError, Excuse, Outcome, Scenario};
 
 /// Members 0 to 3 start at once. Member 4 exists only if the timeline lets it join.
 const GROUPS: &str = "groups = { old = { from = 0, count = 4 }, new = [4] }";
@@ -107,4 +107,36 @@ fn load_runs_whenever_its_sender_does() {
     ];
     let calls = run(&format!("stack = 'client'\n{GROUPS}"), &timeline).calls;
     assert_eq!((calls.made, calls.succeeded), (20, 20));
+}
+
+#[test]
+fn calls_of_a_sender_that_cannot_join_count_as_failed() {
+    let timeline = [
+        ("1s", "dns-outage = { for = '34s' }"),
+        (
+            "1s",
+            "load = { members = { group = 'new' }, interval = '1s', timeout = '5s', for = '59s' }",
+        ),
+        ("2s", "join = { count = 1, through = ['old'] }"),
+    ];
+    let calls = run(&format!("stack = 'client'\n{GROUPS}"), &timeline).calls;
+    assert!(calls.errors[&CallError::Unreachable] >= 6 && calls.succeeded > 10, "{calls:?}");
+}
+
+#[test]
+fn messages_of_a_sender_that_leaves_all_have_an_outcome() {
+    let timeline = [
+        ("1s", "bandwidth = { members = { ids = [0] }, rate = 100000 }"),
+        (
+            "1s",
+            "send = { members = { ids = [0] }, to = { ids = [1] }, bytes = 60000, count = 100 }",
+        ),
+        ("2s", "leave = { ids = [0] }"),
+    ];
+    for stack in ["core", "client"] {
+        let text = format!("members = 4\nuntil = '30s'\nstack = '{stack}'\n{}", entries(&timeline));
+        let messages = outcome(&text, 1).messages;
+        assert!(messages.errors.contains_key(&CallError::Stopped), "{stack}: {messages:?}");
+        assert_eq!(messages.unfinished, 0, "{stack}: {messages:?}");
+    }
 }

@@ -6,11 +6,12 @@ use proptest::{prelude::*, sample::select};
 
 /// Replaces each placeholder in `template` with one of its extreme values.
 fn fill(template: &str, choices: &[usize]) -> String {
-    let placeholders: [(&str, &[&str]); 8] = [
+    let placeholders: [(&str, &[&str]); 9] = [
         ("EVERY", &["\"0s\"", "\"100ms\"", "\"5000000h\""]),
         ("TIME", &["\"0s\"", "\"1ms\"", "\"1s\"", "\"2999ms\"", "\"3s\""]),
         ("SPAN", &["\"0s\"", "\"1ms\"", "\"1s\"", "\"10m\"", "\"87600h\"", "\"5000000h\""]),
         ("RATE", &["0.0", "0.5", "0.9", "1.0"]),
+        ("SHARE", &["1e-300", "0.0001", "1.0"]),
         ("BYTES", &["0", "1", "4000", "65536"]),
         ("COUNT", &["1", "2", "40"]),
         ("BOOL", &["true", "false"]),
@@ -22,6 +23,7 @@ fn fill(template: &str, choices: &[usize]) -> String {
                 "{ fraction = 0.5 }",
                 "{ ids = [0] }",
                 "{ ids = [0, 1] }",
+                "{ group = \"first\" }",
             ],
         ),
     ];
@@ -41,6 +43,7 @@ const SETTINGS: &[&str] = &[
     "stack = \"client\"",
     "cpu = { share = 0.0001 }",
     "links.latency = { kind = \"fixed\", value = SPAN }",
+    "contacts = [\"first\"]",
     "links.loss = RATE",
     "links.duplicate = RATE",
     "links.reorder = RATE",
@@ -76,6 +79,10 @@ const ACTIONS: &[&str] = &[
     "latency = { from = WHO, add = SPAN }",
     "cut = { between = [WHO, WHO], for = SPAN }",
     "churn = { uptime = SPAN, downtime = SPAN }",
+    "cpu = { members = WHO, share = SHARE, for = SPAN }",
+    "bandwidth = { members = WHO, rate = COUNT, for = SPAN }",
+    "dns-outage = { members = WHO, for = SPAN }",
+    "load = { members = WHO, bytes = BYTES, timeout = SPAN, for = SPAN }",
     "heal = {}",
     "certificate = { members = WHO, valid = SPAN }",
     "revoke = { members = WHO }",
@@ -102,6 +109,7 @@ fn scenario() -> impl Strategy<Value = String> {
     );
     parts.prop_map(|(members, settings, actions, strategy, choices)| {
         let mut text = format!("format = 1\nname = \"x\"\nmembers = {members}\nuntil = \"3s\"\n");
+        text += "groups.first = [0]\nlinks.ordered = BOOL\n";
         text.extend(settings.iter().map(|setting| format!("{setting}\n")));
         text.extend(
             actions.iter().map(|action| format!("[[at]]\nt = TIME\ndo = {{ {action} }}\n")),
