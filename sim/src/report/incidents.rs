@@ -190,6 +190,9 @@ fn sentence(playback: &Playback, spells: &[&Spell]) -> Sentence {
 
     let mut text = match spells[0].kind {
         Kind::Seen(PeerState::Unknown, _) => format!("{who} did not know {whom}"),
+        Kind::Seen(PeerState::Left, None | Some(Status::Departed)) => {
+            format!("{who} saw {whom} depart (leave, expire or be revoked)")
+        }
         Kind::Seen(state, status) => {
             format!("{who} saw {whom} as {state}{}", status.map(really).unwrap_or_default())
         }

@@ -30,6 +30,8 @@ pub(super) struct Extra {
     pub(super) unnoticed_at_restart: Duration,
     /// Number of running members whose views are not checked at the end.
     pub(super) exempt: usize,
+    /// Whether any member's view is checked at the end.
+    pub(super) has_checked_view: bool,
     /// Whether any member was disturbed or partitioned.
     pub(super) has_disturbed: bool,
     /// Time from the last `send` entry to the end of the run.
@@ -207,6 +209,9 @@ impl Checks {
             Some(after_s) => format!("{after_s} s after the last disturbance"),
         };
         let seen = match extra.exempt {
+            _ if !extra.has_checked_view => {
+                not_exercised("every member is disturbed or has stopped")
+            }
             0 => seen,
             exempt => format!("{seen}, not counting {}", plural(exempt, "disturbed member")),
         };
@@ -216,12 +221,13 @@ impl Checks {
             let is_cut_short = after_s.is_none() && extra.until < extra.calm + max;
             let seen =
                 if is_cut_short { not_exercised("the run is too short") } else { seen.clone() };
-            self.add("converged_within", holds, within(max), seen);
+            self.add("converged_within", holds && extra.has_checked_view, within(max), seen);
         }
 
         if let Some(wanted) = expect.not_converged {
             let limit = if wanted { "yes" } else { "no" };
-            self.add("not_converged", wanted == after_s.is_none(), limit.into(), seen);
+            let holds = wanted == after_s.is_none() && extra.has_checked_view;
+            self.add("not_converged", holds, limit.into(), seen);
         }
     }
 
@@ -372,6 +378,6 @@ fn detection(max: Duration, slowest_s: Option<f64>, extra: Extra) -> (bool, Stri
         Some(slowest) if slowest > max.as_secs_f64() => (false, format!("after {slowest} s")),
         _ if extra.unnoticed.is_some() => (false, not_exercised("the run is too short")),
         Some(slowest) => (true, format!("after {slowest} s")),
-        None => (false, not_exercised("no crash to detect")),
+        None => (false, not_exercised("no crash with a healthy observer")),
     }
 }

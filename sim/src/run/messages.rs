@@ -77,7 +77,7 @@ impl Messages {
         self.resume(world, pair);
     }
 
-    /// Sends the backlog until the sender applies back-pressure.
+    /// Sends the backlog until the sender applies back-pressure. A paused sender sends nothing.
     pub(super) fn resume(&mut self, world: &mut World, (from, to): (usize, usize)) {
         let Some(pair) = self.pairs.get_mut(&(from, to)) else { return };
 
@@ -85,6 +85,10 @@ impl Messages {
             for remaining in (1..=count).rev() {
                 if world.running_member(from).is_none() {
                     pair.backlog.clear();
+                    return;
+                }
+                if world.is_paused(from) {
+                    pair.backlog.push_front(Batch { len, count: remaining, queued });
                     return;
                 }
 

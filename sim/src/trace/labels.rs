@@ -18,6 +18,10 @@ pub fn label(
     groups: &[Vec<usize>],
 ) -> String {
     let label = describe(action, groups, snapshot.world.groups());
+    if let ScenarioAction::Partition { .. } = action {
+        let has_rest = groups.concat().len() < snapshot.world.len();
+        return if has_rest { format!("{label} | the rest") } else { label };
+    }
     if !matches!(action, ScenarioAction::Restart(_) | ScenarioAction::Join { .. }) {
         return label;
     }
@@ -88,7 +92,7 @@ fn describe(action: &ScenarioAction, groups: &[Vec<usize>], names: &Groups) -> S
         ScenarioAction::Loss { rate, .. } => format!("{} loss {}", percent(*rate), paths()),
         ScenarioAction::Partition { oneway, .. } => {
             let way = if *oneway { "one-way partition" } else { "partition" };
-            format!("{way}: {} | the rest", lists.join(" | "))
+            format!("{way}: {}", lists.join(" | "))
         }
         ScenarioAction::Publish { bytes, .. } => format!("values of {bytes} B from {who}"),
         ScenarioAction::Send { bytes, count, .. } => {

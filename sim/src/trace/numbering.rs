@@ -32,7 +32,16 @@ impl Numbering {
                 None => part.to_owned(),
             }
         };
-        text.split_inclusive(is_separator).map(rename).collect()
+        let mut text: String = text.split_inclusive(is_separator).map(rename).collect();
+
+        // The real CA's members have names, which would repeat their numbers.
+        if text.contains("member-") {
+            for member in self.ids.keys() {
+                let number = format!("member {member}");
+                text = text.replace(&format!("member-{member} ({number})"), &number);
+            }
+        }
+        text
     }
 }
 

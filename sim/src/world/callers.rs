@@ -31,9 +31,6 @@ impl World {
     /// Starts the flows of a member that have not ended, unless its current process already runs them.
     pub(crate) fn start_flows(&mut self, member: usize) {
         let Some(Program::Client(client)) = &mut self.processes[member].program else { return };
-        if client.client().is_none() {
-            return;
-        }
         let first = core::mem::replace(&mut client.known_flows, self.loads.flows.len());
 
         let Some(Program::Client(client)) = &self.processes[member].program else { return };

@@ -124,9 +124,7 @@ impl World {
 
         self.clients.shared.set_now(now);
         self.journal.on_event();
-        let was_starting = client.client().is_none();
         let ((), panics) = panics::collect(|| client.step(now));
-        let has_started = was_starting && client.client().is_some();
         if let Some(at) = client.booted_at() {
             process.clock.boot(at);
         }
@@ -148,8 +146,6 @@ impl World {
         self.drain_actions(node);
         if has_exited {
             self.crash(node);
-        } else if has_started {
-            self.start_flows(node);
         }
         self.wake_clients();
     }

@@ -64,6 +64,7 @@ impl World {
 
         // A client reads its own directory, in its first step.
         self.step_client(node);
+        self.start_flows(node);
         let from_disk = has_records || self.setup.stack == Stack::Client;
         let remembered = if from_disk { self.known_to(node) } else { Vec::new() };
 
@@ -288,8 +289,12 @@ impl World {
         self.schedule.enqueue(node, at, EventKind::Resume);
     }
 
+    pub(crate) fn is_paused(&self, node: usize) -> bool {
+        self.now() < self.processes[node].paused_until
+    }
+
     pub(super) fn resume(&mut self, node: usize) {
-        if self.now() < self.processes[node].paused_until {
+        if self.is_paused(node) {
             return;
         }
 

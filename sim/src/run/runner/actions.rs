@@ -292,7 +292,7 @@ impl Runner<'_> {
 
                 self.state.world.add_load(&load.workload(), &members, to.as_deref());
                 for member in members.iter().copied() {
-                    if self.is_active(member) {
+                    if self.state.truth.facts[member].left.is_none() {
                         self.state.world.start_flows(member);
                     }
                 }

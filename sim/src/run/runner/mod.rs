@@ -588,6 +588,7 @@ impl<'a> Runner<'a> {
                 if self.disturbances.end(number, now).is_some() {
                     self.state.truth.last_fault = now;
                 }
+                self.messages.resume_all(&mut self.state.world);
             }
             Scheduled::Churn(cycle) => self.continue_churn(cycle),
             Scheduled::Expires(member, nth) if self.certificates[member] == nth => {
@@ -754,6 +755,9 @@ impl<'a> Runner<'a> {
                     truth.facts[*member].is_present() && self.disturbances.exempt[*member]
                 })
                 .count(),
+            has_checked_view: (0..world.len()).any(|member| {
+                truth.facts[member].is_present() && !self.disturbances.exempt[member]
+            }),
             has_disturbed: truth
                 .facts
                 .iter()

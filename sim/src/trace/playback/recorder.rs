@@ -41,9 +41,20 @@ impl PlaybackRecorder {
 
     /// Records a change of a member's status, and begins or ends the log of its view.
     fn follow(&mut self, snapshot: &WorldSnapshot<'_>, member: usize) {
-        let (status, since) = status(&snapshot.truth.facts[member], snapshot.now());
         let (last_ms, last) =
             self.changes[member].last().copied().unwrap_or((0, Status::Unstarted));
+        let (status, since) = match status(&snapshot.truth.facts[member], snapshot.now()) {
+            // With the real CA, a process runs before its member does, since it must enrol first.
+            (Status::Unstarted, now) if snapshot.world.has_process(member) => {
+                (Status::Joining, now)
+            }
+            (Status::Unstarted, now) if last != Status::Unstarted => (Status::Stopped, now),
+            other => other,
+        };
+
+        if status == Status::Joining || status != last {
+            self.numbering.learn(snapshot.world, member);
+        }
         if status == last {
             return;
         }
@@ -58,7 +69,6 @@ impl PlaybackRecorder {
             let is_converged = snapshot.truth.facts[member].joined == Some(Mono(0));
             let live = if is_converged { snapshot.views.count(member) } else { 0 };
             self.builder.begin(member, at_ms, live);
-            self.numbering.learn(snapshot.world, member);
         }
     }
 

@@ -19,6 +19,7 @@ use ifrit_driver::{
 };
 use ifrit_node::REQUEST_MAX;
 use std::{pin::pin, sync::Arc};
+use tokio::sync::watch::Receiver;
 
 /// The source of all responses.
 static ZEROS: [u8; REQUEST_MAX] = [0; REQUEST_MAX];
@@ -72,21 +73,49 @@ impl ClientProcess {
     pub(in crate::world) fn start_flow(&self, index: usize, flow: &Flow, to: Option<MemberId>) {
         let body = body(&flow.load);
         for number in 0..flow.load.concurrency {
-            self.spawn(|client| {
-                let caller = Loop {
-                    flow: index,
-                    load: Arc::clone(&flow.load),
-                    to,
-                    body: body.clone(),
-                    time: self.time.clone(),
-                    key: (number as u64) << 32,
-                    watch: None,
-                    client,
+            let (load, body) = (Arc::clone(&flow.load), body.clone());
+            let (time, started) = (self.time.clone(), self.started.clone());
+            let until = flow.began + flow.load.span;
+
+            self.spawn_task(async move {
+                let Some(client) = await_join(index, &load, &time, started, until).await else {
+                    return;
                 };
-                caller.run(flow.began + flow.load.span)
+                let key = (number as u64) << 32;
+                let caller = Loop { flow: index, load, to, body, time, key, watch: None, client };
+                caller.run(until).await
             });
         }
     }
+}
+
+/// Waits for a sender to start and join, as its application would. Each timeout meanwhile counts as a failed call.
+async fn await_join(
+    flow: usize,
+    load: &Workload,
+    time: &Virtual,
+    mut started: Receiver<Option<Client>>,
+    until: Mono,
+) -> Option<Client> {
+    let machine = &time.machine;
+    while machine.shared.now() < until {
+        let began = machine.shared.now();
+        let joined = async {
+            let client = started.wait_for(Option::is_some).await.ok()?.clone()?;
+            client.joined().await.ok().map(|()| client)
+        };
+        if let Some(client) = within(time.clone(), load.timeout, joined).await.flatten() {
+            return Some(client);
+        }
+
+        let ended = machine.shared.now();
+        let result = Err(CallFailure::new(CallError::Unreachable, "the sender has not joined"));
+        machine.output(Output::CallBegan);
+        machine.output(Output::Called(Call { flow, to: None, began, ended, result }));
+
+        time.sleep((began + load.interval).since(ended)).await;
+    }
+    None
 }
 
 /// A task that makes one call after the other.
@@ -105,8 +134,6 @@ struct Loop {
 impl Loop {
     async fn run(mut self, until: Mono) {
         let machine = Arc::clone(&self.time.machine);
-        self.await_join(until).await;
-
         while machine.shared.now() < until {
             let began = machine.shared.now();
             let found = self.find_recipient().await;
@@ -123,31 +150,6 @@ impl Loop {
             machine.output(Output::Called(Call { flow: self.flow, to, began, ended, result }));
 
             self.time.sleep((began + self.load.interval).since(machine.shared.now())).await;
-        }
-    }
-
-    /// Waits for the sender to join, as an application would. Each timeout meanwhile counts as a failed call.
-    async fn await_join(&mut self, until: Mono) {
-        let machine = &self.time.machine;
-        while machine.shared.now() < until {
-            let began = machine.shared.now();
-            let joined = within(self.time.clone(), self.load.timeout, self.client.joined()).await;
-            if let Some(Ok(())) = joined {
-                return;
-            }
-
-            let ended = machine.shared.now();
-            let result = Err(CallFailure::new(CallError::Unreachable, "the sender has not joined"));
-            machine.output(Output::CallBegan);
-            machine.output(Output::Called(Call {
-                flow: self.flow,
-                to: None,
-                began,
-                ended,
-                result,
-            }));
-
-            self.time.sleep((began + self.load.interval).since(ended)).await;
         }
     }
 

@@ -18,6 +18,7 @@ use std::{
 };
 use tokio::{
     runtime::{self, Runtime},
+    sync::watch,
     task::JoinHandle,
 };
 
@@ -40,6 +41,8 @@ pub(in crate::world) struct ClientProcess {
     /// The time on the runtime's clock, before which there is no further step.
     ready_at: Mono,
     startup: Startup,
+    /// The client once it has started, for tasks that begin earlier.
+    pub(super) started: watch::Receiver<Option<Client>>,
     /// The place where the event loop expects its node, and the time at which that was created.
     slot: Option<(NodeSlot, Mono)>,
     /// The event loop's node, between steps.
@@ -71,7 +74,11 @@ impl ClientProcess {
         let runtime = paused_runtime().build().expect("the runtime needs no OS resources");
 
         let guard = runtime.enter();
-        let startup = Startup::Pending(tokio::spawn(service.start(builder)));
+        let (sender, started) = watch::channel(None);
+        let start = service.start(builder).inspect(move |result| {
+            sender.send_replace(result.as_ref().ok().map(|(client, _)| client.clone()));
+        });
+        let startup = Startup::Pending(tokio::spawn(start));
         drop(guard);
 
         let ready_at = machine.shared.now();
@@ -82,6 +89,7 @@ impl ClientProcess {
             tls_rng,
             ready_at,
             startup,
+            started,
             slot: None,
             node: None,
             unsent: 0,
@@ -215,9 +223,13 @@ impl ClientProcess {
         F: Future<Output = ()> + Send + 'static,
     {
         if let Some(client) = self.client() {
-            self.runtime.spawn(task(client.clone()));
-            self.machine.wake();
+            self.spawn_task(task(client.clone()));
         }
+    }
+
+    pub(super) fn spawn_task(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(task);
+        self.machine.wake();
     }
 }
 

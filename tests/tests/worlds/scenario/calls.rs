@@ -48,8 +48,9 @@ fn latency_includes_the_round_trip_and_the_handler() {
 
 #[test]
 fn calls_that_hang_do_not_pass_for_successes() {
+    // The run ends before the recipients' handler timeout does.
     let hanging =
-        run("client", &[("2s", &load("delay = '1h', timeout = '1h'"))], "calls.failed = 0");
+        run("client", &[("20s", &load("delay = '1h', timeout = '1h'"))], "calls.failed = 0");
     assert_eq!((counts(&hanging.calls), unmet(&hanging)), ([2, 0, 0, 2], vec!["calls.failed"]));
 
     let cancelled = run("client", &[("2s", &load("delay = '1h', cancel_after = '500ms'"))], "");
@@ -83,4 +84,23 @@ fn messages_are_counted_like_calls() {
             "{stack}"
         );
     }
+}
+
+#[test]
+fn paused_member_sends_its_messages_when_it_resumes() {
+    let send = "send = { members = { ids = [0] }, to = { ids = [1] } }";
+    for stack in ["core", "client"] {
+        for (span, delivered) in [("1s", 1), ("1h", 0)] {
+            let pause = format!("pause = {{ members = {{ ids = [0] }}, for = '{span}' }}");
+            let outcome = run(stack, &[("2s", &pause), ("2.5s", send)], "");
+            assert_eq!(outcome.messages_delivered, delivered, "{stack}, {span}");
+        }
+    }
+}
+
+#[test]
+fn convergence_is_not_confirmed_without_a_checked_view() {
+    let limit = "bandwidth = { members = { ids = [0, 1, 2] }, rate = 10 }";
+    let outcome = run("core", &[("1s", limit)], "not_converged = false");
+    assert!(unmet(&outcome).contains(&"not_converged"), "{:?}", outcome.violations);
 }

@@ -124,6 +124,21 @@ fn calls_of_a_sender_that_cannot_join_count_as_failed() {
 }
 
 #[test]
+fn calls_of_a_sender_that_cannot_enrol_count_as_failed() {
+    let timeline = [
+        ("1s", "ca = 'stop'"),
+        (
+            "1s",
+            "load = { members = { group = 'new' }, interval = '1s', timeout = '5s', for = '59s' }",
+        ),
+        ("2s", JOIN),
+        ("35s", "ca = 'start'"),
+    ];
+    let calls = run(&format!("stack = 'client'\nca = {{}}\n{GROUPS}"), &timeline).calls;
+    assert!(calls.errors[&CallError::Unreachable] >= 6 && calls.succeeded > 0, "{calls:?}");
+}
+
+#[test]
 fn messages_of_a_sender_that_leaves_all_have_an_outcome() {
     let timeline = [
         ("1s", "bandwidth = { members = { ids = [0] }, rate = 100000 }"),

@@ -25,7 +25,7 @@ fn unknown_keys_are_rejected_with_suggestion() {
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"1s\"\ndo = { crash = { everybody = true } }"),
-        "x.toml:7: at[0].do.crash.everybody: unknown key; expected one of: count, fraction, ids"
+        "x.toml:7: at[0].do.crash.everybody: unknown key; expected one of: count, fraction, ids, group"
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"1s\"\n[at.do.pause]\nmembers = { count = 1 }\nfro = \"1s\""),

@@ -5,7 +5,7 @@ use super::{
     printer::{Entry, Format, Line, Printer},
     selection::{Moment, Selection, Time, system_time},
 };
-use ifrit_core::{MemberId, Mono, view::View};
+use ifrit_core::{Mono, view::View};
 use ifrit_node::Event;
 use ifrit_sim::{
     Expected, Listener, Violation,
@@ -26,6 +26,8 @@ pub(in crate::commands) struct SimulationTimeline {
     observer: Option<usize>,
     numbering: Numbering,
     cast: Cast,
+    /// Number of members, including those that join later.
+    members: usize,
     /// Start time of the run.
     origin: Mono,
     narrators: BTreeMap<usize, Narrator>,
@@ -76,6 +78,7 @@ impl SimulationTimeline {
             observer: selection.observer,
             numbering: Numbering::default(),
             cast: Cast { names: BTreeMap::new(), selected: None },
+            members: 0,
             origin: Mono(0),
             narrators: BTreeMap::new(),
             adversaries: VecDeque::new(),
@@ -94,7 +97,7 @@ impl SimulationTimeline {
         if let Some(unknown) = self.unknown_member() {
             return Err(format!(
                 "there is no member {unknown}: the members are 0 to {}",
-                self.cast.names.len() - 1
+                self.members - 1
             ));
         }
 
@@ -105,7 +108,21 @@ impl SimulationTimeline {
     }
 
     fn unknown_member(&self) -> Option<usize> {
-        self.member.into_iter().chain(self.observer).find(|member| *member >= self.cast.names.len())
+        self.member.into_iter().chain(self.observer).find(|member| *member >= self.members)
+    }
+
+    /// Records a member's current id. The real CA chooses it only when the member enrols.
+    fn learn(&mut self, snapshot: &WorldSnapshot<'_>, member: usize) {
+        let id = snapshot.world.id(member);
+        if self.cast.names.contains_key(&id) {
+            return;
+        }
+
+        self.numbering.learn(snapshot.world, member);
+        self.cast.names.insert(id, format!("member {member}"));
+        if self.member == Some(member) {
+            self.cast.selected = Some([id].into());
+        }
     }
 
     /// Returns `true` if the timeline shows what `member` sees. An attacker's core runs too, but is
@@ -210,19 +227,12 @@ impl Listener for SimulationTimeline {
     }
 
     fn on_start(&mut self, snapshot: &WorldSnapshot<'_>) {
-        let world = snapshot.world;
-        let ids: Vec<MemberId> = (0..world.len()).map(|member| world.id(member)).collect();
         self.origin = snapshot.now();
-
-        for (number, id) in ids.iter().enumerate() {
-            self.numbering.learn(world, number);
-            self.cast.names.insert(*id, format!("member {number}"));
-        }
-        self.cast.selected =
-            self.member.map(|member| ids.get(member).copied().into_iter().collect());
+        self.members = snapshot.world.len();
+        (0..self.members).for_each(|member| self.learn(snapshot, member));
 
         if !self.json {
-            let observer_width = format!("member {0} +{0}", ids.len() - 1).len();
+            let observer_width = format!("member {0} +{0}", self.members - 1).len();
             self.printer = Printer::new(Format::Simulation { observer_width });
         }
     }
@@ -251,6 +261,11 @@ impl Listener for SimulationTimeline {
     }
 
     fn on_notice(&mut self, snapshot: &WorldSnapshot<'_>, observation: &Observation) {
+        let subject = observation.notice.subject().and_then(|id| snapshot.world.find(&id));
+        for member in subject.into_iter().chain([observation.observer]) {
+            self.learn(snapshot, member);
+        }
+
         self.narrate(snapshot, observation.observer, |narrator, view, now| {
             Vec::from_iter(narrator.record(&observation.notice, view, now))
         });
@@ -261,6 +276,7 @@ impl Listener for SimulationTimeline {
         self.add_adversaries(snapshot, elapsed);
 
         for observer in 0..snapshot.world.len() {
+            self.learn(snapshot, observer);
             self.narrate(snapshot, observer, Narrator::review);
         }
         if elapsed >= *self.period.end() {
