@@ -85,9 +85,12 @@ fn page_of_1000_members_is_small_and_zooms_to_a_pair() {
     let mut tab = Tab::open(&page, WIDTH);
     assert!(tab.count(".cell") < 40 * 40);
 
-    tab.click(DOWN);
-    tab.click(DOWN);
-    assert!(tab.text("#selection").ends_with("as down. Really: crashed or stopped."));
+    // Two clicks zoom in to single members, and the third selects a pair.
+    for _ in 0..3 {
+        tab.click(DOWN);
+    }
+    let selection = tab.text("#selection");
+    assert!(selection.ends_with("as down. Really: crashed or stopped."), "{selection}");
     assert!(tab.text("#timeline").contains("not rebutted"));
 }
 
