@@ -17,6 +17,11 @@ impl Invariant for Confirmed {
     ) {
         let Notification::Joined { unconfirmed: false } = observation.notice else { return };
 
+        // A CA server names further contacts, and says how many are enough.
+        if snapshot.world.ca().is_some() {
+            return;
+        }
+
         let observer = observation.observer;
         let contacts =
             snapshot.world.seeds(observer).len() + snapshot.world.named_seeds(observer).count();

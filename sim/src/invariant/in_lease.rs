@@ -17,7 +17,7 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         return None;
     }
 
-    let note = Note::parse(stored.view.note(&owner)?, snapshot.world.pki().params()).ok()?;
+    let note = Note::parse(stored.view.note(&owner)?, &stored.view.root().params).ok()?;
     let max_clock_skew = snapshot.params.max_clock_skew;
     let slack = stored.notified_ago.unwrap_or(max_clock_skew);
     let deadline = note.issued() + snapshot.params.lease + max_clock_skew + slack;

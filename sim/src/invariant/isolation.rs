@@ -6,10 +6,10 @@
 //! - No call starves: it gets a fair share of its link.
 //! - With cooperating handlers, `leave` succeeds in about one gossip time.
 //!
-//! Hosts and network must be healthy, but members may start and stop. The bounds on time also need a constant
+//! Hosts and network must be healthy, but members may start, stop and pause. The bounds on time also need a constant
 //! latency and no loss, because congestion control otherwise limits the rate.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, recovery};
 use crate::{
     numbers,
     world::{
@@ -135,7 +135,7 @@ impl Isolation {
     }
 }
 
-/// Returns `true` if the sender was running, and the recipient was live and did not crash.
+/// Returns `true` if the sender was running, the recipient was live and did not crash, and neither paused.
 fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
     let facts = &snapshot.truth.facts;
     let is_present = |member: usize| {
@@ -143,13 +143,14 @@ fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
         let has_ended = fact.crashed.into_iter().chain(fact.left).any(|at| at <= call.ended);
         fact.joined.is_some_and(|at| at <= call.began) && !has_ended
     };
-    if !is_present(flow.from) {
+    if !is_present(flow.from) || has_paused(snapshot, flow.from, call.began) {
         return false;
     }
 
     let Some((id, generation)) = call.to else { return flow.to.is_none() };
     let to = snapshot.world.index(&id);
     match flow.to {
+        _ if has_paused(snapshot, to, call.began) => false,
         Some(_) => is_present(to) && generation >= facts[to].first_epoch,
         None => !has_crashed(snapshot, to, call.began),
     }
@@ -160,10 +161,18 @@ fn has_crashed(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
     snapshot.truth.facts[member].last_crash.is_some_and(|crash| at <= crash + snapshot.bound())
 }
 
+/// Returns `true` if `member` has paused since `at`, or so shortly before that it may not have caught up.
+fn has_paused(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
+    let until = snapshot.truth.facts[member].paused_until;
+    until != Mono(0) && at <= until + recovery::BOUND
+}
+
 fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings: &mut Findings) {
     let Departure { member, began, took, ref result } = *departure;
     let world = snapshot.world;
-    if (0..world.len()).any(|member| has_crashed(snapshot, member, began)) {
+    let may_delay =
+        |other| has_crashed(snapshot, other, began) || has_paused(snapshot, other, began);
+    if (0..world.len()).any(may_delay) {
         return;
     }
 

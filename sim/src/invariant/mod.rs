@@ -29,6 +29,7 @@ mod join;
 mod least_fixpoint;
 mod legal_masks;
 mod lost;
+mod not_lost;
 mod note_rate;
 mod notes;
 mod notifications;
@@ -44,10 +45,14 @@ mod stays_dead;
 mod stays_listed;
 mod valid_accusations;
 mod values_equal;
+mod whole_view;
 
-use crate::world::{
-    Observation,
-    snapshot::{MemberFacts, WorldSnapshot},
+use crate::{
+    scenario::Scenario,
+    world::{
+        Observation,
+        snapshot::{MemberFacts, WorldSnapshot},
+    },
 };
 use core::time::Duration;
 use ifrit_core::{Mono, view::View};
@@ -81,10 +86,22 @@ pub trait Invariant: std::fmt::Debug {
     }
 }
 
-/// Returns the invariants of a run. A run with the real CA gets the invariants about certificates, revocations and
-/// roles. Any other run gets [`all`] invariants of the protocol, which assume a fixed root and fixed ids.
-pub fn of(has_ca: bool) -> Vec<(&'static str, Box<dyn Invariant>)> {
-    if has_ca { identity::all() } else { all() }
+/// The protocol's invariants that hold whatever happens to certificates, the root and the members' ids.
+const WITH_ANY_IDENTITY: &[&str] = &["false-removal", "bounds", "spin"];
+
+/// Returns the invariants of a run. The real CA adds those about certificates, revocations and roles. Most of the
+/// protocol's invariants assume that these do not change.
+pub fn of(scenario: &Scenario) -> Vec<(&'static str, Box<dyn Invariant>)> {
+    let mut invariants = all();
+    if scenario.changes_identities() {
+        invariants.retain(|(name, _)| WITH_ANY_IDENTITY.contains(name));
+    }
+    if scenario.ca.is_some() {
+        // This one verifies certificates against the simulator's own root.
+        invariants.retain(|(name, _)| *name != "certified");
+        invariants.extend(identity::all());
+    }
+    invariants
 }
 
 /// Returns a new instance of every invariant of the protocol, with its name in the `violations` field of the JSON
@@ -97,6 +114,8 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("audit-bound", Box::<audit_bound::AuditBound>::default()),
         ("starts", Box::<starts::Starts>::default()),
         ("join", Box::<join::Join>::default()),
+        ("whole-view", Box::<whole_view::WholeView>::default()),
+        ("not-lost", Box::<not_lost::NotLost>::default()),
         ("recovery", Box::<recovery::Recovery>::default()),
         ("isolation", Box::<isolation::Isolation>::default()),
         ("spread", Box::<spread::Spread>::default()),

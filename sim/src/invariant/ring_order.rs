@@ -1,19 +1,29 @@
 //! Order of all members on each ring, computed independently of the core's tables.
 
 use crate::world::{World, snapshot::WorldSnapshot};
-use ifrit_core::view::{State, View};
+use ifrit_core::{
+    MemberId,
+    view::{State, View},
+};
 
 /// Per-ring mappings from position to member and from member to position.
 #[derive(Debug, Default)]
 pub(super) struct RingOrder {
     order: Vec<Vec<usize>>,
     position: Vec<Vec<usize>>,
+    /// The ids for which the order was computed.
+    ids: Vec<MemberId>,
 }
 
 impl RingOrder {
     /// Computes the order unless it is already cached.
     pub(super) fn fill(&mut self, snapshot: &WorldSnapshot<'_>) -> &Self {
-        if self.order.is_empty() {
+        let ids = || (0..snapshot.world.len()).map(|member| snapshot.world.id(member));
+
+        // The real CA assigns a member's id only when that member enrols.
+        let is_outdated = snapshot.world.ca().is_some() && !ids().eq(self.ids.iter().copied());
+        if self.order.is_empty() || is_outdated {
+            self.ids = ids().collect();
             self.order = (0..snapshot.params.rings).map(|ring| snapshot.world.ring(ring)).collect();
             self.position = self.order.iter().map(|order| invert(order)).collect();
         }

@@ -121,7 +121,7 @@ impl Sample {
                         && is_accused(&source, id, self.taken)
                         && !has_valid_accusation(&view, id)
                 } else {
-                    !has_note(snapshot, &view, id, note)
+                    !has_note(&view, id, note)
                 };
                 if is_missing
                     && !is_ending(snapshot, &source, id)
@@ -201,10 +201,9 @@ fn is_accused(view: &View<'_>, id: &MemberId, since: Mono) -> bool {
 
 /// Returns `true` if `view` has `note` or a note that supersedes it: one with a higher epoch, or
 /// the same epoch and a lower hash (R24).
-fn has_note(snapshot: &WorldSnapshot<'_>, view: &View<'_>, id: &MemberId, note: &[u8]) -> bool {
+fn has_note(view: &View<'_>, id: &MemberId, note: &[u8]) -> bool {
     let precedence = |bytes| {
-        let note = Note::parse(bytes, snapshot.world.pki().params())
-            .expect("stored notes are well-formed");
+        let note = Note::parse(bytes, &view.root().params).expect("stored notes are well-formed");
         (note.epoch(), Reverse(*note.hash()))
     };
     view.note(id).is_some_and(|stored| stored == note || precedence(stored) > precedence(note))

@@ -444,8 +444,28 @@ impl Scenario {
     /// Members may still start and stop.
     pub(crate) fn is_healthy(&self) -> bool {
         let is_limited = self.cpu.is_some() || self.links.bandwidth.is_some();
-        let has_fault = self.at.iter().any(|at| at.action.is_fault() && !at.action.is_lifecycle());
+        let is_tolerated = |action: &ScenarioAction| {
+            action.is_lifecycle() || matches!(action, ScenarioAction::Pause { .. })
+        };
+        let has_fault = self.at.iter().any(|at| at.action.is_fault() && !is_tolerated(&at.action));
         !is_limited && !has_fault && self.adversary.is_empty() && self.links.loss <= 0.05
+    }
+
+    /// Returns `true` if the run has the real CA, and a certificate may end, or the CA, a disk or a clock fail.
+    pub(crate) fn changes_identities(&self) -> bool {
+        let Some(ca) = &self.ca else { return false };
+        let affects_identities = |action: &ScenarioAction| {
+            matches!(
+                action,
+                ScenarioAction::Ca(_)
+                    | ScenarioAction::Disk(_)
+                    | ScenarioAction::Sleep(_)
+                    | ScenarioAction::Skew { .. }
+                    | ScenarioAction::Revoke { .. }
+                    | ScenarioAction::Erase(_)
+            )
+        };
+        *ca != CaTable::default() || self.at.iter().any(|at| affects_identities(&at.action))
     }
 
     /// Returns the world setup for a run in which `newcomers` members join later.

@@ -707,8 +707,8 @@ impl World {
         self.schedule.overflowed_at(index)
     }
 
-    /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
-    /// CPU for longer than the max round-trip time.
+    /// Returns the last time at which a running member's socket overflowed, or a packet had waited for its
+    /// CPU for longer than the max round-trip time. An overflow during a pause does not count.
     pub fn overloaded_at(&self, index: usize) -> Option<Mono> {
         self.schedule.overloaded_at(index)
     }

@@ -28,6 +28,8 @@ struct Generation {
     state: ProcessState,
     /// Last time at which the socket dropped a packet.
     overflowed_at: Option<Mono>,
+    /// Last time at which it did so while the process was running.
+    overrun_at: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -57,8 +59,12 @@ pub(super) enum Admission {
 
 impl Schedule {
     pub(super) fn new(members: usize) -> Self {
-        let stopped =
-            |_| Generation { number: 0, state: ProcessState::Stopped, overflowed_at: None };
+        let stopped = |_| Generation {
+            number: 0,
+            state: ProcessState::Stopped,
+            overflowed_at: None,
+            overrun_at: None,
+        };
         let generations = (0..members).map(stopped).collect();
         Self { now: Mono(0), queue: Queue::default(), generations, cpu: None, receive_buffer: None }
     }
@@ -173,7 +179,11 @@ impl Schedule {
 
         let is_full = capacity.is_some_and(|capacity| queued >= capacity);
         if is_full {
-            self.generations[node].overflowed_at = Some(self.now);
+            let generation = &mut self.generations[node];
+            generation.overflowed_at = Some(self.now);
+            if let ProcessState::Running = generation.state {
+                generation.overrun_at = Some(self.now);
+            }
         }
         is_full
     }
@@ -276,7 +286,7 @@ impl Schedule {
 
     pub(super) fn overloaded_at(&self, node: usize) -> Option<Mono> {
         let late_at = self.cpu.as_ref().and_then(|cpu| cpu.late_at(node, self.now));
-        late_at.max(self.overflowed_at(node))
+        late_at.max(self.generations[node].overrun_at)
     }
 
     pub(super) fn cpu_time(&self, node: usize) -> Duration {

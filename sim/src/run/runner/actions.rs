@@ -481,7 +481,10 @@ impl Runner<'_> {
 
     /// Records that a member's node is running.
     pub(super) fn on_started(&mut self, member: usize, now: Mono) {
-        let RunState { world, truth, views, .. } = &mut self.state;
+        let RunState { world, truth, views, params } = &mut self.state;
+        // Without packets, a restarted member cannot be probed until it has been dialled.
+        truth.facts[member].is_quick_restart =
+            world.has_packets() && truth.is_quick_restart(member, params.patience, now);
         truth.facts[member].started = Some(now);
         truth.facts[member].joined = None;
         truth.facts[member].crashed = None;

@@ -147,7 +147,7 @@ impl<'a> Runner<'a> {
         let world = scenario.world(seed, newcomers)?;
 
         let active = |(name, invariant)| ActiveInvariant { name, invariant, kept: 0 };
-        let invariants = invariant::of(scenario.ca.is_some()).into_iter().map(active).collect();
+        let invariants = invariant::of(scenario).into_iter().map(active).collect();
         Ok(Self { meter, invariants, ..Self::unchecked(scenario, seed, world, options)? })
     }
 
@@ -639,10 +639,10 @@ impl<'a> Runner<'a> {
     /// Records a violation for each crash that some healthy member did not detect in time.
     fn check_detection(&mut self) {
         let now = self.state.world.now();
-        let has_ca = self.has_ca();
+        let changes_identities = self.scenario.changes_identities();
         for crash in self.stats.end(&self.state.truth, now) {
-            // This is an invariant of the protocol, whose conditions know nothing of the real CA.
-            if has_ca {
+            // Like most invariants of the protocol, this assumes valid certificates and a fixed root.
+            if changes_identities {
                 continue;
             }
 

@@ -88,8 +88,8 @@ fn with_expectations(mut text: String) -> String {
         text += "\n[expect]\n";
     }
 
-    // With the real CA, certificates expire at times that the conditions of accuracy know nothing of.
-    if meets_gossip_time(&scenario) && scenario.ca.is_none() {
+    // The real CA's certificates may expire at times that the conditions of accuracy know nothing of.
+    if meets_gossip_time(&scenario) && !scenario.changes_identities() {
         text += "false_removals = 0\n";
     }
 

@@ -26,8 +26,8 @@ pub enum Excuse {
     Bursts,
     /// Their mean round trip took longer than the preset's max round-trip time.
     SlowNetwork,
-    /// The socket of either member overflowed, or a packet waited for the member's CPU for longer
-    /// than the max round-trip time.
+    /// The observer's socket overflowed, or the member's while it was not paused. Or a packet waited for the
+    /// member's CPU for longer than the max round-trip time.
     Overload,
     /// The uplink of either member dropped a packet, or delayed one for more than half the max
     /// round-trip time.

@@ -31,6 +31,8 @@ pub struct MemberFacts {
     pub crashed: Option<Mono>,
     /// Time of the member's last crash. Unlike `crashed`, it is kept across a restart.
     pub last_crash: Option<Mono>,
+    /// Whether the member's last restart counts as a pause within the patience.
+    pub is_quick_restart: bool,
     /// Time at which the member left, or by which all views had dropped it after its certificate
     /// expired.
     pub left: Option<Mono>,
@@ -108,7 +110,8 @@ pub struct FailedStart {
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovalKind {
-    /// The observer or the subject is Byzantine or gone, or the note is from an earlier generation.
+    /// The observer or the subject is Byzantine or gone, or the note is from before a restart that took longer than the
+    /// patience.
     Legitimate,
     /// Both members are correct and running, but an assumption of the guarantee does not hold.
     Excused(Excuse),
@@ -138,7 +141,7 @@ pub struct GroundTruth {
     /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
     /// certificate, round trips above the max round-trip time, or a limit on CPU time or bandwidth.
     pub has_fault: bool,
-    /// Whether hosts and network are healthy for the whole run, apart from at most 5 % of packet loss.
+    /// Whether hosts and network are healthy for the whole run, apart from pauses and at most 5 % of packet loss.
     pub is_healthy: bool,
     /// Time until which messages may take longer than the gossip time.
     pub slow_until: Mono,
@@ -169,6 +172,7 @@ impl GroundTruth {
             published: None,
             crashed: None,
             last_crash: None,
+            is_quick_restart: false,
             left: None,
             disturbed_until: Mono(0),
             paused_until: Mono(0),
@@ -235,14 +239,23 @@ impl GroundTruth {
         self.facts[member].paused_until <= since && self.is_steady(member, since)
     }
 
+    /// Returns `true` if a member that starts now was down for at most the patience, at the same address, and had
+    /// run for a whole liveness check before. Accuracy covers one such interruption.
+    pub(crate) fn is_quick_restart(&self, member: usize, patience: Duration, now: Mono) -> bool {
+        let fact = &self.facts[member];
+        let (Some(started), Some(crashed)) = (fact.started, fact.crashed) else { return false };
+        let is_same_host = fact.moved.max(fact.erased) < Some(started);
+        is_same_host && now.since(crashed) <= patience && crashed.since(started) > self.check_window
+    }
+
     /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
     pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> RemovalKind {
         let observer_facts = &self.facts[observer];
         let subject_facts = &self.facts[subject];
-        if epoch < subject_facts.first_epoch
-            || !observer_facts.is_present()
-            || !subject_facts.is_present()
-        {
+        let has_paused_too = subject_facts.paused_until >= now - self.check_window;
+        let must_survive = subject_facts.is_quick_restart && !has_paused_too;
+        let has_ended = epoch < subject_facts.first_epoch && !must_survive;
+        if has_ended || !observer_facts.is_present() || !subject_facts.is_present() {
             return RemovalKind::Legitimate;
         }
 

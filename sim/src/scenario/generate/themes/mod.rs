@@ -1,6 +1,7 @@
 //! Themed random scenarios. Unless a theme sets the number of rings, there are 23. Some small
 //! clusters, in which rings cost little, have the CA's default of 35.
 
+mod deployments;
 mod identity;
 mod load;
 mod recovery;
@@ -36,6 +37,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("churn", churn),
     ("colluders", colluders),
     ("cpu", cpu),
+    ("deployments", deployments::deployments),
     ("expiry", expiry),
     ("identity", identity::history),
     ("joins", joins),
@@ -456,8 +458,8 @@ fn relays(draft: &mut Draft) {
     line(tables, format_args!("\n[expect]\nview_min = 1.0"));
 }
 
-/// Theme: a contact pauses for at most the patience while a newcomer syncs with it. The newcomer may give up on the
-/// contact (R9), but no message between the two may be lost.
+/// Theme: a contact pauses for at most the patience while a newcomer syncs with it. No message between the
+/// two may be lost.
 fn joins(draft: &mut Draft) {
     draft.size(4, 30);
     draft.preset = Preset::Lan;
@@ -484,7 +486,6 @@ fn joins(draft: &mut Draft) {
     at_ms(pause_at, &format!("pause = {{ members = {contact}, for = \"{pause_ms}ms\" }}"));
     at_ms(send_at, &format!("send = {{ members = {newcomer}, to = {contact} }}"));
 
-    // The contact sends a message every 20 ms, for longer than the newcomer waits for it to agree.
     let sends = 25;
     at_ms(resume_at, &format!("send = {{ members = {contact}, to = {newcomer} }}"));
     let until = resume_at + sends * 20 - 10;

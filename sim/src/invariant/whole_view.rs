@@ -1,0 +1,100 @@
+//! A member that reports a join knows every *veteran*: a correct, running member that had long joined (R9).
+//!
+//! A view is only as complete as its source, so this applies if every possible source is complete. No member may be
+//! Byzantine, or have restarted recently with a view that may be stale. Members that have joined earlier must know the
+//! veteran, and have been able to talk to it.
+//!
+//! Other newcomers are no excuse while the CA works. Without a CA, they may start a cluster of their own.
+
+use super::{Findings, Invariant};
+use crate::world::{
+    Observation,
+    snapshot::{MemberFacts, WorldSnapshot},
+};
+use ifrit_core::{Mono, Notification};
+
+#[derive(Debug, Default)]
+pub(super) struct WholeView {
+    /// Whether the CA has ever had a fault, in which it may have missed the veterans' check-ins.
+    has_ca_failed: bool,
+}
+
+impl Invariant for WholeView {
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
+        self.has_ca_failed |= snapshot.world.ca().is_some_and(|ca| ca.has_fault());
+    }
+
+    fn on_notice(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
+        let Notification::Joined { .. } = observation.notice else { return };
+        let WorldSnapshot { world, truth, .. } = *snapshot;
+        let newcomer = observation.observer;
+        let fact = &truth.facts[newcomer];
+        let is_first_report = fact.joined == Some(observation.at);
+        let Some(started) = fact.started.filter(|_| is_first_report && fact.is_present()) else {
+            return;
+        };
+
+        let since = started - truth.grace;
+        if !self.has_complete_sources(snapshot, newcomer, started, since) {
+            return;
+        }
+
+        let is_missing = |member: &usize| {
+            world.sees(newcomer, *member).is_none() && is_veteran(snapshot, *member, started, since)
+        };
+        if let Some(veteran) = (0..world.len()).find(is_missing) {
+            let detail = format!("member {newcomer} has joined without knowing member {veteran}");
+            findings.pair(newcomer, veteran, detail);
+        }
+    }
+}
+
+impl WholeView {
+    fn has_complete_sources(
+        &self,
+        snapshot: &WorldSnapshot<'_>,
+        newcomer: usize,
+        started: Mono,
+        since: Mono,
+    ) -> bool {
+        let WorldSnapshot { world, truth, .. } = *snapshot;
+        let has_ca = world.ca().is_some() && !self.has_ca_failed;
+        let may_join_alone = snapshot.view(newcomer).is_none_or(|view| view.may_join_alone());
+        // A member whose clock is wrong may reject valid records.
+        if (may_join_alone && !has_ca) || world.clocks(newcomer).wall != world.wall() {
+            return false;
+        }
+
+        let is_complete = |fact: &MemberFacts| {
+            let has_restarted = fact.last_epoch > 0 && fact.started >= Some(since);
+            let was_joining = fact.is_running() && fact.joined.is_none_or(|at| at > started);
+            fact.correct && !has_restarted && (has_ca || !was_joining)
+        };
+        let mut others = truth.facts.iter().enumerate().filter(|(member, _)| *member != newcomer);
+        others.all(|(_, fact)| is_complete(fact))
+    }
+}
+
+/// Returns `true` if `member` had joined by `since`, and is known to all that had joined by `started`.
+fn is_veteran(snapshot: &WorldSnapshot<'_>, member: usize, started: Mono, since: Mono) -> bool {
+    let WorldSnapshot { world, truth, .. } = *snapshot;
+    let fact = &truth.facts[member];
+    let is_ready = snapshot.view(member).is_some_and(|view| view.is_ready());
+    if !fact.is_present() || !is_ready || fact.joined.is_none_or(|at| at > since) {
+        return false;
+    }
+
+    let has_joined = |other: &usize| {
+        let fact = &truth.facts[*other];
+        *other != member && fact.is_present() && fact.joined.is_some_and(|at| at < started)
+    };
+    let knows_it = |other| {
+        world.sees(other, member).is_some() && truth.history.could_talk(other, member, since)
+    };
+    (0..world.len()).filter(has_joined).all(knows_it)
+}
