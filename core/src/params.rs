@@ -659,7 +659,12 @@ impl Params {
 
     /// Returns the longest duration of a liveness check at an observer that is not stalled (R11).
     pub fn check_duration(&self) -> Duration {
-        self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) + self.train_duration()
+        self.train_interval() + self.train_duration()
+    }
+
+    /// Returns the time from a round of the first probe train to its counterpart in the second (R11).
+    fn train_interval(&self) -> Duration {
+        (self.patience + self.max_round_trip).max(self.probe_spacing * TRAIN_ROUNDS as u32)
     }
 
     /// Returns the interval between pings from a single monitor when all rings are enabled (R1).
@@ -692,8 +697,7 @@ impl Params {
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
         let queue = Duration::from_secs(members.into()) / CHECKS_PER_SECOND as u32;
         let batches = members.div_ceil(INDIRECT_AUDITS_MAX as u32);
-        let indirect =
-            self.patience.max(self.probe_spacing * TRAIN_ROUNDS as u32) * 2 + self.max_round_trip;
+        let indirect = self.train_interval() * 2 + self.max_round_trip;
         let audit = (queue + self.check_duration()) * 2 + self.slow_rtt() + indirect * batches;
 
         self.audit_period(has_packets) * members + audit * 2

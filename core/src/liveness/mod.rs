@@ -5,7 +5,7 @@
 //! two reasons:
 //!
 //! * If the member is accused, the observer runs a *liveness check*, or "check" for short: two
-//!   probe trains, one patience apart (R11).
+//!   probe trains, further apart than the longest tolerated pause (R11).
 //! * The observer *audits* every live member in turn, and also the members that its ring neighbours
 //!   name in alarms. An audit needs no accusation (R15, R16).
 //!

@@ -1,8 +1,9 @@
 //! The timing of one liveness check (R11).
 //!
 //! A check consists of two *probe trains*, each with [`TRAIN_ROUNDS`] rounds of probes. Each round
-//! of the second train follows the corresponding round of the first train by at least the patience.
-//! A single tolerated pause therefore covers at most one of those two rounds.
+//! of the second train follows the corresponding round of the first train by at least the patience
+//! plus the max round-trip time. A single tolerated pause therefore touches at most one of those two
+//! round trips, so it does not matter whether the paused member's socket keeps the probes.
 //!
 //! A slow observer spreads the rounds out, and waits longer for answers (R25). Otherwise, the
 //! probes of all observers would overflow the socket of a member that is equally slow.
@@ -121,8 +122,8 @@ impl Schedule {
 
         // The difference is the patience. While the CA changes the patience, it is the longer of
         // the old and the new value (R18).
-        let pause =
-            (params.rebuttal_timeout - params.push_time) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
+        let patience = params.rebuttal_timeout - params.push_time;
+        let pause = (patience + params.max_round_trip) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
         let tick =
             if self.is_spread { tick.max(*last + pause / TRAIN_ROUNDS as u32) } else { tick };
 
@@ -167,7 +168,10 @@ mod tests {
                     let pause = start..start + params.patience;
                     let answered_in_time = |at: &&Mono| **at + params.max_round_trip <= failed;
                     let rounds = sent.iter().filter(answered_in_time);
-                    let escaped = rounds.filter(|at| !pause.contains(at)).count();
+                    let is_outside = |at: &&Mono| {
+                        **at + params.max_round_trip <= pause.start || pause.end <= **at
+                    };
+                    let escaped = rounds.filter(is_outside).count();
                     assert!(escaped >= TRAIN_ROUNDS, "{pause:?}, stall of {stall} ms at {stalled}");
                 }
             }

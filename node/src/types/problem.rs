@@ -105,7 +105,7 @@ pub enum Problem {
         /// The member.
         member: Member,
     },
-    /// A live member's latest values have not arrived within the detection bound (22.9 s by
+    /// A live member's latest values have not arrived within the detection bound (23.2 s by
     /// default). Its service instances count as `unknown` until the values arrive.
     ///
     /// Ends when the values arrive.

@@ -331,7 +331,7 @@ fn r12_restarted_member_stays_live_although_its_new_note_is_withheld() {
 }
 
 #[test]
-fn r12_accused_member_survives_a_restart_of_1850_ms_without_gossip() {
+fn r12_accused_member_survives_a_restart_within_the_patience_without_gossip() {
     let victim = 0;
     for offset in (0..2600).step_by(200) {
         let mut world = converged(12, 7, offset);
@@ -342,7 +342,7 @@ fn r12_accused_member_survives_a_restart_of_1850_ms_without_gossip() {
         accuse(&mut world, victim);
         world.run_for(ms(offset));
         world.crash(victim);
-        world.run_for(ms(1850));
+        world.run_for(world.params().patience);
         world.start(victim);
         world.run_for(s(10));
 

@@ -38,7 +38,10 @@ fn r5_pause_within_patience_causes_no_removal() {
     for (seed, patience_ms) in (0..).zip([500, 1_000, 2_000, 10_000]) {
         let patience = MS * patience_ms;
         assert_eq!(removals(patience, patience, seed), 0, "{patience:?}");
-        assert!(removals(patience, patience * 2, seed) > 0, "{patience:?}");
+
+        // A check also allows for a round trip.
+        let too_long = patience * 2 + MS * 150;
+        assert!(removals(patience, too_long, seed) > 0, "{patience:?}");
     }
 }
 
@@ -62,8 +65,9 @@ fn r5_crash_is_detected_soon_after_patience() {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
 
-        // A liveness check ends with a second probe train, one patience after the first (R11).
-        let bound = MS * (patience + margin) + world.params().train_duration();
+        // A liveness check ends with a second probe train, one patience and one round trip after the first (R11).
+        let second_train = world.params().max_round_trip + world.params().train_duration();
+        let bound = MS * (patience + margin) + second_train;
         assert_eq!(crash_and_count_reports(&mut world, 7, bound), 59, "{patience} ms");
     }
 }
