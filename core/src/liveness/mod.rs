@@ -384,8 +384,15 @@ impl Liveness {
         }
     }
 
+    /// Handles a response that has needed no relay, so that a monitor accuses the member again (R17).
+    pub(crate) fn on_reached_directly(&mut self, id: MemberId, now: Mono) {
+        if self.relay(&id).is_some() {
+            self.update(id, now, |subject, _| subject.on_reached_directly());
+        }
+    }
+
     /// Schedules an audit of a member, because a ring neighbour has named it in an alarm (R16), or
-    /// because it has missed the local member's pings (R15).
+    /// because the local member's pings or dials have failed (R15).
     pub(crate) fn on_alarm(&mut self, ix: Ix, cooldown: Duration, members: &Membership, now: Mono) {
         self.update_live(ix, members, now, |subject| subject.on_alarm(cooldown, now));
     }

@@ -4,7 +4,7 @@
 //!
 //! * A liveness check, which starts when the member is accused.
 //! * An [`Audit`], which starts on the observer's own schedule, after an alarm, or after missed
-//!   pings. An audit needs no record.
+//!   pings or a failed dial. An audit needs no record.
 //!
 //! A member that is **not live** is reported up if it passes a liveness check. That check starts
 //! after each new note, and when the member is heard from. Unless the member is skippable, the
@@ -301,6 +301,12 @@ impl Subject {
             self.prober.cancel();
             self.check_at = Some(now);
         }
+    }
+
+    /// Forgets the relay of a live member.
+    pub(super) fn on_reached_directly(&mut self) {
+        self.prober.on_reached(Route::Link);
+        self.is_relayed = false;
     }
 
     /// Audits a live member as soon as no other audit of that member is running (R15).

@@ -171,6 +171,11 @@ impl Messages {
         }
     }
 
+    /// Returns `true` if messages are waiting for a working link to `peer`.
+    pub(crate) fn has_queued(&self, peer: &MemberId) -> bool {
+        self.outgoing.has_queued(peer)
+    }
+
     /// Returns `true` if closing the link to `peer` would lose a message in either direction.
     pub(crate) fn has_pending(&self, peer: &MemberId) -> bool {
         self.outgoing.has_in_flight(peer) || self.incoming.has_buffered(peer)

@@ -31,9 +31,14 @@ impl Protocol {
     /// Dials a member again if its link has closed while messages or the event loop were waiting
     /// for that link.
     pub(super) fn renew_demand(&mut self, member: MemberId, now: Mono) {
-        if self.dialer.is_needed(&member) || self.messages.outgoing().has_queued(&member) {
+        if self.has_waiters(&member) {
             self.demand_link(member, now);
         }
+    }
+
+    /// Returns `true` if messages or the event loop are waiting for a working link to `member`.
+    pub(super) fn has_waiters(&self, member: &MemberId) -> bool {
+        self.dialer.is_needed(member) || self.messages.has_queued(member)
     }
 
     /// Sends the queued messages and notifies the event loop, because a link has just come up or
@@ -58,7 +63,13 @@ impl Protocol {
                     self.monitor.on_dial_possible(now);
                     self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, now);
                 }
-                DialEvent::DemandFailed(member, error) => self.fail_waiters(member, error),
+                DialEvent::DemandFailed(member, error) => {
+                    // Attackers may be hiding the crash of a member that the application uses (R15).
+                    if self.has_waiters(&member) {
+                        self.audit_members(&[member.prefix()], now);
+                    }
+                    self.fail_waiters(member, error);
+                }
             }
         }
     }
@@ -76,6 +87,7 @@ impl Protocol {
             self.start_keep_alive(member, now.mono);
         }
         self.monitor.on_response(&member, now, self.membership.params());
+        self.liveness.on_reached_directly(member, now.mono);
 
         // The monitor dials ring neighbours itself, because it limits the number of concurrent
         // dials.

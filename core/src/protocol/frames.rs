@@ -154,6 +154,7 @@ impl Protocol {
             self.on_round_trip(from, round_trip);
         }
         if is_response {
+            self.liveness.on_reached_directly(from, now.mono);
             self.reconcile().on_pong(from, pong);
             self.on_values_digest(from, pong, now.mono);
         }
@@ -170,6 +171,7 @@ impl Protocol {
         let is_response = self.monitor.on_acked(&from, round_trip, now, self.membership.params());
         if is_response {
             self.probes.direct().cancel(&from);
+            self.liveness.on_reached_directly(from, now.mono);
             self.on_round_trip(from, round_trip);
             let digest = self.dissemination.reconciler().digest().into();
             self.dissemination.reconciler_mut().sync_mut().on_agreement(&from, digest);

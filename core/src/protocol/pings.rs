@@ -40,6 +40,12 @@ impl Protocol {
         // disabled this monitor's rings, or attackers may invalidate the accusation (R15).
         self.audit_members(&[member.prefix()], now.mono);
 
+        // Silence on a path that is known to be broken is no evidence, and each accusation would
+        // only be rebutted. The audit also probes through the relay, so it decides (R17).
+        if self.is_auditing() && self.liveness.relay(&member).is_some() {
+            return;
+        }
+
         for (accused, ring) in self.monitor.rings_to_accuse(&member, &self.membership) {
             mark!(R1Accuse);
             self.accuse(accused, ring, now);
