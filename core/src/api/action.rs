@@ -104,8 +104,6 @@ pub enum Persist {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[non_exhaustive]
 pub enum DisconnectReason {
-    /// The link is no longer needed.
-    Idle,
     /// The peer misbehaved.
     Misbehaviour,
     /// The peer's certificate expired or was revoked (R18).

@@ -310,7 +310,7 @@ counts! {
 impl DisconnectCounts {
     pub(crate) fn count(&mut self, reason: DisconnectReason) {
         let count = match reason {
-            DisconnectReason::Idle | DisconnectReason::Drained => &mut self.idle,
+            DisconnectReason::Drained => &mut self.idle,
             DisconnectReason::Misbehaviour => &mut self.misbehaviour,
             DisconnectReason::Expired => &mut self.expired,
             DisconnectReason::Crowded => &mut self.crowded,

@@ -189,8 +189,8 @@ impl Bootstrap {
     /// responded. Contacts can prevent this by replacing their links, so every caller also needs a
     /// deadline.
     ///
-    /// A contact may trickle records just to keep its link open, so it is only given the grace
-    /// period of a new link. An unresponsive contact is given four gossip times (one for each
+    /// A contact may never complete its sync, so it is only given the minimum lifetime
+    /// of a new link. An unresponsive contact is given four gossip times (one for each
     /// message of a dial) rather than the full dial timeout, because peers already consider this
     /// member live and no other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
@@ -261,8 +261,6 @@ impl Bootstrap {
             return false;
         }
 
-        self.awaited_since.entry(*contact).or_insert(now);
-
         let gossip_time = exchange.members.slow_gossip_time();
         let is_other_running = self.latest_sync.is_some_and(|(other, started)| {
             now.since(started) < gossip_time / 4 && exchange.is_running(&other)
@@ -275,26 +273,6 @@ impl Bootstrap {
             self.latest_sync = Some((*contact, now));
         }
         true
-    }
-
-    /// Returns `true` if the link to a contact should be closed, because the contact is sending
-    /// nothing new. The contact is retried later.
-    pub(crate) fn is_stalled(
-        &self,
-        contact: &MemberId,
-        exchange: &Exchange<'_>,
-        now: Mono,
-    ) -> bool {
-        let Some(awaited_since) = self.awaited_since.get(contact) else { return false };
-
-        // Giving up on the only contact gains little, and costs a busy seed another handshake.
-        let is_only = self.seeds.is_only(contact) && self.known.is_empty();
-        let gossip_time = exchange.members.slow_gossip_time();
-        let timeout = if is_only { gossip_time * KEEP_GOSSIP_TIMES } else { gossip_time * 2 };
-
-        let awaited_for = now.since(*awaited_since);
-        let stalled_for = awaited_for.min(exchange.links.unproductive_for(contact, now));
-        stalled_for > timeout && !self.is_synced(contact)
     }
 
     /// Finds more contacts when none responds.
@@ -318,7 +296,6 @@ impl Bootstrap {
         self.referred.retry();
         for id in substitutes {
             self.referred.add(id, id.prefix());
-            self.awaited_since.insert(id, now);
         }
     }
 

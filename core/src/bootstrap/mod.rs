@@ -53,8 +53,6 @@ pub(crate) struct Bootstrap {
     first_synced: Option<Mono>,
     /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
-    /// Time since which each contact with a link has been awaited. The link can be much older.
-    awaited_since: BTreeMap<MemberId, Mono>,
     /// The contacts with which a sync has started, and the latest such contact with the start time
     /// of its sync.
     sync_started: BTreeSet<MemberId>,
@@ -128,7 +126,6 @@ impl Bootstrap {
             synced: BTreeSet::new(),
             first_synced: None,
             burst: JoinBurst::default(),
-            awaited_since: BTreeMap::new(),
             sync_started: BTreeSet::new(),
             latest_sync: None,
             first_linked: None,
@@ -244,7 +241,6 @@ impl Bootstrap {
         self.others = None;
         self.is_confirmed = false;
         self.synced.clear();
-        self.awaited_since.clear();
     }
 
     /// Completes a rejoin that has lasted for `elapsed`, if the view is up to date. Returns `true` in that case.
@@ -498,7 +494,6 @@ impl Bootstrap {
             known.was_tried = true;
         }
         self.referred.on_tried(member);
-        self.awaited_since.remove(member);
 
         // A seed that is known and not skippable counts as found without a link, unless its view is still
         // needed for the join.

@@ -73,10 +73,6 @@ impl Seeds {
         self.index_of(member).is_some()
     }
 
-    pub(super) fn is_only(&self, member: &MemberId) -> bool {
-        self.seeds.len() == 1 && self.contains(member)
-    }
-
     fn index_of(&self, member: &MemberId) -> Option<usize> {
         self.seeds.iter().position(|seed| seed.state == State::Up(*member))
     }

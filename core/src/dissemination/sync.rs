@@ -211,6 +211,13 @@ impl Sync {
         true
     }
 
+    /// Allows the next sync with a peer to start at `until`, or earlier.
+    pub(crate) fn limit_backoff(&mut self, id: &MemberId, until: Mono) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.next = peer.next.min(until);
+        }
+    }
+
     /// Aborts the sync with a peer that is busy. A sync that has already finished is marked
     /// incomplete, because the peer will not send all the records it found.
     pub(crate) fn on_busy(&mut self, from: &MemberId, gossip_time: Duration, now: Mono) {

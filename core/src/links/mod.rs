@@ -227,7 +227,8 @@ impl Links {
         self.peers().copied().filter(needs_keep_alive).collect()
     }
 
-    fn is_silent(&self, member: &MemberId, span: Duration, now: Mono) -> bool {
+    /// Returns `true` if the peer is connected, and nothing has arrived from it for `span`.
+    pub(crate) fn is_silent(&self, member: &MemberId, span: Duration, now: Mono) -> bool {
         self.links.get(member).is_some_and(|link| link.last_heard + span <= now)
     }
 
@@ -301,11 +302,6 @@ impl Links {
             link.dialed = true;
             link.last_useful = now;
         }
-    }
-
-    /// Returns the time since the peer last delivered a new record.
-    pub(crate) fn unproductive_for(&self, member: &MemberId, now: Mono) -> Duration {
-        self.links.get(member).map_or(Duration::MAX, |link| now.since(link.last_useful))
     }
 
     /// Returns `true` if the link is still within its minimum lifetime.

@@ -2,7 +2,7 @@
 
 use super::{MessageFrame, UNANSWERED_MAX, cost};
 use crate::{
-    MemberId, Mono,
+    MemberId,
     api::{
         action::{Notification, SendError},
         input::Lane,
@@ -61,8 +61,6 @@ struct Channel {
     is_draining: bool,
     has_sent_close: bool,
     has_received_close: bool,
-    /// Time since which the peer's `Close` has been awaited.
-    close_awaited_since: Option<Mono>,
 }
 
 impl OutgoingMessages {
@@ -108,9 +106,6 @@ impl OutgoingMessages {
         let channel = self.channels.entry(to).or_default();
         out.send(to, Lane::App, frame.encode(channel.sequence));
         channel.sequence = channel.sequence.wrapping_add(1);
-
-        // The peer may need this frame before it can send its `Close`.
-        channel.close_awaited_since = None;
     }
 
     /// Stops sending new messages on the link to `to`. `by_peer` is `true` if the peer's `Close`
@@ -138,13 +133,6 @@ impl OutgoingMessages {
             self.send(to, MessageFrame::Close, out);
         }
         is_drained
-    }
-
-    /// Starts or continues the wait for the peer's `Close`. Returns the time at which the wait began, or `None` if the
-    /// link has closed. Every frame that is sent to the peer ends the current wait.
-    pub(crate) fn await_close(&mut self, to: &MemberId, now: Mono) -> Option<Mono> {
-        let channel = self.channels.get_mut(to)?;
-        Some(*channel.close_awaited_since.get_or_insert(now))
     }
 
     /// Reports the recipients that have stopped responding to messages that have been written.

@@ -112,7 +112,7 @@ impl Protocol {
         self.links.least_needed(self.monitor.neighbours(), is_served, gossip_time, now)
     }
 
-    /// Drains the links that are no longer needed, and closes those that have not drained (R34).
+    /// Drains the links that are no longer needed (R34).
     pub(super) fn close_idle_links(&mut self, now: Mono) {
         if !self.bootstrap.has_joined() {
             return;
@@ -121,7 +121,7 @@ impl Protocol {
         let idle =
             self.links.idle(|peer| self.needs_link(peer), self.membership.slow_gossip_time(), now);
         for peer in idle {
-            self.drain_link(peer, now);
+            self.drain_link(peer);
         }
     }
 
@@ -129,7 +129,7 @@ impl Protocol {
     fn needs_link(&self, peer: &MemberId) -> bool {
         // Links to skippable members help to heal a partition.
         let is_wanted = self.monitor.is_neighbour(peer) || self.membership.is_timed_out(peer);
-        (is_wanted && self.messages.is_open(peer, &self.out)) || self.messages.has_pending(peer)
+        is_wanted || self.messages.has_pending(peer)
     }
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {

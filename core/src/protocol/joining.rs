@@ -127,21 +127,22 @@ impl Protocol {
 
     fn sync_with_contacts(&mut self, now: Mono) {
         for contact in self.bootstrap.linked_contacts(&self.links) {
-            if !self.links.contains(&contact) {
+            let (bootstrap, exchange, _) = self.joining();
+            let should_sync = bootstrap.poll_contact(&contact, &exchange, now);
+            if !should_sync {
                 continue;
             }
 
-            let (bootstrap, exchange, _) = self.joining();
-            let should_sync = bootstrap.poll_contact(&contact, &exchange, now);
-            let is_stalled = bootstrap.is_stalled(&contact, &exchange, now);
+            // If an earlier sync has timed out in silence, the link may be dead (R35).
+            let gossip_time = self.membership.slow_gossip_time();
+            if self.links.is_silent(&contact, gossip_time, now) {
+                self.start_keep_alive(contact, now);
+            }
 
-            // Pending messages can keep a draining link open for long, so the syncs go on meanwhile.
-            if should_sync {
-                self.reconcile().start_sync(contact);
-            }
-            if is_stalled {
-                self.drain_link(contact, now);
-            }
+            // A contact that declines now may soon have a view, or time to send it.
+            self.reconcile().start_sync(contact);
+            let sync = self.dissemination.reconciler_mut().sync_mut();
+            sync.limit_backoff(&contact, now + gossip_time / 2);
         }
     }
 }

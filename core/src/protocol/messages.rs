@@ -18,25 +18,12 @@ impl Protocol {
         self.messages.admit(self.recipient(*to), len, &self.out)
     }
 
-    /// Closes a link once the messages in both directions have been answered. If the peer has had time to agree, and has
-    /// not done so, a repeated call closes the link anyway.
-    pub(super) fn drain_link(&mut self, peer: MemberId, now: Mono) {
-        if !self.links.contains(&peer) {
-            return;
-        }
-
+    /// Closes a link once both sides have agreed to, and the messages in both directions have been answered.
+    ///
+    /// This has no timeout. A peer that is slow to agree may only be pausing, and a dead link fails its keep-alive.
+    pub(super) fn drain_link(&mut self, peer: MemberId) {
         self.messages.outgoing().drain(peer, false);
         self.poll_drain(peer);
-        if self.messages.has_pending(&peer) {
-            return;
-        }
-
-        // This allows for three round trips.
-        let timeout = self.membership.slow_gossip_time() / 2;
-        let awaited_since = self.messages.outgoing().await_close(&peer, now);
-        if awaited_since.is_some_and(|since| now.since(since) >= timeout) {
-            self.disconnect(peer, DisconnectReason::Idle);
-        }
     }
 
     fn poll_drain(&mut self, peer: MemberId) {

@@ -62,7 +62,7 @@ mod tests {
         assert_eq!(digest(&actions)[..4], EXPECTED_PREFIX);
     }
 
-    const EXPECTED_PREFIX: [u8; 4] = [16, 20, 107, 45];
+    const EXPECTED_PREFIX: [u8; 4] = [55, 157, 1, 189];
 
     #[test]
     fn action_boundaries_affect_digest() {

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub const MAGIC: [u8; 8] = *b"ifrit tr";
 /// Trace format version, which also covers the encoding of inputs and digests. Readers reject all
 /// other versions.
-pub(super) const VERSION: u8 = 9;
+pub(super) const VERSION: u8 = 10;
 /// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;

@@ -29,7 +29,6 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::StallHides, "announces_and_stalls", announces_and_stalls),
     (Bug::ClockExpires, "clock_year_ahead", clock_year_ahead),
     (Bug::WaitsStay, "flapping_links", flapping_links),
-    (Bug::StallerKept, "stalling_contact", stalling_contact),
     (Bug::UnknownPeersRefused, "non_neighbour_accuses", non_neighbour_accuses),
 ];
 
@@ -167,30 +166,6 @@ fn flapping_links() -> Result<(), String> {
     let is_accused = |notice: &Notification| matches!(notice, Notification::Accused { .. });
     check(!world.observations().iter().any(|seen| is_accused(&seen.notice)), "member was accused")?;
     check(world.all_linked(), "links were not re-established within 8 s")
-}
-
-/// Sends a newcomer a hello, but no other frames.
-#[derive(Debug)]
-struct HelloOnly(MemberId);
-
-impl Interceptor for HelloOnly {
-    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        to != self.0
-            || !matches!(message, Message::Frame(_, frame) if frame.first() != Some(&FRAME_HELLO))
-    }
-}
-
-/// R9: a newcomer gives up on a contact that sends no records after two gossip times, well before
-/// the four after which it would join anyway.
-fn stalling_contact() -> Result<(), String> {
-    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
-    let newcomer = world.id(20);
-    world.corrupt(4, Box::new(HelloOnly(newcomer)));
-    world.set_seeds(20, vec![4, 9]);
-    world.start(20);
-    let limit = world.params().gossip_time * 4;
-    let joined = world.run_until_condition(limit, |world| world.member(20).view().joined());
-    check(joined.is_some(), format!("newcomer did not join within {limit:?}"))
 }
 
 /// Dials one member, and accuses it directly.

@@ -83,7 +83,6 @@ names! {
         NoBackupRelay: "R17: a check keeps no relay in use but the remembered one",
         NoRelaying: "R17: probes for other members are ignored",
         PeerCertificateUnsaved: "R18: a member does not save its own certificate if a peer has sent it",
-        StallerKept: "R9: a contact that sends nothing useful is kept",
         DeadLinkKept: "R35: a link that has failed its keep-alive stays open",
         OldGenerationLinkKept: "R35: the link to an earlier generation stays open",
         NoHeal: "heal: members that are skippable are never dialled",

@@ -129,7 +129,7 @@ impl StateMachine for Toy {
             ToyAction::Dial(member, addr) => Action::Dial { member, addr },
             ToyAction::Seed => Action::DialSeed { seed: 0 },
             ToyAction::Disconnect(member) => {
-                Action::Disconnect { member, reason: DisconnectReason::Idle }
+                Action::Disconnect { member, reason: DisconnectReason::Drained }
             }
             ToyAction::Persist => Action::Persist { seq: 3, what: Persist::EpochCeiling(99) },
             ToyAction::Wait(until) => Action::Wait { until, reason: WaitReason::Idle },

@@ -369,7 +369,7 @@ fn stalled_requests_do_not_block_lanes() {
     world.until(|world| world.end(2).frames.len() == 1);
     assert!(world.now.since(before) < Duration::from_millis(20), "{:?}", world.now.since(before));
     let now = world.at();
-    world.end(1).transport.close(now, id(2), ifrit_core::DisconnectReason::Idle);
+    world.end(1).transport.close(now, id(2), ifrit_core::DisconnectReason::Drained);
     world.until(|world| world.end(2).app.streams.len() == 0);
     assert_eq!(
         world.end(2).app.parts.incoming.usage().count(),
@@ -387,7 +387,7 @@ fn unsent_requests_survive_link_loss() {
     let sent = world.end(1).app.counters().requests_out as usize;
     assert!(sent < total, "some requests should be waiting for credit");
     let now = world.at();
-    world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
+    world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Drained);
     world.until(|world| received(world, 2).len() >= total - 8);
     let lost =
         requests.iter().filter(|request| !results(&mut world, 1, **request).is_empty()).count();
@@ -408,7 +408,7 @@ fn lose_link(world: &mut World, last: RequestId) {
     let dials = world.end(1).transport.counters().dials;
 
     let now = world.at();
-    world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
+    world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Drained);
     world.until(|world| {
         world.end(1).transport.counters().dials > dials || !results(world, 1, last).is_empty()
     });

@@ -140,7 +140,7 @@ fn stale_link(pair: &mut Pair) {
     let callee = pair.callee;
     pair.world.blackholed.insert(callee);
     pair.world.call(callee, |node, now| {
-        node.transport.close(now, id(CALLER), DisconnectReason::Idle);
+        node.transport.close(now, id(CALLER), DisconnectReason::Drained);
         node.core(now, CoreInput::LinkDown { member: id(CALLER) }).unwrap();
     });
     pair.world.blackholed.clear();

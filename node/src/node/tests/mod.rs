@@ -391,7 +391,7 @@ fn departure_is_unheard_if_the_link_is_lost() {
     world.handle(2, NodeInput::Command(Command::Leave));
 
     world.call(2, |node, now| {
-        node.transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
+        node.transport.close(now, id(1), ifrit_core::DisconnectReason::Drained);
         node.core(now, CoreInput::LinkDown { member: id(1) }).unwrap();
     });
     world.until(|world| world.ends[&2].has_left());

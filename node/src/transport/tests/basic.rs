@@ -91,7 +91,7 @@ fn unanswered_ping_is_acked_immediately_and_leaves_no_timer() {
 fn close_is_reported_only_to_remote_end() {
     let mut world = World::pair();
     let now = world.at();
-    world.end(1).transport.close(now, id(2), DisconnectReason::Idle);
+    world.end(1).transport.close(now, id(2), DisconnectReason::Drained);
     world.until(|world| world.end(2).link_states(id(1)) == [true, false]);
     assert_eq!(world.end(1).link_states(id(2)), [true]);
     world.run(Duration::from_secs(5));

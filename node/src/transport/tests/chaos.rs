@@ -22,7 +22,7 @@ fn random_step(world: &mut World, rng: &mut Rng) {
     match rng.below(12) {
         0..4 => world.dial(a, b),
         4 => world.end(a).transport.dial_addr(now, DialToken::Request(1), addr(b)),
-        5 => world.end(a).transport.close(now, id(b), DisconnectReason::Idle),
+        5 => world.end(a).transport.close(now, id(b), DisconnectReason::Drained),
         6 => world.start(a),
         7 => drop(world.ping(a, b, b"ping")),
         8 if world.end(a).transport.is_up(&id(b)) => world.frame(a, b, Lane::Records, &[9; 3000]),

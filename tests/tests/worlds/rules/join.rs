@@ -217,7 +217,7 @@ impl Interceptor for StalledContact {
 }
 
 #[test]
-fn r9_giving_up_on_a_contact_loses_no_message() {
+fn r9_stalled_contact_keeps_its_link_and_loses_no_message() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(4, 1).rings(7) });
     let (stalled, newcomer) = (1, 4);
     world.corrupt(stalled, Box::new(StalledContact));
@@ -235,7 +235,7 @@ fn r9_giving_up_on_a_contact_loses_no_message() {
         world.send_message(stalled, newcomer, b"hello").unwrap();
         world.run_for(s(1) / 1000);
     }
-    assert!(closed(&world) > before, "the newcomer should have given up on the contact");
+    assert_eq!(closed(&world), before, "the link is in use");
 
     let has_failed =
         |seen: &&Observation| matches!(seen.notice, Notification::Sent { result: Err(_), .. });
@@ -279,7 +279,7 @@ impl<const SECONDS: u64> StateMachine for SlowRecipient<SECONDS> {
 }
 
 #[test]
-fn r9_giving_up_on_a_contact_loses_no_late_response() {
+fn r9_stalled_contact_gets_a_late_response() {
     let latency = Latency::Fixed(Duration::from_millis(70));
     let spawn = SlowRecipient::<5>::spawn;
     let mut world =
@@ -290,20 +290,16 @@ fn r9_giving_up_on_a_contact_loses_no_late_response() {
     world.start(newcomer);
     world.run_until_condition(s(1), |world| world.sees_live(stalled, newcomer)).unwrap();
 
-    // The newcomer gives up on the contact while it withholds the response.
+    // The newcomer withholds the response until after its join.
     world.send_message(stalled, newcomer, b"hello").unwrap();
     let is_closed = |world: &World| !world.linked(newcomer).contains(&stalled);
-    assert!(world.run_until_condition(s(4), is_closed).is_none(), "the link is still needed");
-
-    world.run_until_condition(s(2), is_closed).unwrap();
-    let closed = world.now();
-    world.run_for(s(1));
+    assert!(world.run_until_condition(s(7), is_closed).is_none(), "the link is still needed");
 
     let outcome = world.observations().iter().find_map(|seen| match seen.notice {
         Notification::Sent { result, .. } => Some((seen.at, result)),
         _ => None,
     });
-    assert!(matches!(outcome, Some((at, Ok(()))) if at < closed), "{outcome:?} after {closed:?}");
+    assert!(matches!(outcome, Some((_, Ok(())))), "{outcome:?}");
 }
 
 /// Responds to no sync until the given time.

@@ -114,7 +114,7 @@ fn broadcasts_survive_packet_loss_and_link_failures() {
         if n % 20 == 10 {
             // Close a link mid-sequence and reconnect.
             let now = world.at();
-            world.end(2).transport.close(now, id(3), ifrit_core::DisconnectReason::Idle);
+            world.end(2).transport.close(now, id(3), ifrit_core::DisconnectReason::Drained);
             world.settle();
             world.dial(2, 3);
         }

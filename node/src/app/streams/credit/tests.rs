@@ -178,7 +178,7 @@ fn closed_link_leaves_no_credit_state() {
         .find_map(|share| share.recv_stream)
         .expect("peer has opened a credit stream");
     let (now, peer) = (world.at(), id(2));
-    world.end(1).transport.close(now, peer, ifrit_core::DisconnectReason::Idle);
+    world.end(1).transport.close(now, peer, ifrit_core::DisconnectReason::Drained);
     world.until(|world| world.end(1).app.parts.messages.credit.links.is_empty());
     let end = world.end(1);
     let read =
