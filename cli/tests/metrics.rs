@@ -133,7 +133,7 @@ fn metrics_reflect_crash_and_traffic() {
         "ifrit_monitored",
         "ifrit_gossip_time_seconds",
         "ifrit_certificate_expiry_timestamp_seconds",
-        "ifrit_queue_limit{queue=\"links\"}",
+        "ifrit_queue_limit{queue=\"inactive_links\"}",
     ];
     let exact = [
         ("ifrit_members{state=\"live\"}", 2.0),
@@ -160,8 +160,8 @@ fn metrics_reflect_crash_and_traffic() {
         let last = value_of(f, "ifrit_round_trip_seconds_bucket{le=\"+Inf\"}");
         assert_eq!(last, value_of(f, "ifrit_round_trip_seconds_count"));
         assert!(
-            value_of(f, "ifrit_queue{queue=\"links\"}")
-                <= value_of(f, "ifrit_queue_limit{queue=\"links\"}")
+            value_of(f, "ifrit_queue{queue=\"inactive_links\"}")
+                <= value_of(f, "ifrit_queue_limit{queue=\"inactive_links\"}")
         );
     }
     // Check the sum, because not every agent misses a ping and sends an accusation. In such a small

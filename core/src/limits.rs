@@ -294,8 +294,12 @@ pub(crate) const RENEW_FOR_PEER: Duration = Duration::from_secs(600);
 pub const EPOCH_BLOCK: u64 = 60_000;
 /// Maximum number of seeds per member.
 pub const SEEDS_MAX: usize = 64;
-/// Maximum number of links to members that are not ring neighbours.
-pub(crate) const NON_NEIGHBOUR_LINKS_MAX: usize = 256;
+/// Number of inbound links from members that are not ring neighbours, beyond which only newcomers
+/// get one. Every member of a cluster of twice the default size can thus call the same member. The
+/// number also exceeds a fifth of the largest supported cluster, so attackers cannot hold all links.
+pub(crate) const INBOUND_LINKS_MAX: usize = 2048;
+/// Newcomers may exceed [`INBOUND_LINKS_MAX`] by one link in this many, while other links drain.
+pub(crate) const NEWCOMER_LINKS_SHARE: usize = 8;
 /// Fixed work charged per frame in addition to its bytes: 2 µs to read and inspect it (R23). One
 /// unit of work is about 20 ns.
 pub const FRAME_WORK: u64 = 128;

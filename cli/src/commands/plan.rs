@@ -68,7 +68,7 @@ const RING_BYTES: f64 = 6.5;
 const PROCESS_BYTES: u64 = 16_000_000;
 /// Charge for a value change of 128 bytes (R29).
 const SMALL_CHANGE_BYTES: f64 = (VALUES_CHANGE + 128) as f64;
-/// Memory per link, as assumed by `LINKS_MAX`.
+/// Memory per idle link.
 const LINK_BYTES: u64 = 20_000;
 
 /// Returns the memory per known member, in bytes.

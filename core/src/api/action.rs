@@ -108,7 +108,7 @@ pub enum DisconnectReason {
     Misbehaviour,
     /// The peer's certificate expired or was revoked (R18).
     Expired,
-    /// There are too many links.
+    /// There is no capacity for the new link, or the peer does not read the responses to its messages.
     Crowded,
     /// This member is leaving.
     Leaving,

@@ -187,20 +187,6 @@ impl Dissemination {
         }
     }
 
-    /// Returns `true` if no request to the peer awaits a response, and the peer either `is_silent`
-    /// or has had time to follow a referral.
-    pub(crate) fn has_served(
-        &self,
-        peer: &MemberId,
-        is_silent: bool,
-        members: &Membership,
-        now: Mono,
-    ) -> bool {
-        let referred_by = now - members.slow_gossip_time() / 8;
-        !self.reconciler.requests().has_in_flight(peer)
-            && (is_silent || self.referrals.was_referred(peer, referred_by))
-    }
-
     /// Sends the announcements that are due.
     pub(crate) fn announce(
         &mut self,

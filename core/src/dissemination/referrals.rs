@@ -33,11 +33,6 @@ impl Referrals {
         self.peers.remove(peer);
     }
 
-    /// Returns `true` if the peer's last referral was sent at or before `since`.
-    pub(crate) fn was_referred(&self, peer: &MemberId, since: Mono) -> bool {
-        self.peers.get(peer).is_some_and(|at| *at <= since)
-    }
-
     /// Records a referral and returns `true` if one is allowed: once per gossip time, or once per
     /// link if the peer's quota is exhausted.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {

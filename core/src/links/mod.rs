@@ -14,7 +14,7 @@ use crate::{
     MemberId, Mono, Now, Wall,
     api::input::Lane,
     certificate::Certificate,
-    limits::NON_NEIGHBOUR_LINKS_MAX,
+    limits::{INBOUND_LINKS_MAX, NEWCOMER_LINKS_SHARE},
     membership::Membership,
     params::Params,
     util::id_map::{IdMap, IdSet},
@@ -38,12 +38,33 @@ const KEEP_ALIVE: Duration = Duration::from_secs(36);
 const STALE_GOSSIP_TIMES: u32 = 8;
 
 /// Connected members, the state of their links, and the work that they have caused.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Links {
     links: IdMap<LinkState>,
+    /// [`INBOUND_LINKS_MAX`], except in simulations.
+    inbound_max: usize,
     /// The budgets outlive the links, so that reconnecting does not clear a debt (R23).
     work: WorkBudget,
     message_work: MessageBudget,
+}
+
+impl Default for Links {
+    fn default() -> Self {
+        Self {
+            links: IdMap::default(),
+            inbound_max: INBOUND_LINKS_MAX,
+            work: WorkBudget::default(),
+            message_work: MessageBudget::default(),
+        }
+    }
+}
+
+/// Who may open another inbound link, apart from ring neighbours.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Capacity {
+    Anybody,
+    Newcomers,
+    Nobody,
 }
 
 #[derive(Debug)]
@@ -55,10 +76,8 @@ struct LinkState {
     /// longer needed.
     dialed: bool,
     opened: Mono,
-    /// Time at which the peer last delivered a new record.
-    last_useful: Mono,
-    /// Time at which a frame was last received from the peer.
-    last_received: Mono,
+    /// Whether anything has arrived from the peer. Until then, the peer may still refuse the link.
+    is_accepted: bool,
     /// Time at which anything was last received from the peer, including acknowledgements.
     last_heard: Mono,
     /// Whether the peer was reported up without help from this link, which has been silent since.
@@ -95,8 +114,7 @@ impl Links {
             expires,
             dialed,
             opened,
-            last_useful: opened,
-            last_received: opened,
+            is_accepted: false,
             last_heard: opened,
             is_unproven: false,
             generation: None,
@@ -167,19 +185,18 @@ impl Links {
         debug_assert!(self.peers().all(|peer| out.is_connected(peer)), "a link has no send queue");
     }
 
-    /// Records a frame from the peer.
-    pub(crate) fn on_frame(&mut self, member: &MemberId, now: Mono) {
-        if let Some(link) = self.links.get_mut(member) {
-            link.last_received = now;
-        }
-    }
-
     /// Records that anything has arrived from the peer. Returns `true` if the peer is connected.
     pub(crate) fn on_heard(&mut self, member: &MemberId, now: Mono) -> bool {
         let Some(link) = self.links.get_mut(member) else { return false };
         link.last_heard = now;
+        link.is_accepted = true;
         link.is_unproven = false;
         true
+    }
+
+    /// Returns `true` if the peer is connected, but has yet to show that it has accepted the link.
+    pub(crate) fn is_tentative(&self, member: &MemberId) -> bool {
+        self.links.get(member).is_some_and(|link| !link.is_accepted)
     }
 
     /// Records that the peer was reported up. Unless that evidence has just arrived on the link, the
@@ -195,10 +212,12 @@ impl Links {
         self.links.get(member).map(|link| link.last_heard)
     }
 
-    /// Returns `true` if the peer is connected, and the link must pass a keep-alive before it is
+    /// Returns `true` if the peer is connected, and the link must deliver something before it is
     /// used (R35).
     pub(crate) fn is_stale(&self, member: &MemberId, gossip_time: Duration, now: Mono) -> bool {
-        self.is_unproven(member) || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES, now)
+        self.is_tentative(member)
+            || self.is_unproven(member)
+            || self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES, now)
     }
 
     /// Returns `true` if a link that is in use needs a keep-alive, so that it never becomes stale.
@@ -289,18 +308,10 @@ impl Links {
         }
     }
 
-    /// Records that the peer delivered a new record.
-    pub(crate) fn on_useful(&mut self, member: &MemberId, now: Mono) {
-        if let Some(link) = self.links.get_mut(member) {
-            link.last_useful = now;
-        }
-    }
-
     /// Takes ownership of a link that this member needs, as if it had dialled the peer.
-    pub(crate) fn adopt(&mut self, member: &MemberId, now: Mono) {
+    pub(crate) fn adopt(&mut self, member: &MemberId) {
         if let Some(link) = self.links.get_mut(member) {
             link.dialed = true;
-            link.last_useful = now;
         }
     }
 
@@ -313,50 +324,54 @@ impl Links {
         self.links.get(member).is_some_and(|link| link.opened + age <= now)
     }
 
-    // ---- link eviction ----
+    // ---- the limit on links ----
 
-    /// Returns `true` if there is no capacity for a link to `member` (R1). Ring neighbours are
-    /// always accepted; other peers share [`NON_NEIGHBOUR_LINKS_MAX`] links.
-    pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &IdSet) -> bool {
-        // A link that replaces another needs no capacity.
-        !neighbours.contains(member)
-            && !self.contains(member)
-            && self.len() > NON_NEIGHBOUR_LINKS_MAX
-            && self.non_neighbours(neighbours) > NON_NEIGHBOUR_LINKS_MAX
+    pub(crate) fn set_inbound_max(&mut self, max: usize) {
+        self.inbound_max = max;
     }
 
-    pub(crate) fn non_neighbours(&self, neighbours: &IdSet) -> usize {
-        self.peers().filter(|id| !neighbours.contains(id)).count()
+    pub(crate) fn capacity(&self, neighbours: &IdSet) -> Capacity {
+        // Counting takes linear time, so it is skipped while it cannot matter.
+        if self.len() < self.inbound_max {
+            return Capacity::Anybody;
+        }
+
+        let reserve = self.inbound_max.div_ceil(NEWCOMER_LINKS_SHARE);
+        match self.inbound(neighbours).checked_sub(self.inbound_max) {
+            None => Capacity::Anybody,
+            Some(excess) if excess < reserve => Capacity::Newcomers,
+            Some(_) => Capacity::Nobody,
+        }
     }
 
-    /// Selects the non-neighbour to evict in favour of a new link (R9). Without eviction, members
-    /// that never close their links would lock newcomers out, and the first members to start would
-    /// lock out later members.
-    ///
-    /// A peer is eligible if its link is past its minimum lifetime, or if `is_served` says that its
-    /// requests have been served. The second argument of `is_served` is `true` if the peer has been
-    /// silent for an eighth of the gossip time.
-    ///
-    /// The peer that has gone longest without delivering a new record or a message is evicted
-    /// first.
-    pub(crate) fn least_needed(
+    /// Returns the number of links that count towards the limit.
+    pub(crate) fn inbound(&self, neighbours: &IdSet) -> usize {
+        self.limited(neighbours).count()
+    }
+
+    fn limited<'a>(
+        &'a self,
+        neighbours: &'a IdSet,
+    ) -> impl Iterator<Item = (&'a MemberId, &'a LinkState)> {
+        self.links.iter().filter(|(id, link)| !link.dialed && !neighbours.contains(id))
+    }
+
+    /// Returns the least recently used of the links that count towards the limit and are still open.
+    /// A new link that the application has not used comes last, because it probably serves a join.
+    pub(crate) fn least_used(
         &self,
         neighbours: &IdSet,
-        is_served: impl Fn(&MemberId, bool) -> bool,
+        is_open: impl Fn(&MemberId) -> bool,
         gossip_time: Duration,
         now: Mono,
     ) -> Option<MemberId> {
-        let is_evictable = |(id, link): &(&MemberId, &LinkState)| {
-            let is_old = link.opened + gossip_time * KEEP_GOSSIP_TIMES <= now;
-            let is_silent = link.last_received <= now - gossip_time / 8;
-            !link.dialed && (is_old || is_served(id, is_silent)) && !neighbours.contains(id)
+        let last_needed = |(id, link): &(&MemberId, &LinkState)| {
+            let may_be_joining = link.last_message.is_none() && self.is_new(id, gossip_time, now);
+            (may_be_joining, link.last_message.unwrap_or(link.opened))
         };
 
-        self.links
-            .iter()
-            .filter(is_evictable)
-            .min_by_key(|(_, link)| link.last_message.max(Some(link.last_useful)))
-            .map(|(id, _)| *id)
+        let open = self.limited(neighbours).filter(|(id, _)| is_open(id));
+        open.min_by_key(last_needed).map(|(id, _)| *id)
     }
 
     /// Returns the owned links that are past their minimum lifetime and no longer needed.

@@ -177,11 +177,6 @@ impl Outbox {
         self.lanes.get(peer).map_or(0, |lanes| lanes[lane as usize].bytes as usize)
     }
 
-    /// Returns `true` if nothing is queued for the peer.
-    pub(crate) fn is_drained(&self, peer: &MemberId) -> bool {
-        self.lanes.get(peer).is_none_or(|lanes| lanes.iter().all(|queue| queue.bytes == 0))
-    }
-
     /// Returns the number of bytes queued on the fullest lane.
     pub(crate) fn fullest_lane(&self) -> usize {
         self.lanes.values().flatten().map(|queue| queue.bytes as usize).max().unwrap_or(0)

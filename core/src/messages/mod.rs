@@ -164,7 +164,7 @@ impl Messages {
         self.is_open(to, out) && !is_stale && !self.outgoing.has_queued(to)
     }
 
-    /// Sends the queued messages over a link that has just come up, or has shown that it works.
+    /// Sends the queued messages over a link that has shown that it works.
     pub(crate) fn on_link_working(&mut self, peer: MemberId, out: &mut Outbox) {
         if self.outgoing.has_queued(&peer) && self.is_open(&peer, out) {
             self.outgoing.transmit_queued(peer, out);

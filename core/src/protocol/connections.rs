@@ -8,6 +8,8 @@ use crate::{
         link_error::LinkError,
     },
     certificate::Certificate,
+    links::Capacity,
+    liveness::State,
 };
 use alloc::{sync::Arc, vec::Vec};
 
@@ -42,15 +44,51 @@ impl Protocol {
             return;
         }
 
-        if !is_dialed && self.links.is_crowded_for(&member, self.monitor.neighbours()) {
-            let Some(evicted) = self.least_needed_link(now.mono) else {
-                self.refuse_link(member, DisconnectReason::Crowded);
-                return;
-            };
-            self.disconnect(evicted, DisconnectReason::Crowded);
+        let is_admitted = is_dialed || self.admit_inbound_link(&member, now);
+        if !is_admitted {
+            self.refuse_link(member, DisconnectReason::Crowded);
+            return;
         }
 
         self.open_link(member, certificate, is_dialed, now);
+    }
+
+    /// Returns `true` if there is capacity for a link that `member` has opened. At the limit, a
+    /// newcomer takes the place of the least recently used link, which drains meanwhile.
+    fn admit_inbound_link(&mut self, member: &MemberId, now: Now) -> bool {
+        // A link that replaces another needs no capacity.
+        if self.monitor.is_neighbour(member) || self.links.contains(member) {
+            return true;
+        }
+
+        match self.links.capacity(self.monitor.neighbours()) {
+            Capacity::Anybody => true,
+            Capacity::Newcomers if self.may_be_joining(member, now) => {
+                let is_open = |peer: &MemberId| self.messages.is_open(peer, &self.out);
+                let neighbours = self.monitor.neighbours();
+                let gossip_time = self.membership.slow_gossip_time();
+                if let Some(peer) =
+                    self.links.least_used(neighbours, is_open, gossip_time, now.mono)
+                {
+                    self.drain_link(peer);
+                }
+                true
+            }
+            Capacity::Newcomers | Capacity::Nobody => false,
+        }
+    }
+
+    fn may_be_joining(&self, member: &MemberId, now: Now) -> bool {
+        let is_new = |joined| self.membership.is_newcomer(member, joined, now);
+        !self.view().state_of(member).is_some_and(State::is_live)
+            || self.bootstrap.joined().is_some_and(is_new)
+    }
+
+    /// Lowers the limit on inbound links. This is a test hook for the simulator, whose clusters are
+    /// mostly too small to reach the real limit.
+    #[doc(hidden)]
+    pub fn limit_inbound_links(&mut self, max: usize) {
+        self.links.set_inbound_max(max);
     }
 
     /// Closes a new link, and forgets any link that it has replaced.
@@ -91,25 +129,12 @@ impl Protocol {
             &mut self.out,
             now.mono,
         );
-        self.serve_waiters(member);
         self.values.on_link_up(&self.me, member, &mut self.out);
 
         let needs_sync = self.bootstrap.on_link_up(&member, is_dialed, &self.membership, now.mono);
         if needs_sync {
             self.reconcile().start_sync(member);
         }
-    }
-
-    /// Returns the non-neighbour whose link is the best to close in favour of a new one (R9).
-    fn least_needed_link(&self, now: Mono) -> Option<MemberId> {
-        let gossip_time = self.membership.slow_gossip_time();
-        let is_served = |peer: &MemberId, is_silent: bool| {
-            self.out.is_drained(peer)
-                && self.intake.inboxes().is_empty_for(peer)
-                && self.dissemination.has_served(peer, is_silent, &self.membership, now)
-        };
-
-        self.links.least_needed(self.monitor.neighbours(), is_served, gossip_time, now)
     }
 
     /// Drains the links that are no longer needed (R34).
@@ -130,6 +155,15 @@ impl Protocol {
         // Links to skippable members help to heal a partition.
         let is_wanted = self.monitor.is_neighbour(peer) || self.membership.is_timed_out(peer);
         is_wanted || self.messages.has_pending(peer)
+    }
+
+    /// Handles [`Input::LinkDown`](crate::Input::LinkDown).
+    pub(super) fn on_link_lost(&mut self, member: MemberId) {
+        // A peer that has no capacity closes the link before it sends anything.
+        if self.links.is_tentative(&member) {
+            self.fail_waiters(member, LinkError::Refused);
+        }
+        self.on_link_down(member);
     }
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {
@@ -183,7 +217,7 @@ impl Protocol {
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
         let is_contact = self.bootstrap.on_seed_up(seed, member, now);
         if is_contact && self.links.contains(&member) {
-            self.links.adopt(&member, now);
+            self.links.adopt(&member);
             if self.bootstrap.has_joined() {
                 self.reconcile().start_sync(member);
             }

@@ -41,8 +41,8 @@ impl Protocol {
         self.dialer.is_needed(member) || self.messages.has_queued(member)
     }
 
-    /// Sends the queued messages and notifies the event loop, because a link has just come up or
-    /// has shown that it works.
+    /// Sends the queued messages and notifies the event loop, because a link has shown that it
+    /// works.
     pub(super) fn serve_waiters(&mut self, member: MemberId) {
         self.messages.on_link_working(member, &mut self.out);
         self.dialer.report_link(member, Ok(()), &mut self.out);

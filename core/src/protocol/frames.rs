@@ -23,7 +23,6 @@ impl Protocol {
         if !self.on_heard(from, now.mono) {
             return;
         }
-        self.links.on_frame(&from, now.mono);
         self.counters.received.frame(bytes);
 
         let unpacked = unpack(bytes).ok_or(FrameError::Malformed);

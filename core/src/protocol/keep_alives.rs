@@ -54,7 +54,12 @@ impl Protocol {
     }
 
     pub(super) fn keep_silent_links_alive(&mut self, now: Mono) {
-        let is_in_use = |peer: &MemberId| self.messages.has_pending(peer);
+        // A link that drains waits for the peer's agreement, which a dead link never delivers.
+        let is_in_use = |peer: &MemberId| {
+            self.messages.has_pending(peer)
+                || self.has_waiters(peer)
+                || !self.messages.is_open(peer, &self.out)
+        };
         for peer in self.links.silent(is_in_use, self.membership.slow_gossip_time(), now) {
             self.start_keep_alive(peer, now);
         }

@@ -3,9 +3,9 @@
 
 use super::Protocol;
 use crate::limits::{
-    FAILED_MEMORY, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, NON_NEIGHBOUR_LINKS_MAX,
-    OUTBOX_HIGH_WATER, PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_PER_PEER, WAITING_NOTES_MAX,
-    WANTS_WAITING,
+    FAILED_MEMORY, FRAME_MAX, INBOUND_LINKS_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX,
+    NEWCOMER_LINKS_SHARE, OUTBOX_HIGH_WATER, PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_PER_PEER,
+    WAITING_NOTES_MAX, WANTS_WAITING,
 };
 
 /// Minimum size of a record bundle in a frame, which is just an id.
@@ -15,7 +15,7 @@ const BUNDLE_MIN: usize = 32;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ResourceUsage {
-    /// Number of links to members that are not ring neighbours.
+    /// Number of inbound links from members that are not ring neighbours.
     pub non_neighbours: usize,
     /// Number of records on a link awaiting signature verification.
     pub inbox: usize,
@@ -40,8 +40,8 @@ pub struct ResourceUsage {
 impl ResourceUsage {
     /// Upper bound on each value: its limit plus the amount that one input can add.
     pub const MAX: Self = Self {
-        // Links to former neighbours are kept for a while.
-        non_neighbours: 2 * NON_NEIGHBOUR_LINKS_MAX,
+        // Former neighbours keep their links for a while. The second share is for them.
+        non_neighbours: INBOUND_LINKS_MAX + 2 * INBOUND_LINKS_MAX / NEWCOMER_LINKS_SHARE,
         // A bundle with both a note and accusations is queued as two entries.
         inbox: QUEUE_PER_LINK + 2 * FRAME_MAX / BUNDLE_MIN,
         inbox_bytes: INBOX_BYTES_MAX + FRAME_MAX,
@@ -76,7 +76,7 @@ impl Protocol {
     pub(super) fn load(&self) -> ResourceUsage {
         let (inbox, inbox_bytes) = self.intake.inboxes().fullest();
         ResourceUsage {
-            non_neighbours: self.links.non_neighbours(self.monitor.neighbours()),
+            non_neighbours: self.links.inbound(self.monitor.neighbours()),
             inbox,
             inbox_bytes,
             wants: self.dissemination.reconciler().requests().longest_queue(),

@@ -56,7 +56,6 @@ impl Protocol {
             return;
         }
 
-        self.links.on_frame(&from, now);
         self.links.on_used(&from, now);
         self.counters.received.frame(frame);
 

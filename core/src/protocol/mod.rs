@@ -304,7 +304,7 @@ impl Protocol {
             Input::DialFailed { member, addr, error } => {
                 self.dialer.on_failed(member, addr, error, now.mono)
             }
-            Input::LinkDown { member } => self.on_link_down(member),
+            Input::LinkDown { member } => self.on_link_lost(member),
             Input::SeedUp { seed, member } => self.on_seed_up(seed, member, now.mono),
             Input::SeedDown { seed } => self.on_seed_down(seed, now.mono),
             Input::PeerAlive { member, round_trip } => {

@@ -92,9 +92,6 @@ impl Protocol {
 
         self.counters.new_records += new_records;
         self.dissemination.reconciler_mut().on_new_records(new_records);
-        if new_records > 0 {
-            self.links.on_useful(&from, now.mono);
-        }
     }
 
     /// Applies first the certificate and note, then the accusations, and stops if that closes the

@@ -13,7 +13,6 @@ impl Protocol {
         match intake::revocations(bytes, &self.membership, &mut self.trust, now.wall) {
             Ok((list, root)) => {
                 self.dissemination.lists_mut().on_received(&from, list.version());
-                self.links.on_useful(&from, now.mono);
                 self.apply_list(list, root, Some(from), now);
             }
             Err(rejection) => {

@@ -128,9 +128,9 @@ pub(crate) const BROADCAST_PENALTY: Duration = Duration::from_secs(1);
 /// Upper bound for [`BROADCAST_PENALTY`].
 pub(crate) const BROADCAST_PENALTY_MAX: Duration = Duration::from_secs(60);
 
-/// Maximum number of links of any kind: 40 MB at 20 kB each. The core needs far fewer, and closes
-/// links that it does not need.
-pub(crate) const LINKS_MAX: usize = 2048;
+/// Maximum number of connections that are not active links, such as retired and closed ones: 40 MB
+/// at 20 kB each. The core limits the active links.
+pub(crate) const INACTIVE_LINKS_MAX: usize = 2048;
 /// Number of pending or recently failed incoming handshakes above which peers must validate their
 /// address with a Retry. A handshake costs 140 µs and 28 kB, a Retry 5 µs and no memory.
 pub(crate) const HALF_OPEN_RETRY: usize = 16;

@@ -191,6 +191,12 @@ impl Node {
         self.protocol.disable_audits();
     }
 
+    /// The simulator's test hook [`Protocol::limit_inbound_links`].
+    #[doc(hidden)]
+    pub fn limit_inbound_links(&mut self, max: usize) {
+        self.protocol.limit_inbound_links(max);
+    }
+
     /// The simulator's test hook for watching the core.
     #[doc(hidden)]
     pub fn set_tap(&mut self, tap: Box<dyn tap::Tap>) {

@@ -151,6 +151,18 @@ impl Acceptor {
         self.open >= HALF_OPEN_MAX
     }
 
+    /// Returns `true` if a handshake from `addr` may exceed [`HALF_OPEN_MAX`]. Each member address has
+    /// one slot of its own, because all members may call this one at the same moment.
+    pub(super) fn has_member_slot(&self, connections: &Connections, addr: SocketAddr) -> bool {
+        let uses_slot = |link: &Link| link.is_half_open() && link.remote_addr() == addr;
+        self.member_addrs.contains(addr) && !connections.iter().any(|(_, link)| uses_slot(link))
+    }
+
+    /// Returns the largest number of handshakes, including those in the members' own slots.
+    pub(super) fn half_open_limit(&self) -> usize {
+        HALF_OPEN_MAX + self.member_addrs.counts.len()
+    }
+
     /// Selects a connection to evict for a handshake from `newcomer`. Per-host counts are reliable
     /// here, because every address is validated once there are more than [`HALF_OPEN_RETRY`]
     /// handshakes. A handshake from a member's address immediately displaces any non-member's

@@ -8,7 +8,7 @@ use super::{
     link::{Direction, Link},
     probe::ProbePacket,
 };
-use crate::limits::LINKS_MAX;
+use crate::limits::INACTIVE_LINKS_MAX;
 use ifrit_core::{LinkError, MemberId, Now};
 use quinn_proto::Incoming;
 use std::{
@@ -158,7 +158,9 @@ impl Transport {
     /// Returns `true` if there is capacity for a handshake from `newcomer`, evicting a connection
     /// if necessary.
     fn reserve_slot(&mut self, newcomer: SocketAddr, at: Instant) -> bool {
-        if !self.acceptor.is_full() && self.endpoint.open_connections() < LINKS_MAX {
+        let has_slot =
+            !self.acceptor.is_full() || self.acceptor.has_member_slot(&self.connections, newcomer);
+        if has_slot && self.inactive_links() < INACTIVE_LINKS_MAX {
             return true;
         }
 
@@ -181,6 +183,11 @@ impl Transport {
         }
         self.discard(slot);
         true
+    }
+
+    /// Returns the number of connections that the core does not know.
+    pub(super) fn inactive_links(&self) -> usize {
+        self.endpoint.open_connections().saturating_sub(self.counters.links as usize)
     }
 
     fn accept(&mut self, at: Instant, incoming: Incoming, buf: &mut Vec<u8>) {

@@ -485,11 +485,15 @@ impl Transport {
 
     pub(crate) fn queues(&self) -> [Queue; 6] {
         [
-            Queue { name: "links", depth: self.endpoint.open_connections(), limit: LINKS_MAX },
+            Queue {
+                name: "inactive links",
+                depth: self.inactive_links(),
+                limit: INACTIVE_LINKS_MAX,
+            },
             Queue {
                 name: "incoming handshakes",
                 depth: self.acceptor.half_open(),
-                limit: HALF_OPEN_MAX,
+                limit: self.acceptor.half_open_limit(),
             },
             Queue { name: "queued dials", depth: self.dialer.queued(), limit: DIALS_WAITING_MAX },
             Queue { name: "dials", depth: self.dialer.open(), limit: DIALS_PENDING_MAX },

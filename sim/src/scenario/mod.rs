@@ -233,6 +233,9 @@ pub struct LinkConditions {
     /// IPv6 is filtered.
     #[serde(skip_serializing_if = "is_default")]
     pub silent_address: bool,
+    /// A lower limit on each member's inbound links than real members have, so that a small cluster reaches it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inbound_limit: Option<usize>,
 }
 
 impl Default for LinkConditions {
@@ -248,6 +251,7 @@ impl Default for LinkConditions {
             packets: true,
             idle_timeout: true,
             silent_address: false,
+            inbound_limit: None,
         }
     }
 }
@@ -443,7 +447,9 @@ impl Scenario {
     /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet loss.
     /// Members may still start and stop.
     pub(crate) fn is_healthy(&self) -> bool {
-        let is_limited = self.cpu.is_some() || self.links.bandwidth.is_some();
+        let is_limited = self.cpu.is_some()
+            || self.links.bandwidth.is_some()
+            || self.links.inbound_limit.is_some();
         let is_tolerated = |action: &ScenarioAction| {
             action.is_lifecycle() || matches!(action, ScenarioAction::Pause { .. })
         };
@@ -486,6 +492,7 @@ impl Scenario {
             has_idle_timeout: self.links.idle_timeout,
             has_silent_address: self.links.silent_address,
             has_audits: self.network_params.audits.unwrap_or(true),
+            inbound_links: self.links.inbound_limit,
             ca: self.ca.as_ref().map(CaTable::setup),
             ..Setup::new(self.members, seed)
         }

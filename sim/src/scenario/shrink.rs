@@ -160,6 +160,7 @@ fn links(scenario: &Scenario) -> Candidates {
         set("the lack of packets", |to| to.links.packets = true),
         set("the lack of an idle timeout", |to| to.links.idle_timeout = true),
         set("the silent addresses", |to| to.links.silent_address = false),
+        set("the limit on inbound links", |to| to.links.inbound_limit = None),
         set("greetings", |to| to.greet_on_up = false),
         set("the names of groups", |to| to.groups.clear()),
         set("common contacts", |to| to.contacts.clear()),

@@ -80,6 +80,7 @@ impl World {
         let machine = Arc::new(Machine {
             member: node,
             has_audits: self.setup.has_audits,
+            inbound_links: self.setup.inbound_links,
             shared: Arc::clone(&self.clients.shared),
             steps: Arc::clone(&self.steps),
             is_woken: false.into(),

@@ -116,6 +116,7 @@ impl World {
             seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
             now: clock.at(self.now()),
             has_audits: self.setup.has_audits,
+            inbound_links: self.setup.inbound_links,
         }
     }
 
@@ -153,6 +154,9 @@ impl World {
             QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng, steps)?;
         if !self.setup.has_audits {
             quic.disable_audits();
+        }
+        if let Some(max) = self.setup.inbound_links {
+            quic.with(|node| node.limit_inbound_links(max));
         }
         Some(quic)
     }

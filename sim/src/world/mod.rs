@@ -161,6 +161,8 @@ pub struct Setup {
     pub has_silent_address: bool,
     /// Whether members audit each other and raise alarms (R15, R16), as real members always do.
     pub has_audits: bool,
+    /// A lower limit on each member's inbound links than real members have.
+    pub inbound_links: Option<usize>,
     /// The real CA with which [clients](Stack::Client) enrol, or `None` if they are handed their certificates.
     pub ca: Option<CaSetup>,
 }
@@ -189,6 +191,7 @@ impl Setup {
             has_idle_timeout: true,
             has_silent_address: false,
             has_audits: true,
+            inbound_links: None,
             ca: None,
         }
     }

@@ -27,6 +27,8 @@ pub struct ProcessInit {
     pub now: Now,
     /// The world's [`has_audits`](crate::Setup::has_audits).
     pub has_audits: bool,
+    /// The world's [`inbound_links`](crate::Setup::inbound_links).
+    pub inbound_links: Option<usize>,
 }
 
 /// A state machine with the core's contract.
@@ -67,7 +69,9 @@ pub type Spawn = fn(ProcessInit) -> Option<Box<dyn StateMachine>>;
 /// # Panics
 /// Panics if the core rejects the generated configuration for any other reason.
 pub fn spawn_member(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
-    let ProcessInit { config, identity, stored, view, seed, now, has_audits, .. } = init;
+    let ProcessInit {
+        config, identity, stored, view, seed, now, has_audits, inbound_links, ..
+    } = init;
     let mut member = match Protocol::sharing(config, identity, stored, &view, seed, now) {
         Err(error) if is_refusal(&error) => return None,
         member => member.expect("simulated configuration is valid"),
@@ -75,6 +79,9 @@ pub fn spawn_member(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
 
     if !has_audits {
         member.disable_audits();
+    }
+    if let Some(max) = inbound_links {
+        member.limit_inbound_links(max);
     }
     Some(Box::new(member))
 }

@@ -31,19 +31,21 @@ fn victim_and_attacker(members: u32, n: u32) -> (Victim, TestPeer) {
 #[test]
 fn link_hogging_does_not_lock_out_new_members() {
     let mut victim = Victim::with_members(200);
+    victim.member.limit_inbound_links(400);
     for n in 1000..1400 {
         let hog = victim.peer(n);
         victim.link(&hog);
     }
+    assert_eq!(victim.links(), 400);
+
     let newcomer = victim.peer(2000);
-    victim.link(&newcomer);
-    assert!(!victim.has_link(&newcomer), "existing links get a grace period");
-    victim.advance(Duration::from_secs(600));
-    let newcomer = victim.peer(2001);
-    let links = victim.links();
+    victim.sent.clear();
     victim.link(&newcomer);
     assert!(victim.has_link(&newcomer));
-    assert_eq!(victim.links(), links, "another link should have been evicted");
+
+    let frames = victim.sent.values().flatten();
+    let closes = frames.filter(|(lane, _)| *lane == Lane::App).count();
+    assert_eq!(closes, 1, "another link should have begun to drain");
 }
 
 #[test]
@@ -441,10 +443,11 @@ fn mutated_frames_cause_no_panic_or_growth() {
     assert!(accepted > sent / 4, "{accepted} of {sent}");
 }
 
-/// Otherwise the member could evict the peer's own link, and so close the connection that it has just accepted.
+/// Otherwise the member would refuse the peer's new link, although the old one is already gone.
 #[test]
 fn crowded_member_accepts_a_link_that_replaces_another() {
     let mut victim = Victim::with_members(0);
+    victim.member.limit_inbound_links(256);
     for n in 1..=300 {
         victim.link(&victim.peer(n));
     }

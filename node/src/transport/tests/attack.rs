@@ -242,6 +242,19 @@ fn with_stalled_handshakes(hosts: impl Fn(u8) -> u8) -> World {
 }
 
 #[test]
+fn all_members_can_dial_one_member_at_once() {
+    let callers = 2..=150;
+    let mut world = World::new(*callers.end());
+    for n in callers.clone() {
+        world.end(1).transport.acceptor().set_member_addrs(id(n), vec![addr(n)], true);
+        world.dial(n, 1);
+    }
+
+    world.until(|world| callers.clone().all(|n| world.linked(n, 1)));
+    assert_eq!(world.end(1).transport.counters().refusals, 0);
+}
+
+#[test]
 fn stalled_handshakes_from_one_host_do_not_block_peers() {
     let mut world = with_stalled_handshakes(|_| 40);
     world.dial(2, 1);

@@ -180,6 +180,7 @@ impl Shared {
 pub(in crate::world) struct Machine {
     pub(in crate::world) member: usize,
     pub(in crate::world) has_audits: bool,
+    pub(in crate::world) inbound_links: Option<usize>,
     pub(in crate::world) shared: Arc<Shared>,
     pub(in crate::world) steps: Arc<StepLog>,
     /// Whether a task is ready to run, or the tasks are running now.

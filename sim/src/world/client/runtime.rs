@@ -130,6 +130,9 @@ impl Runtime for Virtual {
         if !self.machine.has_audits {
             node.disable_audits();
         }
+        if let Some(max) = self.machine.inbound_links {
+            node.limit_inbound_links(max);
+        }
         node.set_tap(Box::new(MachineTap(Arc::clone(&self.machine))));
 
         let slot = NodeSlot::default();

@@ -93,6 +93,9 @@ fn leader(draft: &mut Draft) {
     line(&mut draft.keys, format_args!("stack = \"{stack}\""));
     group(draft, "callers", 1, draft.members - 1);
 
+    let limit = draft.rng.pick(&[2, 5, 100]);
+    line(&mut draft.tables, format_args!("\n[links]\ninbound_limit = {limit}"));
+
     // The longer periods coincide with the closing of idle links.
     let period_ms = draft.rng.pick(&[5_000, 14_400, 18_000]) + draft.rng.below(200);
     draft.at(1, "{ send = { members = { group = \"callers\" }, to = { ids = [0] } } }");
