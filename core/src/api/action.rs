@@ -334,7 +334,8 @@ pub enum Notification {
         /// The first epoch that was not reserved.
         epoch: u64,
     },
-    /// No seed is reachable. The member keeps retrying.
+    /// No seed is reachable, or all that respond decline to sync, probably because they have not
+    /// joined either. The member keeps retrying.
     SeedsUnreachable,
     /// The values of a member, possibly the local member, have changed. See
     /// [`View::values`](crate::protocol::view::View::values).

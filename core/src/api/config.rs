@@ -50,13 +50,18 @@ pub struct Seeds {
     /// contacts](crate::params::Params::contacts) stays [unconfirmed](crate::Notification::Joined).
     /// An unconfirmed member can still be ready.
     pub others: Option<u32>,
+    /// Whether a CA server decides which member starts the cluster, by setting `others` to 0.
+    ///
+    /// Without a CA server, and with `others` unknown, members that have no view yet sync with each
+    /// other. They thus start a cluster from a shared list of seeds.
+    pub has_ca: bool,
 }
 
 impl Seeds {
     /// Creates `count` operator-supplied seeds. A count of 0 means that this is the first member, unless
     /// it has a saved view.
     pub fn named(count: u16) -> Self {
-        Self { count, others: (count == 0).then_some(0) }
+        Self { count, others: (count == 0).then_some(0), has_ca: false }
     }
 }
 

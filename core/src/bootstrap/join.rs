@@ -4,6 +4,10 @@
 //! respond. It joins alone only if the CA or the operator has stated that there are no other
 //! members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
+//! **Newcomers as contacts.** A contact may itself be a newcomer, which knows only the members that have dialled it.
+//! Such a member declines syncs until it has a view. Every view thus descends from a member that was allowed to
+//! start a cluster.
+//!
 //! **Substitutes.** If none of its contacts completes a sync, a member falls back on any peer with a link:
 //! those that dialled it, and the members of its view that answered a probe. This helps if all
 //! members in its saved view have since left, or if its seed crashes during the first exchange.
@@ -21,6 +25,10 @@ use crate::{
 };
 use alloc::vec::Vec;
 use core::time::Duration;
+
+/// Time for which contacts may decline to sync before the application is warned, in gossip times. In a mass
+/// start, most contacts decline at first.
+const DECLINED_GOSSIP_TIMES: u32 = 8;
 
 /// The state of the record exchange with contacts.
 #[derive(Debug)]
@@ -78,6 +86,34 @@ impl Bootstrap {
     /// Returns `true` if no view has been synced yet.
     pub(crate) fn is_probing_saved_view(&self) -> bool {
         self.synced.is_empty() && !self.referred.is_any_synced()
+    }
+
+    /// Returns `true` if the member knows the cluster, rather than only the peers to which it has had a link.
+    pub(crate) fn has_view(&self) -> bool {
+        self.has_joined() || self.has_saved_view || !self.is_probing_saved_view()
+    }
+
+    /// Returns `true` if peers may sync with this member, because it has a view or may start a cluster.
+    pub(crate) fn may_share_view(&self) -> bool {
+        let may_share_seeds = !self.has_ca && self.others.is_none();
+        self.has_view() || self.is_only_member() || may_share_seeds
+    }
+
+    /// Returns `true` if the member has no link over which it can expect a view.
+    pub(crate) fn is_isolated(&self, links: &Links, sync: &Sync) -> bool {
+        let mut contacts = links.peers().filter(|peer| self.is_contact(peer));
+        links.is_empty() || (!self.has_view() && contacts.all(|contact| sync.is_busy(contact)))
+    }
+
+    /// Returns `true`, at most once, if the application should learn that the only contacts that respond
+    /// decline to sync.
+    pub(crate) fn poll_declined(&mut self, exchange: &Exchange<'_>, now: Mono) -> bool {
+        let timeout = exchange.members.slow_gossip_time() * DECLINED_GOSSIP_TIMES;
+        let has_waited = self.first_linked.is_some_and(|at| now.since(at) >= timeout);
+        has_waited
+            && self.is_stuck()
+            && self.is_isolated(exchange.links, exchange.sync)
+            && self.seeds.take_report()
     }
 
     /// Returns `true` if the member cannot join until another member responds.
@@ -212,7 +248,7 @@ impl Bootstrap {
                 || self.synced.contains(member)
         };
 
-        self.seeds.is_settled(waits_for, gossip_time, now)
+        self.seeds.is_settled(waits_for, |member| self.synced.contains(member), gossip_time, now)
             && self
                 .known
                 .iter()

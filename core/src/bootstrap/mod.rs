@@ -63,6 +63,10 @@ pub(crate) struct Bootstrap {
     alone_since: Option<Mono>,
     /// Whether the previous generation left a network that had other members.
     has_left_peers: bool,
+    /// Whether the previous generation saved other members.
+    has_saved_view: bool,
+    /// See [`config::Seeds::has_ca`].
+    has_ca: bool,
     phase: Phase,
     heal: Heal,
     /// Whether the view was synced with enough contacts, by this generation or by the generation
@@ -131,6 +135,8 @@ impl Bootstrap {
             first_linked: None,
             alone_since: None,
             has_left_peers: false,
+            has_saved_view: false,
+            has_ca: seeds.has_ca,
             phase: Phase::Syncing,
             // The contacts get a head start, because they are a random sample (R9).
             heal: Heal::new(now + members.gossip_time() * 2),
@@ -151,7 +157,8 @@ impl Bootstrap {
         self.has_left_peers = generation.has_left_peers;
 
         let others = members.non_skippable().saturating_sub(1); // excluding this member
-        if others > 0 || generation.has_left_peers || !restored.skippable.is_empty() {
+        self.has_saved_view = others > 0 || !restored.skippable.is_empty();
+        if self.has_saved_view || generation.has_left_peers {
             // The previous generation had peers, so this is not the first member even if no seeds
             // were given. If that generation knew all other members, its count is as reliable as
             // the CA's.
@@ -336,7 +343,9 @@ impl Bootstrap {
 
     pub(crate) fn set_seeds(&mut self, seeds: config::Seeds, now: Mono) {
         self.seeds.replace(seeds, now);
-        self.others = seeds.others;
+        // An unknown count does not replace the one from the saved view.
+        self.others = seeds.others.or_else(|| self.others.filter(|others| *others > 0));
+        self.has_ca = seeds.has_ca;
         self.wake(now);
     }
 
@@ -369,13 +378,9 @@ impl Bootstrap {
 
         let backoff = self.seed_backoff(members);
         let are_all_down = self.seeds.on_down(seed, backoff, rng, now);
-        let should_report = are_all_down && links.is_empty();
-        if should_report {
-            self.seeds.on_reported();
-        }
-
         self.wake(now);
-        should_report
+
+        are_all_down && links.is_empty() && self.seeds.take_report()
     }
 
     /// Schedules a dial to `member` if it is a seed, because it may return without its saved view. A member that is

@@ -90,8 +90,7 @@ impl Seeds {
         !self.seeds.is_empty() && self.seeds.iter().all(|seed| seed.is_me)
     }
 
-    /// Handles a failed dial to a seed. Returns `true` if no seed is reachable and this has not
-    /// been reported yet.
+    /// Handles a failed dial to a seed. Returns `true` if no seed is reachable.
     pub(super) fn on_down(
         &mut self,
         seed: u16,
@@ -107,11 +106,12 @@ impl Seeds {
         seed.next = seed.next.max(now);
 
         let is_down = |seed: &Seed| seed.was_tried && !matches!(seed.state, State::Up(_));
-        self.seeds.iter().all(is_down) && !self.is_reported
+        self.seeds.iter().all(is_down)
     }
 
-    pub(super) fn on_reported(&mut self) {
-        self.is_reported = true;
+    /// Returns `true` on the first call, so that the application is warned only once.
+    pub(super) fn take_report(&mut self) -> bool {
+        !core::mem::replace(&mut self.is_reported, true)
     }
 
     /// Resets a seed's backoff after a full sync with it.
@@ -176,19 +176,25 @@ impl Seeds {
 
     /// Returns `true` if every seed has been tried and the join is not waiting for any seed that
     /// responded. An unresponsive seed is given four gossip times (one for each message of a dial)
-    /// rather than the full dial timeout.
+    /// rather than the full dial timeout, and only three round trips once a majority of the seeds have synced.
+    /// That majority may consist of nearby newcomers, so a distant seed must still have time to respond.
     pub(super) fn is_settled(
         &self,
         waits_for: impl Fn(&MemberId) -> bool,
+        is_synced: impl Fn(&MemberId) -> bool,
         gossip_time: Duration,
         now: Mono,
     ) -> bool {
+        let is_synced = |seed: &&Seed| {
+            seed.is_me || matches!(&seed.state, State::Up(member) if is_synced(member))
+        };
+        let has_majority = 2 * self.seeds.iter().filter(is_synced).count() > self.seeds.len();
+        let timeout = if has_majority { gossip_time / 2 } else { gossip_time * DIAL_GOSSIP_TIMES };
+
         self.seeds.iter().all(|seed| match &seed.state {
             State::Up(member) => !waits_for(member),
             State::Idle => seed.was_tried,
-            State::Dialing => {
-                seed.was_tried || now.since(seed.dialed) >= gossip_time * DIAL_GOSSIP_TIMES
-            }
+            State::Dialing => seed.was_tried || now.since(seed.dialed) >= timeout,
         })
     }
 }

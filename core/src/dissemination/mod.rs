@@ -38,6 +38,12 @@ use alloc::vec::Vec;
 use handshake::Handshakes;
 use referrals::Referrals;
 
+/// Tells a peer to repeat its sync later.
+pub(crate) fn decline_sync(peer: MemberId, out: &mut Outbox) {
+    let not_now = Frame::SyncResponse(SyncResponse { nodes: Vec::new() });
+    out.send(peer, Lane::Sync, not_now.encode());
+}
+
 /// The state of gossip: what the local member has sent to its peers, and has requested from them.
 #[derive(Debug)]
 pub(crate) struct Dissemination {
@@ -179,9 +185,7 @@ impl Dissemination {
         rng: &mut Rng,
         now: Mono,
     ) {
-        let busy = Frame::SyncResponse(SyncResponse { nodes: Vec::new() });
-        out.send(peer, Lane::Sync, busy.encode());
-
+        decline_sync(peer, out);
         if !is_settled {
             self.referrals.refer_to_suppliers(peer, &self.me, members, out, rng, now);
         }

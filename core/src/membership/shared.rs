@@ -159,6 +159,11 @@ impl ViewSnapshot {
         }
     }
 
+    /// Keeps only the revocation lists.
+    pub(crate) fn without_members(self) -> Self {
+        Self { roster: Roster::default(), timed_out: Vec::new(), ..self }
+    }
+
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
     /// and the certificates and notes of all other members that have not left. O(N).
     ///

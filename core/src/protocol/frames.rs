@@ -8,7 +8,7 @@ use crate::{
         input::Lane,
     },
     codes::DATAGRAM_PACKET,
-    dissemination::{Busy, Reconcile, Uploads, answers},
+    dissemination::{Busy, Reconcile, Uploads, answers, decline_sync},
     links::frame_cost,
     liveness::{Path, packet::Packet},
     merkle::{Prefix, sync::SyncRequest},
@@ -290,6 +290,12 @@ impl Protocol {
         if request.nodes.first().is_some_and(|(prefix, _)| *prefix == Prefix::ROOT) {
             // The difference may be in the revocation list (R18).
             self.dissemination.lists_mut().advertise(from, &self.membership, &mut self.out);
+        }
+
+        // This also applies if the digests are equal: both members may know equally little (R9).
+        if !self.bootstrap.may_share_view() {
+            decline_sync(from, &mut self.out);
+            return;
         }
 
         let is_settled = self.is_settled(&from, now);

@@ -66,6 +66,9 @@ impl Protocol {
 
         let (bootstrap, exchange, _) = self.joining();
         bootstrap.find_more(&exchange, now);
+        if bootstrap.poll_declined(&exchange, now) {
+            self.out.notify(Notification::SeedsUnreachable);
+        }
 
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);

@@ -168,6 +168,12 @@ impl View<'_> {
         self.0.bootstrap.is_only_member()
     }
 
+    /// Returns `true` if the local member has no link, or has no view and only contacts that decline to
+    /// sync (R9). It then needs other contacts.
+    pub fn is_isolated(&self) -> bool {
+        self.0.bootstrap.is_isolated(&self.0.links, self.0.dissemination.reconciler().sync())
+    }
+
     /// Returns the network parameters.
     pub fn params(&self) -> &Params {
         self.0.membership.params()
@@ -552,7 +558,10 @@ impl View<'_> {
             (local.is_leaving() && membership.len() > 1) || bootstrap.is_returning();
         let previous =
             PreviousGeneration { is_confirmed: bootstrap.is_confirmed(), has_left_peers };
-        ViewSnapshot::of(membership, previous)
+
+        // The next generation would take the peers of a member without a view for the cluster (R9).
+        let snapshot = ViewSnapshot::of(membership, previous);
+        if bootstrap.has_view() { snapshot } else { snapshot.without_members() }
     }
 
     fn member_view(&self, ix: Ix) -> MemberView {

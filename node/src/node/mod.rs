@@ -242,7 +242,7 @@ impl Node {
         )
         .map_err(|error| NodeError::Tls(error.to_string()))?;
 
-        let seeds = Seeds::new(config.seeds, contacts, now.mono);
+        let seeds = Seeds::new(config.seeds, contacts, ca.has_ca(), now.mono);
         let core = Config {
             has_packets: true,
             root: config.identity.root.clone(),

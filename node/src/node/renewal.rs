@@ -34,7 +34,7 @@ impl Node {
 
         // A member that rejoins after an expiry needs the CA's guidance as much as a newcomer does.
         let has_joined = view.joined() && view.readiness() != Readiness::Joining;
-        let is_joining = !has_joined && self.transport.counters().links > 0;
+        let is_joining = !has_joined && !view.is_isolated();
         let status = MemberStatus {
             addr: view.member(&view.me()).and_then(|me| Contact::new(me.addrs)),
             live: view.live(),
@@ -106,6 +106,9 @@ impl Node {
                 let is_repeated = self.ca.on_check_in_failed(self.view().live());
                 if is_repeated || !self.view().joined() {
                     self.report(Problem::CaUnreachable { reason });
+                }
+                if !self.view().joined() && self.seeds.on_ca_unreachable() {
+                    self.on_seeds_changed(now);
                 }
             }
         }

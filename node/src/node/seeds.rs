@@ -29,6 +29,8 @@ pub(super) struct Seeds {
     list: Vec<Seed>,
     configured: Vec<String>,
     contacts: Option<Contacts>,
+    /// Whether a CA server decides which member starts the cluster.
+    has_ca: bool,
     /// The contacts that the CA returned while it reported no other members, oldest first, each
     /// with its expiry time. They may still be running, and merely be cut off from the CA.
     former: Vec<(Contact, Mono)>,
@@ -37,9 +39,20 @@ pub(super) struct Seeds {
 }
 
 impl Seeds {
-    pub(super) fn new(configured: Vec<String>, contacts: Option<Contacts>, now: Mono) -> Self {
-        let mut seeds =
-            Self { list: Vec::new(), configured, contacts, former: Vec::new(), generation: 0 };
+    pub(super) fn new(
+        configured: Vec<String>,
+        contacts: Option<Contacts>,
+        has_ca: bool,
+        now: Mono,
+    ) -> Self {
+        let mut seeds = Self {
+            list: Vec::new(),
+            configured,
+            contacts,
+            has_ca,
+            former: Vec::new(),
+            generation: 0,
+        };
         seeds.remember_former_contacts(now);
         seeds.rebuild();
         seeds
@@ -54,6 +67,12 @@ impl Seeds {
         self.contacts = Some(contacts);
         self.remember_former_contacts(now);
         self.rebuild();
+    }
+
+    /// Lets the configured seeds start a cluster, unless the CA has stated how many members run.
+    /// Returns `true` if that is a change.
+    pub(super) fn on_ca_unreachable(&mut self) -> bool {
+        !self.configured.is_empty() && std::mem::take(&mut self.has_ca)
     }
 
     pub(super) fn contacts(&self) -> &[Contact] {
@@ -104,7 +123,7 @@ impl Seeds {
     pub(super) fn count(&self) -> CoreSeeds {
         let count = self.list.len() as u16;
         match &self.contacts {
-            Some(contacts) => CoreSeeds { count, others: contacts.others },
+            Some(contacts) => CoreSeeds { count, others: contacts.others, has_ca: self.has_ca },
             None => CoreSeeds::named(count),
         }
     }
@@ -185,7 +204,7 @@ mod tests {
     #[test]
     fn former_contacts_accumulate_and_expire() {
         let (first, second) = (Mono(0), Mono(0) + FORMER_CONTACT_TTL / 2);
-        let mut seeds = Seeds::new(Vec::new(), Some(alone_with(1)), first);
+        let mut seeds = Seeds::new(Vec::new(), Some(alone_with(1)), true, first);
         seeds.set_contacts(alone_with(2), second);
         seeds.set_contacts(alone_with(1), second);
         assert_eq!(seeds.former_contacts(second).count(), 2);

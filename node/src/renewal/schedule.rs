@@ -12,7 +12,7 @@
 //! response contains the revocation list and the addresses of other members. Each member announces
 //! the deadline for its next check-in, which grows with the cluster to limit the CA's load.
 //! A member that has not joined, or is unconfirmed, checks in more often, because it needs more
-//! contacts. It does so every few seconds while it has no link, because the CA may conclude that
+//! contacts. It does so every few seconds while no contact offers a view, because the CA may conclude that
 //! the cluster has stopped. A member that leaves notifies the CA.
 //!
 //! **Random draws.** Revocations and roots spread by gossip, so they only need *some* member to
@@ -48,7 +48,7 @@ const DRAW_INTERVAL: Duration = Duration::from_secs(5);
 /// Expected number of members per draw. If all members that count as live can reach the CA, a
 /// draw has no check-in with a probability of at most e⁻⁴.
 const DRAWN: u64 = 4;
-/// Check-in interval of a member that has not joined and has no link. There is no backoff, because the cluster may
+/// Check-in interval of a member that has not joined and is isolated. There is no backoff, because the cluster may
 /// stop at any time, and the CA can notice that only while requests arrive every few seconds.
 const ISOLATED_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum interval between the check-ins of one member.
@@ -90,7 +90,7 @@ pub(crate) struct MemberStatus {
     pub(crate) is_settled: bool,
     /// The revision of the last role change that the certificate does not reflect.
     pub(crate) role_change: Option<u64>,
-    /// The timeout for silent contacts (R9), if the member is still joining and has a link.
+    /// The timeout for silent contacts (R9), if the member is still joining and is not isolated.
     pub(crate) joins_within: Option<Duration>,
 }
 

@@ -113,9 +113,10 @@ pub enum Problem {
         /// The member.
         member: Member,
     },
-    /// No seed is responding. The member keeps retrying.
+    /// No seed responds, apart from any that decline to sync, probably because they have not joined
+    /// either. The member keeps retrying.
     ///
-    /// Ends when the member has a link or is ready.
+    /// Ends when the member is ready, or has joined and has a link.
     SeedsUnreachable,
     /// Check-ins with the CA fail. The member keeps running, but cannot renew its certificate, and learns
     /// of revocations only from its peers.
@@ -264,7 +265,7 @@ impl fmt::Display for Problem {
                  check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
             Self::SeedsUnreachable => f.write_str(
-                "cannot connect to any seed, retrying: check their addresses and the firewalls, unless the log gives another reason",
+                "cannot connect to any seed that offers a view of the network, retrying: check their addresses and the firewalls, unless the log gives another reason",
             ),
             Self::CaUnreachable { reason } => {
                 write!(f, "check-ins with the CA fail, so nothing can enrol or renew: {reason}")

@@ -231,7 +231,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         ProblemKind::CaClockWrong => view.is_clock_wrong(),
         ProblemKind::Unreachable => reachability.relay.is_none(),
         ProblemKind::ValuesMissing => !view.has_overdue_values(&member),
-        ProblemKind::SeedsUnreachable => view.is_ready() || view.links().next().is_some(),
+        ProblemKind::SeedsUnreachable => view.is_ready() || (view.joined() && !view.is_isolated()),
         ProblemKind::NoContacts => view.live() > 1,
         // Whoever has reported these also resolves them.
         ProblemKind::SendFailed
