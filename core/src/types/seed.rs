@@ -54,7 +54,7 @@ impl Rng {
     }
 
     /// Reduces `items` to a random sample of `count` elements.
-    pub(crate) fn sample<T>(&mut self, items: &mut Vec<T>, count: usize) {
+    pub fn sample<T>(&mut self, items: &mut Vec<T>, count: usize) {
         let count = count.min(items.len());
         for at in 0..count {
             let other = at + self.below((items.len() - at) as u64) as usize;

@@ -140,7 +140,8 @@ pub(crate) const HALF_OPEN_RETRY: usize = 16;
 pub(crate) const UNVALIDATED_BURST: u32 = 16;
 /// Refill interval for [`UNVALIDATED_BURST`].
 pub(crate) const UNVALIDATED_REFILL: Duration = Duration::from_millis(200);
-/// Maximum number of pending incoming handshakes. Further handshakes are refused.
+/// Maximum number of pending incoming handshakes. Further handshakes are refused, except for one from
+/// each member address.
 pub(crate) const HALF_OPEN_MAX: usize = 64;
 /// Minimum age at which a pending handshake can be evicted by a new one from the same host. A
 /// legitimate handshake needs two round trips and some processing time.
@@ -329,8 +330,15 @@ pub(crate) const WILL_CONTACTS: usize = 8;
 /// Time for which a member that started alone keeps dialling its former contacts (R9). It equals
 /// the default lease, after which any other member is forgotten too.
 pub(crate) const FORMER_CONTACT_TTL: Duration = Duration::from_secs(24 * 3600);
-/// Maximum number of addresses tried per seed.
-pub(crate) const SEED_ADDRS_MAX: usize = 8;
+/// Number of addresses up to which a name counts as one member, as a host with IPv4 and IPv6 has.
+/// They are dialled in parallel, so a silent one does not delay the join.
+pub(crate) const SINGLE_SEED_ADDRS: usize = 2;
+/// Number of a name's addresses without a live member that a joined member dials. One link merges two
+/// clusters, and most such addresses are dead.
+pub(crate) const MISSING_ADDRS_MAX: usize = 4;
+/// Average number of gossip times between two lookups of a seed's name by any member of the cluster.
+/// It is unlikely that none looks the name up within the recovery bound.
+pub(crate) const LOOKUP_GOSSIP_TIMES: u64 = 2;
 /// Minimum interval between log lines that peers can trigger, so that a flood cannot fill the disk.
 /// Each line reports how many were suppressed.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -29,7 +29,7 @@ pub enum NodeInput<'a> {
     Resolved {
         /// Index of the seed.
         seed: u16,
-        /// Resolved addresses, in the order in which to try them. Empty if the lookup failed.
+        /// All addresses of the name. Empty if the lookup failed.
         addrs: Vec<SocketAddr>,
     },
     /// Confirms that the write requested by a [`NodeOutput::Persist`] is durable.

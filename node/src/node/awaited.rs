@@ -24,6 +24,10 @@ impl Awaited {
         self.deadlines.entry(output).or_insert(now + RESULT_TIMEOUT);
     }
 
+    pub(super) fn contains(&self, output: Awaitable) -> bool {
+        self.deadlines.contains_key(&output)
+    }
+
     pub(super) fn remove(&mut self, output: Awaitable) {
         self.deadlines.remove(&output);
     }

@@ -5,6 +5,7 @@ mod api;
 mod awaited;
 mod config;
 mod diagnosis;
+mod lookups;
 mod renewal;
 mod seeds;
 pub(crate) mod tap;
@@ -39,7 +40,7 @@ use crate::{
 use bytes::Bytes;
 use ifrit_core::{
     Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
-    PersistedState, Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
+    PersistedState, Protocol, Refused, Rng, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
     crypto::Signature, recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
@@ -80,6 +81,8 @@ pub struct Node {
     transport: transport::Transport,
     app: App,
     seeds: Seeds,
+    /// Chooses among the addresses of a seed's name, and when to look it up.
+    rng: Rng,
     ca: CaSchedule,
     /// The certificate that was last saved, and that new links use.
     certificate: Vec<u8>,
@@ -265,6 +268,7 @@ impl Node {
             ca_heard: None,
             app,
             seeds,
+            rng: config.seed.child("seeds").rng(),
             ca,
             certificate: config.identity.certificate.der().to_vec(),
             awaited: Awaited::default(),
@@ -336,7 +340,7 @@ impl Node {
             NodeInput::Packet { from, local, ecn, bytes } => {
                 self.transport.handle_packet(now, from, local, ecn, bytes)
             }
-            NodeInput::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
+            NodeInput::Resolved { seed, addrs } => self.on_resolved(now, seed, &addrs),
             NodeInput::Persisted { seq } => return self.core(now, CoreInput::Persisted { seq }),
             NodeInput::Command(command) => return self.command(now, command),
             NodeInput::RunQueueDelay(delay) => {

@@ -1,8 +1,12 @@
-//! Seeds: names to resolve, and the resulting addresses. These are dialled in parallel, so that
-//! the addresses of stopped members do not delay a join.
+//! Seeds: the operator's names and the CA's contacts, as the indexed list that the core dials.
+//!
+//! The core takes each seed for one member, but a name may list every host of a cluster. Such a name
+//! is therefore replaced by a random sample of its addresses, each of which is a seed. Names are
+//! looked up again from time to time, and addresses at which no member is live become the new sample.
+//! That merges two clusters that have formed from the same name.
 
 use crate::{
-    limits::{CONTACTS_MAX, FORMER_CONTACT_TTL, SEED_ADDRS_MAX},
+    limits::{CONTACTS_MAX, FORMER_CONTACT_TTL},
     renewal::Contacts,
     transport::DialToken,
     types::addr::Contact,
@@ -12,22 +16,33 @@ use std::net::SocketAddr;
 
 #[derive(Debug)]
 struct Seed {
-    name: String,
-    /// The addresses of a contact from the CA. `None` for a name.
+    /// The addresses, or `None` if each dial needs a lookup.
     contact: Option<Contact>,
+    /// Whether the seed comes from the operator, rather than from the CA.
+    is_configured: bool,
     /// Number of dials in progress.
     dials: usize,
     /// Addresses that have not been tried yet.
     addrs: Vec<SocketAddr>,
     /// Whether the core is waiting for the result of dialling this seed.
     is_pending: bool,
+    /// Whether the core has received a result.
+    was_tried: bool,
 }
 
-/// The indexed list of seeds: the configured seeds, followed by the contacts provided by the CA.
+/// A `host:port` that the operator has configured.
+#[derive(Debug)]
+struct Name {
+    name: String,
+    /// The addresses that are dialled in its place, if any.
+    sample: Vec<SocketAddr>,
+}
+
+/// The indexed list of seeds: one for each name, the CA's contacts, and the rest of each name's sample.
 #[derive(Debug)]
 pub(super) struct Seeds {
     list: Vec<Seed>,
-    configured: Vec<String>,
+    names: Vec<Name>,
     contacts: Option<Contacts>,
     /// Whether a CA server decides which member starts the cluster.
     has_ca: bool,
@@ -47,19 +62,20 @@ impl Seeds {
     ) -> Self {
         let mut seeds = Self {
             list: Vec::new(),
-            configured,
+            names: Vec::new(),
             contacts,
             has_ca,
             former: Vec::new(),
             generation: 0,
         };
         seeds.remember_former_contacts(now);
-        seeds.rebuild();
+        seeds.set_configured(configured);
         seeds
     }
 
     pub(super) fn set_configured(&mut self, configured: Vec<String>) {
-        self.configured = configured;
+        let names = configured.into_iter().take(SEEDS_MAX);
+        self.names = names.map(|name| Name { name, sample: Vec::new() }).collect();
         self.rebuild();
     }
 
@@ -69,10 +85,10 @@ impl Seeds {
         self.rebuild();
     }
 
-    /// Lets the configured seeds start a cluster, unless the CA has stated how many members run.
+    /// Lets the configured seeds start a cluster, unless the CA has ever named a running member.
     /// Returns `true` if that is a change.
     pub(super) fn on_ca_unreachable(&mut self) -> bool {
-        !self.configured.is_empty() && std::mem::take(&mut self.has_ca)
+        !self.names.is_empty() && self.contacts().is_empty() && std::mem::take(&mut self.has_ca)
     }
 
     pub(super) fn contacts(&self) -> &[Contact] {
@@ -101,16 +117,65 @@ impl Seeds {
     fn rebuild(&mut self) {
         self.generation = self.generation.wrapping_add(1);
 
-        let seed =
-            |name, contact| Seed { name, contact, dials: 0, addrs: Vec::new(), is_pending: false };
-        let configured = self.configured.iter().map(|name| seed(name.clone(), None));
-        let contacts = self
-            .contacts()
-            .iter()
-            .map(|contact| seed(contact.to_string(), Some(contact.clone())))
-            .filter(|contact| !self.configured.contains(&contact.name));
+        let seed = |contact, is_configured| Seed {
+            contact,
+            is_configured,
+            dials: 0,
+            addrs: Vec::new(),
+            is_pending: false,
+            was_tried: false,
+        };
+        let sampled = |addr: Option<&SocketAddr>| seed(addr.copied().map(Contact::from), true);
+        let is_named =
+            |contact: &Contact| self.names.iter().any(|name| name.name == contact.to_string());
 
-        self.list = configured.chain(contacts).take(SEEDS_MAX).collect();
+        let first = self.names.iter().map(|name| sampled(name.sample.first()));
+        let contacts = self.contacts().iter().filter(|contact| !is_named(contact));
+        let contacts = contacts.map(|contact| seed(Some(contact.clone()), false));
+        let rest = self.names.iter().flat_map(|name| name.sample.iter().skip(1));
+        let rest = rest.map(|addr| sampled(Some(addr)));
+
+        self.list = first.chain(contacts).chain(rest).take(SEEDS_MAX).collect();
+    }
+
+    /// Makes `sample` the addresses that stand for a name, unless the current ones are all still `listed`,
+    /// and either cover it or have yet to be tried. Returns `true` if that has changed the list.
+    pub(super) fn set_sample(
+        &mut self,
+        seed: u16,
+        sample: Vec<SocketAddr>,
+        listed: &[SocketAddr],
+    ) -> bool {
+        let Some(name) = self.names.get_mut(usize::from(seed)) else { return false };
+        let is_listed = name.sample.iter().all(|addr| listed.contains(addr));
+        let is_covered = sample.iter().all(|addr| name.sample.contains(addr));
+
+        // Each lookup of a large name yields another sample, which would cancel the dials before they fail.
+        let is_untried =
+            name.sample.len() >= CONTACTS_MAX && self.list.iter().any(|seed| !seed.was_tried);
+        if is_listed && (is_covered || is_untried) {
+            return false;
+        }
+
+        name.sample = sample;
+        self.rebuild();
+        true
+    }
+
+    /// Returns the host names that need a periodic lookup. Before the join, the core's own retries
+    /// look up the names that have no sample.
+    pub(super) fn to_refresh(&self, has_joined: bool) -> Vec<u16> {
+        let needs_lookup = |(seed, name): &(u16, &Name)| {
+            let is_retried = name.sample.is_empty() && (!has_joined || self.is_pending(*seed));
+            !is_retried && name.name.parse::<SocketAddr>().is_err()
+        };
+        (0..).zip(&self.names).filter(needs_lookup).map(|(seed, _)| seed).collect()
+    }
+
+    /// Returns `true` if a dial of this seed is waiting for a lookup.
+    pub(super) fn awaits_lookup(&self, seed: u16) -> bool {
+        let seed = self.list.get(usize::from(seed));
+        seed.is_some_and(|seed| seed.is_pending && seed.contact.is_none() && seed.dials == 0)
     }
 
     /// Returns the addresses of a seed that needs no lookup.
@@ -129,12 +194,12 @@ impl Seeds {
     }
 
     pub(super) fn name(&self, seed: u16) -> &str {
-        self.list.get(usize::from(seed)).map_or("", |seed| &seed.name)
+        self.names.get(usize::from(seed)).map_or("", |name| &name.name)
     }
 
     /// Returns `true` if the seed was named by the operator, rather than by the CA.
     pub(super) fn is_configured(&self, seed: u16) -> bool {
-        usize::from(seed) < self.configured.len()
+        self.list.get(usize::from(seed)).is_some_and(|seed| seed.is_configured)
     }
 
     /// Marks a seed as requested by the core. Returns `false` if it already was.
@@ -147,7 +212,7 @@ impl Seeds {
     /// Stores the resolved addresses of a pending seed.
     pub(super) fn resolved(&mut self, seed: u16, addrs: &[SocketAddr]) {
         if let Some(seed) = self.get(seed).filter(|seed| seed.is_pending) {
-            seed.addrs = addrs.iter().copied().take(SEED_ADDRS_MAX).collect();
+            seed.addrs = addrs.to_vec();
         }
     }
 
@@ -184,6 +249,7 @@ impl Seeds {
         if let Some(seed) = self.get(seed) {
             seed.addrs.clear();
             seed.is_pending = false;
+            seed.was_tried = true;
             seed.dials = 0;
         }
     }
@@ -199,6 +265,29 @@ mod tests {
 
     fn alone_with(host: u8) -> Contacts {
         Contacts { addrs: vec![SocketAddr::from(([10, 0, 0, host], 7946)).into()], others: Some(0) }
+    }
+
+    #[test]
+    fn full_sample_is_kept_until_it_has_been_tried() {
+        let listed =
+            Vec::from_iter((1..=40).map(|host| SocketAddr::from(([10, 0, 0, host], 7946))));
+        let (first, second) = (listed[..CONTACTS_MAX].to_vec(), listed[CONTACTS_MAX..].to_vec());
+        let mut seeds = Seeds::new(vec!["all:7946".into()], None, false, Mono(0));
+
+        assert!(seeds.set_sample(0, first, &listed));
+        assert!(!seeds.set_sample(0, second.clone(), &listed));
+
+        (0..seeds.count().count).for_each(|seed| seeds.finish(seed));
+        assert!(seeds.set_sample(0, second, &listed));
+    }
+
+    #[test]
+    fn seeds_start_no_cluster_once_the_ca_has_named_a_member() {
+        for (contacts, may_start) in [(Vec::new(), true), (alone_with(1).addrs, false)] {
+            let contacts = Contacts { addrs: contacts, others: None };
+            let mut seeds = Seeds::new(vec!["a:7946".into()], Some(contacts), true, Mono(0));
+            assert_eq!(seeds.on_ca_unreachable(), may_start);
+        }
     }
 
     #[test]

@@ -330,9 +330,7 @@ impl Node {
     }
 
     /// Starts dialling a seed whose addresses are now known.
-    pub(super) fn resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
-        self.awaited.remove(Awaitable::Resolve(seed));
-
+    pub(super) fn dial_seed_at(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
         // Members often share one list of seeds, so a seed may be this member itself.
         let own = own_addrs(&self.view());
         let others = Vec::from_iter(addrs.iter().copied().filter(|addr| !own.contains(addr)));
@@ -430,10 +428,9 @@ impl Node {
         }
 
         if let Some(addrs) = self.seeds.known_addrs(seed) {
-            self.resolved(now, seed, &addrs);
+            self.dial_seed_at(now, seed, &addrs);
         } else {
-            self.awaited.insert(Awaitable::Resolve(seed), now.mono);
-            self.pending.push_back(PendingOutput::Resolve(seed));
+            self.look_up(now, seed);
         }
     }
 
@@ -682,7 +679,7 @@ impl Node {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    /// Once per gossip time, reviews the problems, closes the retired links that the application no
+    /// Once per gossip time, reviews the problems and the seeds' names, closes the retired links that the application no
     /// longer uses, and tells the core which links it does use. Returns `false` if that is not due.
     ///
     /// Needs no timer, because pings cause turns.
@@ -693,6 +690,7 @@ impl Node {
         self.review_at = now.mono + self.view().params().gossip_time;
 
         self.review_problems(now);
+        self.refresh_names(now);
         self.close_retired_links(now);
         for member in self.app.take_used(&self.transport) {
             // A peer with only a retired link must not be dialled. This input is never rejected.
