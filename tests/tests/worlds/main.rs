@@ -5,6 +5,7 @@ mod app;
 mod broadcast;
 mod conditions;
 mod current;
+mod deployments;
 mod diagnosis;
 mod enumeration;
 mod full;
