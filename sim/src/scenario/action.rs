@@ -1,6 +1,8 @@
 //! The entries of a scenario's timeline.
 
-use super::{CaAction, Contact, DiskAction, Line, Load, Selector, attack::Act, is_default, value};
+use super::{
+    CaAction, DiskAction, Line, Load, SeedEntry, Selector, attack::Act, is_default, value,
+};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -77,7 +79,7 @@ pub enum ScenarioAction {
         contacts: ContactPool,
         /// The contacts to use, instead of a random choice from the pool.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        through: Vec<Contact>,
+        through: Vec<SeedEntry>,
     },
     /// Makes members crash and restart, each at its own exponentially distributed times.
     Churn {

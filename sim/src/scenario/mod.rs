@@ -21,7 +21,7 @@ mod value;
 mod write;
 
 pub use crate::world::{
-    Contact, Groups,
+    Groups, SeedEntry,
     loads::{CallKind, Route},
 };
 pub(crate) use action::PathKeys;
@@ -100,7 +100,7 @@ pub struct Scenario {
     /// member as its seed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
-    pub contacts: Vec<Contact>,
+    pub contacts: Vec<SeedEntry>,
     /// Whether applications greet each member as soon as it is reported up.
     #[serde(default, skip_serializing_if = "is_default")]
     #[doc(hidden)]

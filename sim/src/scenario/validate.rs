@@ -1,8 +1,8 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Adversary, At, CaAction, CaTable, CallKind, Contact, ContactPool, Error, Expect, Load,
-    NO_STRATEGY, PathKeys, Scenario, ScenarioAction, Selector, Setting, Source, Start,
+    Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Load, NO_STRATEGY,
+    PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting, Source, Start,
     attack::SCRIPTED, document::Document, groups::GroupsOnly,
 };
 use crate::{
@@ -135,8 +135,7 @@ impl Validator<'_> {
 
         self.groups()?;
         self.contacts("contacts", &scenario.contacts)?;
-        let is_later =
-            |contact: &Contact| matches!(contact, Contact::Member(it) if *it >= scenario.members);
+        let is_later = |contact: &SeedEntry| matches!(contact, SeedEntry::Member(it) if *it >= scenario.members);
         let are_initial = !scenario.contacts.iter().any(is_later);
         self.ensure(are_initial, "contacts", "must be among the initial members")?;
 
@@ -180,20 +179,20 @@ impl Validator<'_> {
         Ok(())
     }
 
-    fn contacts(&self, key: &str, contacts: &[Contact]) -> Result<(), Error> {
+    fn contacts(&self, key: &str, contacts: &[SeedEntry]) -> Result<(), Error> {
         self.at_most(key, contacts.len(), SEEDS_MAX)?;
 
         let groups = &self.scenario.groups;
         for (i, contact) in contacts.iter().enumerate() {
             let key = format!("{key}[{i}]");
             match contact {
-                Contact::Member(member) => self.member(&key, *member)?,
-                Contact::Name(name) if groups.contains_key(name) => {
+                SeedEntry::Member(member) => self.member(&key, *member)?,
+                SeedEntry::Name(name) if groups.contains_key(name) => {
                     let reason =
                         "is a DNS name, which only the library looks up: set `stack = \"client\"`";
                     self.ensure(self.scenario.stack == Stack::Client, &key, reason)?;
                 }
-                Contact::Name(name) => {
+                SeedEntry::Name(name) => {
                     return Err(self.document.unknown_group(&key, name, groups.keys()));
                 }
             }
@@ -209,7 +208,7 @@ impl Validator<'_> {
             _ => &[],
         });
         let mut contacts = scenario.contacts.iter().chain(of_joins);
-        scenario.ca.is_some() || contacts.any(|contact| matches!(contact, Contact::Name(_)))
+        scenario.ca.is_some() || contacts.any(|contact| matches!(contact, SeedEntry::Name(_)))
     }
 
     fn cpu_share(&self, key: &str, share: f64) -> Result<(), Error> {

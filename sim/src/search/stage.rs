@@ -8,7 +8,7 @@ use crate::{
     rng::CounterRng,
     run::CERTIFICATE_AGE,
     scenario::{
-        Adversary, At, Contact, ContactPool, Line, Scenario, ScenarioAction, Selector,
+        Adversary, At, ContactPool, Line, Scenario, ScenarioAction, SeedEntry, Selector,
         attack::{Accused, Act, Epoch, FrameKind, SCRIPTED, TrafficKind},
     },
     world::{World, pki::Pki},
@@ -225,7 +225,7 @@ impl Writer<'_> {
                 let through = liars
                     .chain(roles.covered.iter().take(3))
                     .copied()
-                    .map(Contact::Member)
+                    .map(SeedEntry::Member)
                     .collect();
                 ScenarioAction::Join { count: 1, contacts: ContactPool::default(), through }
             }

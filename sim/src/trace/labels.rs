@@ -4,8 +4,8 @@ use crate::{
     duration::format_duration,
     numbers::{self, group_or_list, member_list},
     scenario::{
-        Adversary, CaAction, CallKind, Contact, DiskAction, Groups, LinkConditions, PathKeys,
-        Scenario, ScenarioAction, Start,
+        Adversary, CaAction, CallKind, DiskAction, Groups, LinkConditions, PathKeys, Scenario,
+        ScenarioAction, SeedEntry, Start,
     },
     world::{Cpu, Latency, WorldSnapshot},
 };
@@ -170,13 +170,13 @@ fn paths(keys: PathKeys<'_>, lists: &[String]) -> String {
     }
 }
 
-fn contacts(contacts: &[Contact]) -> String {
+fn contacts(contacts: &[SeedEntry]) -> String {
     let mut members = Vec::new();
     let mut words = Vec::new();
     for contact in contacts {
         match contact {
-            Contact::Member(member) => members.push(*member),
-            Contact::Name(group) => words.push(format!("the DNS name of {group}")),
+            SeedEntry::Member(member) => members.push(*member),
+            SeedEntry::Name(group) => words.push(format!("the DNS name of {group}")),
         }
     }
 

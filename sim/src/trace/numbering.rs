@@ -1,9 +1,7 @@
 //! Calls simulated members by their numbers. They know each other only by their ids.
 
-use super::playback::Roster;
 use crate::world::World;
 use ifrit_core::MemberId;
-use ifrit_node::Event;
 use std::collections::BTreeMap;
 
 /// The numbers of the members of a run.
@@ -20,6 +18,12 @@ impl Numbering {
         let id = world.id(member);
         self.by_short_id.insert(id.short().to_string(), member);
         self.ids.insert(member, id);
+    }
+
+    /// Returns the number of the member that currently has this id.
+    pub(super) fn number(&self, id: &MemberId) -> Option<usize> {
+        let member = *self.by_short_id.get(&id.short().to_string())?;
+        (self.ids[&member] == *id).then_some(member)
     }
 
     /// Replaces each short id in `text` by `member N`.
@@ -42,20 +46,5 @@ impl Numbering {
             }
         }
         text
-    }
-}
-
-impl Roster for Numbering {
-    fn index(&self, id: &MemberId) -> Option<usize> {
-        let member = *self.by_short_id.get(&id.short().to_string())?;
-        (self.ids[&member] == *id).then_some(member)
-    }
-
-    fn name(&self, id: &MemberId) -> String {
-        self.rename(&id.short().to_string())
-    }
-
-    fn describe(&self, event: &Event) -> String {
-        self.rename(&event.to_string())
     }
 }

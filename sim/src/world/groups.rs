@@ -13,7 +13,7 @@ pub type Groups = BTreeMap<String, Vec<usize>>;
 /// A seed, as an operator would configure it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected the number of a member, or the name of a group")]
-pub enum Contact {
+pub enum SeedEntry {
     /// The address of this member.
     Member(usize),
     /// The DNS name of this group. Only [clients](super::Stack::Client) look up names.
@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Sets the seeds that `node` uses from its next start onwards. It skips its own address.
-    pub(crate) fn set_contacts(&mut self, node: usize, contacts: &[Contact]) {
+    pub(crate) fn set_contacts(&mut self, node: usize, contacts: &[SeedEntry]) {
         let members = self.setup.members + self.setup.newcomers;
         let process = &mut self.processes[node];
         process.seeds.clear();
@@ -40,9 +40,9 @@ impl World {
 
         for contact in contacts {
             match contact {
-                Contact::Member(member) if *member == node || *member >= members => {}
-                Contact::Member(member) => process.seeds.push(*member),
-                Contact::Name(group) => process.seed_names.push(group.clone()),
+                SeedEntry::Member(member) if *member == node || *member >= members => {}
+                SeedEntry::Member(member) => process.seeds.push(*member),
+                SeedEntry::Name(group) => process.seed_names.push(group.clone()),
             }
         }
     }

@@ -68,7 +68,7 @@ pub use self::{
     ca::{AdmissionMethod, CaSetup, SimulatedCa},
     call_error::{CallError, CallFailure},
     cpu::Cpu,
-    groups::{Contact, Groups},
+    groups::{Groups, SeedEntry},
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
     net::{Conditions, Latency, Net},
     pki::{Credentials, Crypto, Ideal, IdealSigner, Pki},
@@ -129,7 +129,7 @@ pub struct Setup {
     /// Number of members that can start later. They are numbered after the initial members.
     pub newcomers: usize,
     /// The members through which the initial members join. If this is empty, the world chooses one for each member.
-    pub contacts: Vec<Contact>,
+    pub contacts: Vec<SeedEntry>,
     /// The named groups of members.
     pub groups: Groups,
     /// Seed for all random decisions.
@@ -403,7 +403,7 @@ impl World {
 
         let mut contacts = self.setup.contacts.clone();
         if contacts.is_empty() {
-            contacts.push(Contact::Member(0));
+            contacts.push(SeedEntry::Member(0));
         }
         self.set_contacts(index, &contacts);
     }

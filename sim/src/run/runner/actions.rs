@@ -3,7 +3,7 @@
 use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Scheduled};
 use crate::{
     run::timeline::Occurrence,
-    scenario::{Contact, ContactPool, Error, ScenarioAction, Selector},
+    scenario::{ContactPool, Error, ScenarioAction, SeedEntry, Selector},
     world::{FailedStart, Publication, World, net::PathEffect},
 };
 use core::time::Duration;
@@ -539,7 +539,7 @@ impl Runner<'_> {
         &mut self,
         count: usize,
         contacts: ContactPool,
-        through: &[Contact],
+        through: &[SeedEntry],
         occurrence: Occurrence,
     ) -> Vec<usize> {
         let now = self.state.world.now();
@@ -556,7 +556,7 @@ impl Runner<'_> {
             }
         };
         let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
-        let is_alone = count == 1 && through == [Contact::Member(self.next_newcomer)];
+        let is_alone = count == 1 && through == [SeedEntry::Member(self.next_newcomer)];
         if is_alone || (contacts == ContactPool::Liars && pool.is_empty()) {
             return Vec::new();
         }

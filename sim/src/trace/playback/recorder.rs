@@ -1,13 +1,14 @@
 //! Records the playback of a simulated run.
 
-use super::{Life, Observer, Playback, PlaybackBuilder, Status, failures::FailureLog};
+use super::{Life, Observer, Playback, PlaybackBuilder, Roster, Status, failures::FailureLog};
 use crate::{
     run::{Completion, Expected, Listener},
     scenario::{Adversary, ScenarioAction},
     trace::Numbering,
     world::{Groups, MemberFacts, Observation, WorldSnapshot},
 };
-use ifrit_core::Mono;
+use ifrit_core::{MemberId, Mono};
+use ifrit_node::Event;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -140,6 +141,20 @@ impl Listener for PlaybackRecorder {
         for member in 0..snapshot.world.len() {
             self.observe(snapshot, member, PlaybackBuilder::review);
         }
+    }
+}
+
+impl Roster for Numbering {
+    fn index(&self, id: &MemberId) -> Option<usize> {
+        self.number(id)
+    }
+
+    fn name(&self, id: &MemberId) -> String {
+        self.rename(&id.short().to_string())
+    }
+
+    fn describe(&self, event: &Event) -> String {
+        self.rename(&event.to_string())
     }
 }
 
