@@ -47,12 +47,9 @@ mod valid_accusations;
 mod values_equal;
 mod whole_view;
 
-use crate::{
-    scenario::Scenario,
-    world::{
-        Observation,
-        snapshot::{MemberFacts, WorldSnapshot},
-    },
+use crate::world::{
+    Observation,
+    snapshot::{MemberFacts, WorldSnapshot},
 };
 use core::time::Duration;
 use ifrit_core::{Mono, view::View};
@@ -89,14 +86,25 @@ pub trait Invariant: std::fmt::Debug {
 /// The protocol's invariants that hold whatever happens to certificates, the root and the members' ids.
 const WITH_ANY_IDENTITY: &[&str] = &["false-removal", "bounds", "spin"];
 
+/// Where the members' identities come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identities {
+    /// The simulator issues them.
+    Simulated,
+    /// The real CA issues them, and nothing changes them.
+    Enrolled,
+    /// The real CA issues them, and the scenario changes them.
+    Changing,
+}
+
 /// Returns the invariants of a run. The real CA adds those about certificates, revocations and roles. Most of the
 /// protocol's invariants assume that these do not change.
-pub fn of(scenario: &Scenario) -> Vec<(&'static str, Box<dyn Invariant>)> {
+pub fn of(identities: Identities) -> Vec<(&'static str, Box<dyn Invariant>)> {
     let mut invariants = all();
-    if scenario.changes_identities() {
+    if identities == Identities::Changing {
         invariants.retain(|(name, _)| WITH_ANY_IDENTITY.contains(name));
     }
-    if scenario.ca.is_some() {
+    if identities != Identities::Simulated {
         // This one verifies certificates against the simulator's own root.
         invariants.retain(|(name, _)| *name != "certified");
         invariants.extend(identity::all());

@@ -36,6 +36,7 @@ pub use selector::Selector;
 pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
 
+use crate::invariant::Identities;
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
 use core::time::Duration;
 use ifrit_core::{
@@ -472,6 +473,14 @@ impl Scenario {
             )
         };
         *ca != CaTable::default() || self.at.iter().any(|at| affects_identities(&at.action))
+    }
+
+    pub(crate) fn identities(&self) -> Identities {
+        match self.ca {
+            None => Identities::Simulated,
+            Some(_) if self.changes_identities() => Identities::Changing,
+            Some(_) => Identities::Enrolled,
+        }
     }
 
     /// Returns the world setup for a run in which `newcomers` members join later.

@@ -574,7 +574,7 @@ impl Validator<'_> {
     }
 
     fn invariants(&self, key: &str, names: &[String]) -> Result<(), Error> {
-        let invariants = invariant::of(self.scenario);
+        let invariants = invariant::of(self.scenario.identities());
         let known: Vec<_> =
             invariants.iter().map(|(name, _)| *name).chain([invariant::UNDETECTED]).collect();
         match names.iter().position(|name| !known.contains(&name.as_str())) {

@@ -147,7 +147,7 @@ impl<'a> Runner<'a> {
         let world = scenario.world(seed, newcomers)?;
 
         let active = |(name, invariant)| ActiveInvariant { name, invariant, kept: 0 };
-        let invariants = invariant::of(scenario).into_iter().map(active).collect();
+        let invariants = invariant::of(scenario.identities()).into_iter().map(active).collect();
         Ok(Self { meter, invariants, ..Self::unchecked(scenario, seed, world, options)? })
     }
 
