@@ -13,12 +13,12 @@
 //! members in its saved view have since left, or if its seed crashes during the first exchange.
 //! Substitutes are treated like referred members, so the join stays unconfirmed.
 
-use super::{Bootstrap, DIAL_GOSSIP_TIMES, Known};
+use super::{Bootstrap, DIAL_GOSSIP_TIMES, contacts::Progress};
 use crate::{
     MemberId, Mono, Rng,
     dissemination::{Requests, Sync},
     intake::Inboxes,
-    links::{KEEP_GOSSIP_TIMES, Links},
+    links::Links,
     membership::Membership,
     monitor::join_burst::BURST_GOSSIP_TIMES_MAX,
     params::Params,
@@ -85,7 +85,7 @@ pub(crate) enum Phase {
 impl Bootstrap {
     /// Returns `true` if no view has been synced yet.
     pub(crate) fn is_probing_saved_view(&self) -> bool {
-        self.synced.is_empty() && !self.referred.is_any_synced()
+        self.first_synced.is_none()
     }
 
     /// Returns `true` if the member knows the cluster, rather than only the peers to which it has had a link.
@@ -102,7 +102,7 @@ impl Bootstrap {
     /// Returns `true` if the member has no link over which it can expect a view.
     pub(crate) fn is_isolated(&self, links: &Links, sync: &Sync) -> bool {
         let mut contacts = links.peers().filter(|peer| self.is_contact(peer));
-        links.is_empty() || (!self.has_view() && contacts.all(|contact| sync.is_busy(contact)))
+        links.is_empty() || (!self.has_view() && contacts.all(|contact| sync.has_declined(contact)))
     }
 
     /// Returns `true`, at most once, if the application should learn that the only contacts that respond
@@ -128,11 +128,8 @@ impl Bootstrap {
         }
         self.alone_since = self.is_only_member().then(|| self.alone_since.unwrap_or(now));
 
-        let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
-        let gossip_time = exchange.members.slow_gossip_time();
-
-        let is_overdue = self.sync_deadline(gossip_time).is_some_and(|at| now >= at);
-        if !self.has_enough_contacts() && !is_overdue && !has_tried_all() {
+        let is_over = self.sync_deadline(exchange).is_some_and(|at| now >= at);
+        if !self.has_enough_contacts() && !is_over {
             return false;
         }
 
@@ -140,21 +137,46 @@ impl Bootstrap {
             self.phase = Phase::Settling { since: now };
         }
         let Phase::Settling { since } = self.phase else { return false };
+        let gossip_time = exchange.members.slow_gossip_time();
         now >= self.burst.ends(gossip_time).min(since + gossip_time * BURST_GOSSIP_TIMES_MAX)
     }
 
     /// Returns the time at which the join stops waiting for further contacts, or `None` if the
     /// member cannot join yet.
-    fn sync_deadline(&self, gossip_time: Duration) -> Option<Mono> {
-        match self.first_synced.or_else(|| self.substituted_since()) {
-            Some(at) => Some(at + gossip_time * DIAL_GOSSIP_TIMES),
-            None => self.alone_since.map(|at| at + gossip_time * KEEP_GOSSIP_TIMES),
+    ///
+    /// The wait is shorter than a dial's timeout, because peers already consider this member live,
+    /// and no other member is monitoring its successors.
+    fn sync_deadline(&self, exchange: &Exchange<'_>) -> Option<Mono> {
+        let since = self.first_synced.or(self.alone_since)?;
+        let gossip_time = exchange.members.slow_gossip_time();
+
+        let is_responding = exchange.links.peers().any(|peer| self.awaits_sync(peer, exchange));
+        let is_dialing = self.seeds.has_untried() || self.contacts.awaits_saved();
+        if !is_responding && !is_dialing {
+            return Some(since);
         }
+
+        // A silent contact is unlikely to add much to these views. It still gets three round trips,
+        // because the contacts that have synced may be nearby newcomers.
+        let has_majority = self.seeds.has_majority(|member| self.contacts.is_synced(member));
+        let has_good_view = self.first_synced.is_some() && (has_majority || self.has_saved_view);
+        if has_good_view && !is_responding {
+            return Some(since + gossip_time / 2);
+        }
+
+        Some(since + gossip_time * DIAL_GOSSIP_TIMES)
     }
 
-    /// Returns the time of the first link, if a substitute has supplied the view.
-    fn substituted_since(&self) -> Option<Mono> {
-        self.first_linked.filter(|_| self.referred.is_any_synced())
+    /// Returns `true` if `peer` is a direct contact that has yet to be synced. A contact that declines is
+    /// excused once a referred member has supplied the view.
+    fn awaits_sync(&self, peer: &MemberId, exchange: &Exchange<'_>) -> bool {
+        let is_replaced = || {
+            exchange.sync.has_declined(peer)
+                && self.contacts.iter().any(|contact| !contact.is_direct() && contact.is_synced())
+        };
+
+        let contact = self.contacts.get(peer);
+        contact.is_some_and(|contact| contact.is_direct() && !contact.is_synced()) && !is_replaced()
     }
 
     /// Returns the interval between the steps of a join, or of its confirmation.
@@ -179,7 +201,7 @@ impl Bootstrap {
 
     /// Completes the join. Returns `true` if it is confirmed.
     pub(crate) fn finish(&mut self, now: Mono) -> bool {
-        let is_first = self.synced.is_empty() && self.is_only_member();
+        let is_first = self.contacts.synced() == 0 && self.is_only_member();
         self.phase = Phase::Joined { at: now };
         self.is_confirmed = is_first;
         self.poll_confirmation();
@@ -212,47 +234,13 @@ impl Bootstrap {
     /// direct contacts (from the CA, the operator or a previous generation) count; referred
     /// contacts do not.
     fn has_enough_contacts(&self) -> bool {
-        let synced = self.synced.len();
+        let synced = self.contacts.synced();
 
         // Ignore the member count if it is below the number of synced contacts, since it must be
         // stale.
         let others = self.others.map(|others| others as usize).filter(|others| synced <= *others);
-        let needed = others.map_or(self.contacts, |others| self.contacts.min(others / 2 + 1));
+        let needed = others.map_or(self.required, |others| self.required.min(others / 2 + 1));
         synced >= needed
-    }
-
-    /// Returns `true` if every contact has been tried, and the view has been synced with all that
-    /// responded. Contacts can prevent this by replacing their links, so every caller also needs a
-    /// deadline.
-    ///
-    /// A contact may never complete its sync, so it is only given the minimum lifetime
-    /// of a new link. An unresponsive contact is given four gossip times (one for each
-    /// message of a dial) rather than the full dial timeout, because peers already consider this
-    /// member live and no other member is monitoring its successors.
-    fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
-        let gossip_time = exchange.members.slow_gossip_time();
-
-        let has_substitute =
-            |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
-        let waits_for = |member: &MemberId| {
-            exchange.links.is_new(member, gossip_time, now)
-                && !has_substitute(member)
-                && !self.synced.contains(member)
-        };
-
-        let was_tried = |member: &MemberId, known: &Known| {
-            known.was_tried
-                || known
-                    .first_dialed
-                    .is_some_and(|at| now.since(at) >= gossip_time * DIAL_GOSSIP_TIMES)
-                || self.synced.contains(member)
-        };
-
-        self.seeds.is_settled(waits_for, |member| self.synced.contains(member), gossip_time, now)
-            && self
-                .known
-                .iter()
-                .all(|(member, known)| was_tried(member, known) && !waits_for(member))
     }
 
     /// Returns the contacts that have a link.
@@ -262,13 +250,7 @@ impl Bootstrap {
 
     /// Returns `true` if a sync with any linked contact is still outstanding.
     pub(crate) fn waits_for_contacts(&self, links: &Links) -> bool {
-        links.peers().any(|id| self.is_contact(id) && !self.synced.contains(id))
-    }
-
-    /// Returns `true` if the view has been synced with a direct contact or a substitute.
-    fn is_synced(&self, contact: &MemberId) -> bool {
-        self.synced.contains(contact)
-            || (!self.is_direct_contact(contact) && self.referred.is_synced(contact))
+        links.peers().any(|id| self.is_contact(id) && !self.contacts.is_synced(id))
     }
 
     /// Advances the exchange with a contact. Returns `true` if a sync should start.
@@ -282,18 +264,14 @@ impl Bootstrap {
         exchange: &Exchange<'_>,
         now: Mono,
     ) -> bool {
-        if self.is_synced(contact) {
+        if self.contacts.is_synced(contact) {
             return false;
         }
 
         if exchange.is_done(contact) {
-            if self.is_direct_contact(contact) {
-                self.synced.insert(*contact);
-                self.first_synced.get_or_insert(now);
-                self.seeds.on_useful(contact);
-            } else {
-                self.referred.on_synced(contact);
-            }
+            self.contacts.set(contact, Progress::Synced);
+            self.first_synced.get_or_insert(now);
+            self.seeds.on_useful(contact);
             return false;
         }
 
@@ -305,33 +283,24 @@ impl Bootstrap {
             return false;
         }
 
-        if self.sync_started.insert(*contact) {
+        let is_first = self.contacts.set(contact, Progress::Syncing);
+        if is_first {
             self.latest_sync = Some((*contact, now));
         }
         true
     }
 
-    /// Finds more contacts when none responds.
-    pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, now: Mono) {
-        if !self.is_probing_saved_view() || self.next_search > now {
+    /// Makes every linked peer a contact, if no view has arrived within a gossip time of the first link.
+    pub(crate) fn add_substitutes(&mut self, exchange: &Exchange<'_>, now: Mono) {
+        let gossip_time = exchange.members.slow_gossip_time();
+        let has_waited = self.first_linked.is_some_and(|at| now.since(at) >= gossip_time);
+        if !has_waited || self.first_synced.is_some() {
             return;
         }
 
         mark!(R9More);
-        self.next_search = now + exchange.members.gossip_time() * 2;
-        let is_early =
-            self.first_linked.is_none_or(|at| now.since(at) < exchange.members.slow_gossip_time());
-        if !self.is_confirmed && is_early && !self.is_settled(exchange, now) {
-            return;
-        }
-
-        let is_candidate = |id: &MemberId| !self.is_direct_contact(id);
-        let substitutes: Vec<MemberId> =
-            exchange.links.peers().copied().filter(is_candidate).collect();
-
-        self.referred.retry();
-        for id in substitutes {
-            self.referred.add(id, id.prefix());
+        for peer in exchange.links.peers() {
+            self.contacts.refer(*peer, peer.prefix());
         }
     }
 
@@ -347,12 +316,12 @@ impl Bootstrap {
             return false;
         }
 
-        let timeout = exchange.members.slow_gossip_time() * KEEP_GOSSIP_TIMES;
+        let timeout = exchange.members.slow_gossip_time() * DIAL_GOSSIP_TIMES;
         let waiting_since = self.last_sample.or_else(|| self.joined());
         let is_overdue = waiting_since.is_some_and(|at| now.since(at) >= timeout);
-        if is_overdue || self.is_settled(exchange, now) {
+        if is_overdue || !self.contacts.awaits_saved() {
             self.last_sample = Some(now);
-            self.sample_contacts(self.contacts, rng);
+            self.sample_contacts(self.required, rng);
         }
         true
     }

@@ -4,9 +4,9 @@
 //! or the operator (seeds), or come from the view that its previous generation saved. [`join`]
 //! decides when the member has joined, and [`heal`] finds lost members again.
 
+mod contacts;
 mod heal;
 mod join;
-mod referred;
 mod seeds;
 
 pub(crate) use join::{Exchange, Phase};
@@ -23,10 +23,10 @@ use crate::{
     monitor::join_burst::JoinBurst,
     wire::Summary,
 };
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
+use contacts::{Contacts, Source};
 use core::time::Duration;
 use heal::Heal;
-use referred::Referred;
 use seeds::{Backoff, Seeds};
 
 /// Time to wait for an unresponsive contact, in gossip times: one for each message of a dial.
@@ -37,25 +37,17 @@ const DIAL_GOSSIP_TIMES: u32 = 4;
 pub(crate) struct Bootstrap {
     me: MemberId,
     seeds: Seeds,
-    /// Contacts from the view of a previous generation.
-    known: BTreeMap<MemberId, Known>,
-    /// The remaining members of that view, used as contacts if the first ones do not respond.
+    contacts: Contacts,
+    /// The remaining members of the saved view, used as contacts if the first ones do not respond.
     /// `None` once exhausted.
     pool: Option<Pool>,
     /// Time at which the pool was last sampled to confirm the join.
     last_sample: Option<Mono>,
-    /// Earliest time of the next search for substitutes.
-    next_search: Mono,
-    referred: Referred,
-    /// Contacts with which a full sync has completed.
-    synced: BTreeSet<MemberId>,
-    /// Time at which the first of these syncs completed.
+    /// Time at which the first sync with a contact completed.
     first_synced: Option<Mono>,
     /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
-    /// The contacts with which a sync has started, and the latest such contact with the start time
-    /// of its sync.
-    sync_started: BTreeSet<MemberId>,
+    /// The contact whose first sync has started last, and the time of that start.
     latest_sync: Option<(MemberId, Mono)>,
     /// Time of the first link to any peer.
     first_linked: Option<Mono>,
@@ -75,16 +67,9 @@ pub(crate) struct Bootstrap {
     /// Number of other members, if known from the CA, the operator or a previous generation.
     others: Option<u32>,
     /// Number of contacts required to confirm a join (R36).
-    contacts: usize,
+    required: usize,
     /// Time of the next poll.
     next: Option<Mono>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Known {
-    was_tried: bool,
-    /// Time at which a link to the contact was first requested.
-    first_dialed: Option<Mono>,
 }
 
 /// The view from a previous generation, and the members already sampled from it. The remaining
@@ -122,15 +107,11 @@ impl Bootstrap {
         Self {
             me,
             seeds: Seeds::new(seeds, now),
-            known: BTreeMap::new(),
+            contacts: Contacts::default(),
             pool: None,
             last_sample: None,
-            next_search: now,
-            referred: Referred::default(),
-            synced: BTreeSet::new(),
             first_synced: None,
             burst: JoinBurst::default(),
-            sync_started: BTreeSet::new(),
             latest_sync: None,
             first_linked: None,
             alone_since: None,
@@ -142,7 +123,7 @@ impl Bootstrap {
             heal: Heal::new(now + members.gossip_time() * 2),
             is_confirmed: false,
             others: seeds.others,
-            contacts: members.params().contacts,
+            required: members.params().contacts,
             next: Some(now),
         }
     }
@@ -165,17 +146,19 @@ impl Bootstrap {
             self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
 
-        self.next_search = self.next_search + members.gossip_time() * 2;
         if is_confirmed {
             // Try the suppliers first. They are as random as any other members, and attackers
             // cannot exhaust this member's quota with them (R8).
             let suppliers = BTreeSet::from_iter(members.suppliers(&self.me));
-            self.known.extend(suppliers.iter().map(|ix| (members.id(*ix), Known::default())));
+            for ix in &suppliers {
+                self.contacts.add(members.id(*ix), Source::Saved);
+            }
+            let missing = self.required - suppliers.len();
 
             let view = ViewSnapshot::of(members, generation);
             let remaining = others - suppliers.len();
             self.pool = Some(Pool { view, sampled: suppliers, remaining });
-            self.sample_contacts(self.contacts - self.known.len(), rng);
+            self.sample_contacts(missing, rng);
         }
     }
 
@@ -184,7 +167,7 @@ impl Bootstrap {
         let Some(pool) = &mut self.pool else { return };
         for _ in 0..count.min(pool.remaining) {
             if let Some(id) = pool.sample(&self.me, rng) {
-                self.known.insert(id, Known::default());
+                self.contacts.add(id, Source::Saved);
             }
         }
 
@@ -193,29 +176,14 @@ impl Bootstrap {
         }
     }
 
-    /// Checks that the contacts agree with the state that is derived from them, and are within their
-    /// limits.
+    /// Checks that the seeds, the contacts and the pool are consistent.
     pub(crate) fn assert_invariants(&self) {
         self.seeds.assert_invariants();
-        self.referred.assert_invariants();
 
         debug_assert!(!self.is_known(&self.me), "the local member is its own saved contact");
-        debug_assert!(
-            self.synced.is_empty() || self.first_synced.is_some(),
-            "a sync has completed, but its time was not recorded"
-        );
-        debug_assert!(
-            self.latest_sync.is_none_or(|(contact, _)| self.sync_started.contains(&contact)),
-            "the latest sync with a contact is not among those that have started"
-        );
 
         if let Some(pool) = &self.pool {
             debug_assert!(pool.remaining > 0, "an exhausted pool of contacts was kept");
-            debug_assert_eq!(
-                pool.sampled.len(),
-                self.known.len(),
-                "the sampled members disagree with the saved contacts"
-            );
         }
     }
 
@@ -247,7 +215,7 @@ impl Bootstrap {
     pub(crate) fn start_rejoin(&mut self) {
         self.others = None;
         self.is_confirmed = false;
-        self.synced.clear();
+        self.contacts.discard_syncs();
     }
 
     /// Completes a rejoin that has lasted for `elapsed`, if the view is up to date. Returns `true` in that case.
@@ -305,27 +273,20 @@ impl Bootstrap {
 
     // ---- contacts ----
 
-    /// Returns `true` if `member` is a direct contact, even if it was also referred. If a referral
-    /// overrode this status, one contact could prevent a newcomer from joining by referring it to
-    /// all of its other contacts.
-    fn is_direct_contact(&self, member: &MemberId) -> bool {
-        self.known.contains_key(member) || self.seeds.contains(member)
-    }
-
     pub(crate) fn is_contact(&self, member: &MemberId) -> bool {
-        self.is_direct_contact(member) || self.referred.contains(member)
+        self.contacts.get(member).is_some()
     }
 
     /// Returns `true` if `member` is a contact from the view of a previous generation.
     pub(crate) fn is_known(&self, member: &MemberId) -> bool {
-        self.known.contains_key(member)
+        self.contacts.get(member).is_some_and(|contact| contact.source == Source::Saved)
     }
 
     /// Handles a contact's referral to other members.
     pub(crate) fn on_referral(&mut self, from: MemberId, named: &[Summary]) {
         if !self.has_joined() && self.is_contact(&from) {
             for summary in named.iter().filter(|summary| summary.id != self.me.prefix()) {
-                self.referred.add(from, summary.id);
+                self.contacts.refer(from, summary.id);
             }
         }
     }
@@ -350,16 +311,26 @@ impl Bootstrap {
     }
 
     /// Handles a seed that was reached and identified as `member`. Returns `true` if `member`
-    /// becomes a contact, or `false` if it is the local member or the seed has been replaced.
-    pub(crate) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) -> bool {
+    /// becomes a contact, or `false` if it has no link or the seed has been replaced.
+    pub(crate) fn on_seed_up(
+        &mut self,
+        seed: u16,
+        member: MemberId,
+        links: &Links,
+        now: Mono,
+    ) -> bool {
         if !self.seeds.exists(seed) {
             return false;
         }
 
-        let is_me = member == self.me;
-        self.seeds.on_up(seed, member, is_me);
+        self.seeds.on_up(seed, member, member == self.me);
         self.wake(now);
-        !is_me
+
+        let is_linked = links.contains(&member);
+        if is_linked {
+            self.contacts.add(member, Source::Seed);
+        }
+        is_linked
     }
 
     /// Handles a failed dial to a seed. Returns `true` if the application should be notified that
@@ -436,35 +407,14 @@ impl Bootstrap {
 
     /// Dials the contacts that have not been tried yet.
     pub(crate) fn dial_contacts(
-        &mut self,
-        dialer: &mut Dialer,
-        members: &Membership,
-        out: &mut Outbox,
-        now: Mono,
-    ) {
-        for (member, known) in self.known.iter_mut().filter(|(_, known)| !known.was_tried) {
-            if out.is_connected(member) || self.synced.contains(member) {
-                continue;
-            }
-
-            // Do not wait for a contact that has no address or whose lease has expired: it cannot
-            // respond.
-            known.was_tried = members.by_id(member).is_none_or(|peer| peer.note.addrs().is_empty());
-            known.first_dialed.get_or_insert(now);
-            dialer.maintain(*member, members, out, now);
-        }
-    }
-
-    /// Dials the members referred by contacts.
-    pub(crate) fn dial_referred(
         &self,
         dialer: &mut Dialer,
         members: &Membership,
         out: &mut Outbox,
         now: Mono,
     ) {
-        for member in self.referred.waiting(members) {
-            dialer.maintain(member, members, out, now);
+        for ix in self.contacts.pending().filter_map(|id| members.ix_by_prefix(id)) {
+            dialer.maintain(members.id(ix), members, out, now);
         }
     }
 
@@ -495,16 +445,13 @@ impl Bootstrap {
         rng: &mut Rng,
         now: Mono,
     ) {
-        if let Some(known) = self.known.get_mut(member) {
-            known.was_tried = true;
-        }
-        self.referred.on_tried(member);
+        self.contacts.on_link_down(member);
 
         // A seed that is known and not skippable counts as found without a link, unless its view is still
         // needed for the join.
         let is_present = members.ix(member).is_some_and(|ix| !members.is_skippable(ix));
         let needs_view =
-            !self.has_joined() || (!self.is_confirmed && !self.synced.contains(member));
+            !self.has_joined() || (!self.is_confirmed && !self.contacts.is_synced(member));
         if !is_present || needs_view {
             self.seeds.on_lost(member, self.seed_backoff(members), rng, now);
         }

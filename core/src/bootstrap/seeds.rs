@@ -1,6 +1,5 @@
 //! Seeds: addresses that the driver obtained from the CA or the operator (R9).
 
-use super::DIAL_GOSSIP_TIMES;
 use crate::{MemberId, Mono, Rng, api::config, limits::SEEDS_MAX};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -67,10 +66,6 @@ impl Seeds {
     /// replaced.
     pub(super) fn exists(&self, seed: u16) -> bool {
         usize::from(seed) < self.seeds.len()
-    }
-
-    pub(super) fn contains(&self, member: &MemberId) -> bool {
-        self.index_of(member).is_some()
     }
 
     fn index_of(&self, member: &MemberId) -> Option<usize> {
@@ -174,28 +169,17 @@ impl Seeds {
         (due, next)
     }
 
-    /// Returns `true` if every seed has been tried and the join is not waiting for any seed that
-    /// responded. An unresponsive seed is given four gossip times (one for each message of a dial)
-    /// rather than the full dial timeout, and only three round trips once a majority of the seeds have synced.
-    /// That majority may consist of nearby newcomers, so a distant seed must still have time to respond.
-    pub(super) fn is_settled(
-        &self,
-        waits_for: impl Fn(&MemberId) -> bool,
-        is_synced: impl Fn(&MemberId) -> bool,
-        gossip_time: Duration,
-        now: Mono,
-    ) -> bool {
+    /// Returns `true` if the first dial of any seed has no result yet.
+    pub(super) fn has_untried(&self) -> bool {
+        self.seeds.iter().any(|seed| !seed.was_tried && !matches!(seed.state, State::Up(_)))
+    }
+
+    /// Returns `true` if most seeds are synced, or lead to the local member.
+    pub(super) fn has_majority(&self, is_synced: impl Fn(&MemberId) -> bool) -> bool {
         let is_synced = |seed: &&Seed| {
             seed.is_me || matches!(&seed.state, State::Up(member) if is_synced(member))
         };
-        let has_majority = 2 * self.seeds.iter().filter(is_synced).count() > self.seeds.len();
-        let timeout = if has_majority { gossip_time / 2 } else { gossip_time * DIAL_GOSSIP_TIMES };
-
-        self.seeds.iter().all(|seed| match &seed.state {
-            State::Up(member) => !waits_for(member),
-            State::Idle => seed.was_tried,
-            State::Dialing => seed.was_tried || now.since(seed.dialed) >= timeout,
-        })
+        2 * self.seeds.iter().filter(is_synced).count() > self.seeds.len()
     }
 }
 

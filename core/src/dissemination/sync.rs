@@ -65,8 +65,8 @@ struct Peer {
     new_records_before: Option<u64>,
     /// Digest from the peer's last ping or pong.
     digest: Option<ShortHash>,
-    /// Whether the peer declined a sync because it is busy.
-    is_busy: bool,
+    /// Whether the peer declined the last sync, or let it time out.
+    has_declined: bool,
 }
 
 /// The state of a sync that is in progress.
@@ -222,7 +222,7 @@ impl Sync {
     /// incomplete, because the peer will not send all the records it found.
     pub(crate) fn on_busy(&mut self, from: &MemberId, gossip_time: Duration, now: Mono) {
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.is_busy = true;
+            peer.has_declined = true;
             peer.is_complete = false;
             peer.progress = None;
             peer.next = peer.next.max(now + gossip_time / 8);
@@ -234,7 +234,7 @@ impl Sync {
         let Some(peer) = self.peers.get_mut(from) else { return false };
         let is_running = peer.progress.is_some();
         if is_running {
-            peer.is_busy = false;
+            peer.has_declined = false;
         }
         is_running
     }
@@ -278,6 +278,7 @@ impl Sync {
             if peer.progress.as_ref().is_some_and(|progress| progress.deadline(gossip_time) <= now)
             {
                 peer.progress = None;
+                peer.has_declined = true;
             }
             peer.progress.is_some()
         });
@@ -300,8 +301,8 @@ impl Sync {
         self.peers.get(peer).is_some_and(|peer| peer.is_complete)
     }
 
-    pub(crate) fn is_busy(&self, peer: &MemberId) -> bool {
-        self.peers.get(peer).is_some_and(|peer| peer.is_busy)
+    pub(crate) fn has_declined(&self, peer: &MemberId) -> bool {
+        self.peers.get(peer).is_some_and(|peer| peer.has_declined)
     }
 }
 

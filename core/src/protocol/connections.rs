@@ -215,8 +215,8 @@ impl Protocol {
     }
 
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
-        let is_contact = self.bootstrap.on_seed_up(seed, member, now);
-        if is_contact && self.links.contains(&member) {
+        let is_contact = self.bootstrap.on_seed_up(seed, member, &self.links, now);
+        if is_contact {
             self.links.adopt(&member);
             if self.bootstrap.has_joined() {
                 self.reconcile().start_sync(member);

@@ -65,14 +65,13 @@ impl Protocol {
         }
 
         let (bootstrap, exchange, _) = self.joining();
-        bootstrap.find_more(&exchange, now);
+        bootstrap.add_substitutes(&exchange, now);
         if bootstrap.poll_declined(&exchange, now) {
             self.out.notify(Notification::SeedsUnreachable);
         }
 
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);
-        bootstrap.dial_referred(dialer, membership, out, now);
 
         Some(now + bootstrap.poll_interval(&self.links, membership))
     }

@@ -153,7 +153,7 @@ names! {
         R16Alarm: "R16: an alarm is sent",
         R17Indirect: "R17: an audit tries every relay",
         R17Relayed: "R17: an answer arrives through a relay",
-        R9More: "R9: additional members from an earlier view become contacts",
+        R9More: "R9: linked peers become substitutes for the contacts",
         R9Seed: "R9: a seed is retried",
         Heal: "heal: a member that is skippable is dialled",
         HealLinked: "heal: a member that is skippable responds over an existing link",
