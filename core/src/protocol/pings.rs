@@ -42,13 +42,23 @@ impl Protocol {
 
         // Silence on a path that is known to be broken is no evidence, and each accusation would
         // only be rebutted. The audit also probes through the relay, so it decides (R17).
-        if self.is_auditing() && self.liveness.relay(&member).is_some() {
+        if let Some(relay) = self.liveness.relay(&member).filter(|_| self.is_auditing()) {
+            self.sync_with_relay(relay, now.mono);
             return;
         }
 
         for (accused, ring) in self.monitor.rings_to_accuse(&member, &self.membership) {
             mark!(R1Accuse);
             self.accuse(accused, ring, now);
+        }
+    }
+
+    /// Fetches the records that an unreachable ring neighbour cannot gossip. Behind a single gateway,
+    /// a member may reach none of its ring neighbours (R17).
+    fn sync_with_relay(&mut self, relay: MemberId, now: Mono) {
+        if !self.monitor.is_neighbour(&relay) {
+            self.dialer.maintain(relay, &self.membership, &mut self.out, now);
+            self.reconcile().start_sync(relay);
         }
     }
 
