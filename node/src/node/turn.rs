@@ -447,7 +447,7 @@ impl Node {
     }
 
     fn disconnect(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
-        use DisconnectReason::{Drained, Outdated, Unresponsive};
+        use DisconnectReason::{Crowded, Drained, Outdated, Unresponsive};
 
         if self.unheard_since.is_some_and(|since| self.transport.is_acked_since(&member, since)) {
             self.unheard_since = None;
@@ -458,6 +458,7 @@ impl Node {
             Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => return,
             // Running requests and streams finish on the retired link.
             Drained => self.transport.retire(now, member),
+            Crowded => self.transport.refuse(now, member),
             Unresponsive | Outdated => {
                 let round_trip = self.view().params().max_round_trip;
                 self.transport.abandon(now, member, reason, round_trip);

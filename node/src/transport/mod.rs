@@ -368,6 +368,17 @@ impl Transport {
         }
     }
 
+    /// Like [`Transport::close`], for lack of capacity. Requests and streams on a retired link continue.
+    pub(crate) fn refuse(&mut self, now: Now, member: MemberId) {
+        let at = self.endpoint.tick(now);
+        tracing::debug!(%member, "refusing link");
+
+        self.dialer.cancel(member);
+        for slot in self.peers.unretired(&member) {
+            self.close_silently(slot, at, DisconnectReason::Crowded.into());
+        }
+    }
+
     /// Closes the active and retired links to a member or, if none is active, cancels the
     /// dials to it. A spare link takes over, because it is newer. Only the takeover and the
     /// termination of streams are reported.

@@ -32,6 +32,13 @@ impl Peers {
         self.0.get(member)?.retired
     }
 
+    /// Returns the slots of a member's active link, spares and dials.
+    pub(super) fn unretired(&self, member: &MemberId) -> Vec<usize> {
+        let Some(peer) = self.0.get(member) else { return Vec::new() };
+        let links = [peer.active].into_iter().chain(peer.spares).flatten();
+        links.chain(peer.dials.iter().copied()).collect()
+    }
+
     /// Retires the active link. Evicts and returns the link that was retired before.
     pub(super) fn retire(&mut self, member: MemberId) -> Option<usize> {
         let peer = self.0.entry(member).or_default();
