@@ -4,6 +4,7 @@ use super::{
     congestion::{Bypass, last_acked},
     event::{CloseReason, DialToken},
     lane::{FramingError, LaneIn, LaneOut, lane_of, read},
+    receive_window::ReceiveWindow,
     send_queue::SendQueue,
 };
 use crate::limits::*;
@@ -100,8 +101,9 @@ pub(super) struct Link {
     send_queue: SendQueue,
     /// Total number of streams accepted from the peer.
     accepted_streams: u64,
-    /// Maximum number of unread bytes from the peer, excluding paused lanes.
-    receive_window: u64,
+    /// The receive window that is needed, excluding paused lanes.
+    base_window: u64,
+    receive_window: ReceiveWindow,
     #[cfg(test)]
     panic_next: bool,
 }
@@ -131,7 +133,8 @@ impl Link {
             unidentified: Vec::new(),
             send_queue: SendQueue::default(),
             accepted_streams: 0,
-            receive_window: LINK_WINDOW.into(),
+            base_window: LINK_WINDOW.into(),
+            receive_window: ReceiveWindow::default(),
             #[cfg(test)]
             panic_next: false,
         }
@@ -411,15 +414,23 @@ impl Link {
 
     /// Sets the maximum number of unread bytes from the peer, excluding paused lanes.
     pub(super) fn set_receive_window(&mut self, window: u64) {
-        self.receive_window = window;
+        self.base_window = window;
         self.apply_receive_window();
     }
 
     /// Updates quinn's receive window after a lane gains or loses its extra window.
     pub(super) fn apply_receive_window(&mut self) {
         let wide_lanes = self.lanes_in.iter().flatten().filter(|lane| lane.wide).count() as u64;
-        let window = self.receive_window + wide_lanes * u64::from(STREAM_WINDOW);
-        self.conn.set_receive_window(VarInt::from_u64(window).unwrap_or(VarInt::MAX));
+        let size = self
+            .receive_window
+            .set_needed(self.base_window + wide_lanes * u64::from(STREAM_WINDOW));
+        self.conn.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
+    }
+
+    /// Lets the receive window shrink, because `bytes` have been read from a lane or a stream.
+    pub(super) fn on_read(&mut self, bytes: usize) {
+        let size = self.receive_window.on_read(bytes);
+        self.conn.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
     }
 
     /// Sets the size to which the send window may grow, excluding the reserve for lanes.
@@ -491,6 +502,7 @@ impl Link {
         let Some(lane_in) = &mut self.lanes_in[lane as usize] else { return Ok(None) };
         let frame = lane_in.next(&mut self.conn)?;
 
+        self.on_read(frame.as_ref().map_or(0, Vec::len));
         self.needs_prompt_ack |= lane == Lane::Sync && frame.is_some();
         Ok(frame)
     }

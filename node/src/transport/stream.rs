@@ -77,7 +77,7 @@ impl<'a> Stream<'a> {
     /// Appends one chunk of up to `max` bytes. The end of the stream is reported only once all data
     /// has been read.
     pub(crate) fn read(&mut self, max: usize, into: &mut Vec<u8>) -> Read {
-        self.read_with(|chunks| match read_chunk(chunks, max, into) {
+        self.read_with(into, |chunks, into| match read_chunk(chunks, max, into) {
             Ok(len) => Read::Bytes(len),
             Err(stop) => stop,
         })
@@ -87,7 +87,7 @@ impl<'a> Stream<'a> {
     /// reason why reading stopped. The end of the stream is reported only once.
     pub(crate) fn read_all(&mut self, max: usize, into: &mut Vec<u8>) -> (usize, Read) {
         let mut total = 0;
-        let stop = self.read_with(|chunks| {
+        let stop = self.read_with(into, |chunks, into| {
             while total < max {
                 match read_chunk(chunks, max - total, into) {
                     Ok(len) => total += len,
@@ -99,13 +99,20 @@ impl<'a> Stream<'a> {
         (total, stop)
     }
 
-    fn read_with(&mut self, read: impl FnOnce(&mut Chunks<'_>) -> Read) -> Read {
+    fn read_with(
+        &mut self,
+        into: &mut Vec<u8>,
+        read: impl FnOnce(&mut Chunks<'_>, &mut Vec<u8>) -> Read,
+    ) -> Read {
+        let before = into.len();
         let outcome = self.connections.read(self.key.link, |link| {
             let mut stream = link.quic().recv_stream(self.key.id);
             let mut chunks = stream.read(true).ok()?;
-            let outcome = read(&mut chunks);
+            let outcome = read(&mut chunks, into);
             // `update` has already queued the link for sending.
             let _ = chunks.finalize();
+
+            link.on_read(into.len() - before);
             Some(outcome)
         });
         outcome.flatten().unwrap_or(Read::Reset(Reset::Dropped))

@@ -163,6 +163,31 @@ fn peer_exceeding_credit_stalls_only_itself() {
 }
 
 #[test]
+fn closed_streams_leave_a_peer_no_credit() {
+    let mut world = World::pair();
+    for _ in 0..8 {
+        let (near, far) = open_and_accept(&mut world);
+        for (member, stream) in [(1, near), (2, far)] {
+            let now = world.at();
+            let end = world.end(member);
+            end.session(now).with(|parts, io| parts.messages.reset(stream, 0, io));
+            end.session(now).with(|parts, io| parts.messages.stop(stream, 0, io));
+        }
+        world.settle();
+    }
+
+    let stream = open_and_accept(&mut world);
+    let before = world.end(2).transport.counters().bytes_in;
+    world.end(1).app.parts.messages.window(stream.0).expect("stream is open").limit = u64::MAX;
+    write(&mut world, stream.0, &[7; 1_000_000]);
+    world.run(LONG / 10);
+
+    let limit = (u64::from(LINK_WINDOW) + STREAM_INITIAL_WINDOW * 5 / 4) * 11 / 10;
+    let bytes_in = world.end(2).transport.counters().bytes_in - before;
+    assert!(bytes_in < limit, "{bytes_in}");
+}
+
+#[test]
 fn closed_link_leaves_no_credit_state() {
     let mut world = World::pair();
     let stream = open_and_accept(&mut world);
