@@ -25,6 +25,8 @@ use work::{MessageBudget, WorkBudget};
 
 /// Minimum lifetime of a new link in gossip times, even if it is not needed.
 pub(crate) const KEEP_GOSSIP_TIMES: u32 = 16;
+/// Time for which a link counts as in use, in gossip times. The event loop reports its calls about once per gossip time.
+const IN_USE_GOSSIP_TIMES: u32 = 4;
 
 /// Silence after which a link gets a keep-alive at the next sweep, which is at most 18 s later
 /// (R35).
@@ -356,7 +358,7 @@ impl Links {
         self.links.iter().filter(|(id, link)| !link.dialed && !neighbours.contains(id))
     }
 
-    /// Returns the least recently used of the links that count towards the limit and are still open.
+    /// Returns the least recently used of the links that count towards the limit, are still open, and are unused.
     /// A new link that the application has not used comes last, because it probably serves a join.
     pub(crate) fn least_used(
         &self,
@@ -370,7 +372,10 @@ impl Links {
             (may_be_joining, link.last_message.unwrap_or(link.opened))
         };
 
-        let open = self.limited(neighbours).filter(|(id, _)| is_open(id));
+        let is_unused = |link: &LinkState| {
+            link.last_message.is_none_or(|at| at + gossip_time * IN_USE_GOSSIP_TIMES <= now)
+        };
+        let open = self.limited(neighbours).filter(|(id, link)| is_open(id) && is_unused(link));
         open.min_by_key(last_needed).map(|(id, _)| *id)
     }
 
