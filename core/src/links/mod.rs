@@ -360,6 +360,7 @@ impl Links {
 
     /// Returns the least recently used of the links that count towards the limit, are still open, and are unused.
     /// A new link that the application has not used comes last, because it probably serves a join.
+    /// Returns `None` if enough links are already closing to make room.
     pub(crate) fn least_used(
         &self,
         neighbours: &IdSet,
@@ -375,8 +376,13 @@ impl Links {
         let is_unused = |link: &LinkState| {
             link.last_message.is_none_or(|at| at + gossip_time * IN_USE_GOSSIP_TIMES <= now)
         };
-        let open = self.limited(neighbours).filter(|(id, link)| is_open(id) && is_unused(link));
-        open.min_by_key(last_needed).map(|(id, _)| *id)
+        let open = Vec::from_iter(self.limited(neighbours).filter(|(id, _)| is_open(id)));
+        if open.len() < self.inbound_max {
+            return None;
+        }
+
+        let unused = open.into_iter().filter(|(_, link)| is_unused(link));
+        unused.min_by_key(last_needed).map(|(id, _)| *id)
     }
 
     /// Returns the owned links that are past their minimum lifetime and no longer needed.

@@ -61,21 +61,22 @@ impl Protocol {
             return true;
         }
 
-        match self.links.capacity(self.monitor.neighbours()) {
-            Capacity::Anybody => true,
-            Capacity::Newcomers if self.may_be_joining(member, now) => {
-                let is_open = |peer: &MemberId| self.messages.is_open(peer, &self.out);
-                let neighbours = self.monitor.neighbours();
-                let gossip_time = self.membership.slow_gossip_time();
-                if let Some(peer) =
-                    self.links.least_used(neighbours, is_open, gossip_time, now.mono)
-                {
-                    self.drain_link(peer);
-                }
-                true
-            }
-            Capacity::Newcomers | Capacity::Nobody => false,
+        let neighbours = self.monitor.neighbours();
+        let capacity = self.links.capacity(neighbours);
+        if matches!(capacity, Capacity::Anybody) {
+            return true;
         }
+        if !self.may_be_joining(member, now) {
+            return false;
+        }
+
+        // A newcomer that is refused also evicts a link, so that its next attempt succeeds.
+        let is_open = |peer: &MemberId| self.messages.is_open(peer, &self.out);
+        let gossip_time = self.membership.slow_gossip_time();
+        if let Some(peer) = self.links.least_used(neighbours, is_open, gossip_time, now.mono) {
+            self.drain_link(peer);
+        }
+        matches!(capacity, Capacity::Newcomers)
     }
 
     fn may_be_joining(&self, member: &MemberId, now: Now) -> bool {
