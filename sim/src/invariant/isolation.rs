@@ -1,7 +1,7 @@
 //! Isolation: what the library promises to applications under [load](Workload).
 //!
 //! - A call to a healthy, live member does not fail, except by its timeout. Neither does a call to the owner of a
-//!   key, while members leave and restart.
+//!   key, while members leave and restart. A call may be shed only after an earlier one on its topic has timed out.
 //! - A small request takes at most [`ROUND_TRIPS`] round trips, if its handler is free.
 //! - No call starves: it gets a fair share of its link.
 //! - With cooperating handlers, `leave` succeeds in about one gossip time.
@@ -51,6 +51,8 @@ pub(super) struct Isolation {
     /// For each sender and recipient, the beginning and end of the latest streak of successful
     /// calls.
     in_use: BTreeMap<(usize, usize), (Mono, Mono)>,
+    /// For each sender, recipient and topic, the time until which its calls may be shed.
+    overloaded: BTreeMap<(usize, usize, u8), Mono>,
     /// Flows already reported, so that each is reported only once.
     reported: BTreeSet<usize>,
     has_judged: bool,
@@ -83,7 +85,7 @@ impl Isolation {
         let flow = &snapshot.world.loads.flows[call.flow];
         let to = call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id));
         let is_cancelled = call.result.as_ref().is_err_and(|it| it.error == CallError::Cancelled);
-        if is_cancelled || !is_covered(snapshot, flow, call) {
+        if self.is_shed(flow, to, call) || is_cancelled || !is_covered(snapshot, flow, call) {
             return;
         }
         self.has_judged = true;
@@ -117,6 +119,19 @@ impl Isolation {
                 format!("{} from member {} to member {to} {fault}", describe(flow), flow.from);
             findings.pair(flow.from, to, detail);
         }
+    }
+
+    /// Returns `true` if the call was shed, and its flow has been overloaded since a call timed out.
+    fn is_shed(&mut self, flow: &Flow, to: usize, call: &Call) -> bool {
+        let key = (flow.from, to, flow.load.topic);
+        let error = call.result.as_ref().err().map(|failure| failure.error);
+        let until = self.overloaded.entry(key).or_default();
+
+        let is_shed = error == Some(CallError::Busy) && call.began <= *until;
+        if is_shed || error == Some(CallError::Timeout) {
+            *until = (call.ended + flow.load.timeout * 2).max(*until);
+        }
+        is_shed
     }
 
     /// Returns the time within which a call must complete, if there is one.
