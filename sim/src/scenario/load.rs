@@ -27,6 +27,8 @@ pub struct Load {
     /// Number of calls in flight per sender and recipient.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub concurrency: usize,
+    /// Calls per second and recipient, however long they take. Replaces `concurrency` and `interval`.
+    pub rate: Option<u32>,
     /// Size of a call's body in bytes. It is padded to at least 8 bytes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bytes: usize,
@@ -66,11 +68,22 @@ impl Load {
     }
 
     pub(crate) fn workload(&self) -> Workload {
+        // At a fixed rate, there are so many loops that each call ends before its loop's next one is due.
+        let loops =
+            |rate| ((self.timeout().as_secs_f64() * f64::from(rate)) as u32).saturating_add(2);
+        let (concurrency, interval, stagger) = match self.rate.filter(|rate| *rate > 0) {
+            Some(rate) => {
+                let stagger = Duration::from_secs(1) / rate;
+                (loops(rate) as usize, stagger * loops(rate), stagger)
+            }
+            None => (self.concurrency, self.interval(), Duration::ZERO),
+        };
+
         Workload {
             route: self.route,
             call: self.call,
             topic: self.topic,
-            concurrency: self.concurrency,
+            concurrency,
             bytes: self.bytes,
             response_bytes: self.response_bytes,
             delay: self.delay,
@@ -78,7 +91,8 @@ impl Load {
             cancel_after: self.cancel_after,
             span: self.span,
             timeout: self.timeout(),
-            interval: self.interval(),
+            interval,
+            stagger,
         }
     }
 }

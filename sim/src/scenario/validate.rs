@@ -449,6 +449,17 @@ impl Validator<'_> {
         )?;
         self.at_most(&format!("{key}.concurrency"), load.concurrency, Load::CONCURRENCY_MAX)?;
         self.ensure(load.concurrency > 0, &format!("{key}.concurrency"), "must be above 0")?;
+        if load.rate.is_some() {
+            let key = format!("{key}.rate");
+            self.ensure(load.rate > Some(0), &key, "must be above 0")?;
+            self.ensure(
+                load.concurrency == 1 && load.interval.is_none(),
+                &key,
+                "excludes `concurrency` and `interval`",
+            )?;
+            let fits = load.workload().concurrency <= Load::CONCURRENCY_MAX;
+            self.ensure(fits, &key, "must start at most 100,000 calls within one `timeout`")?;
+        }
         self.mean(&format!("{key}.interval"), load.interval())
     }
 

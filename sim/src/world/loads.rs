@@ -21,6 +21,8 @@ pub(crate) struct Workload {
     pub(crate) span: Duration,
     pub(crate) timeout: Duration,
     pub(crate) interval: Duration,
+    /// Time between the first calls of consecutive loops.
+    pub(crate) stagger: Duration,
 }
 
 impl Workload {

@@ -78,6 +78,9 @@ impl ClientProcess {
             let until = flow.began + flow.load.span;
 
             self.spawn_task(async move {
+                if !load.stagger.is_zero() {
+                    time.sleep(load.stagger * number as u32).await;
+                }
                 let Some(client) = await_join(index, &load, &time, started, until).await else {
                     return;
                 };
