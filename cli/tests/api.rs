@@ -364,14 +364,19 @@ fn watch_runs_the_command_on_changes_and_outlasts_a_restart() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn application_is_told_how_many_broadcasts_it_missed() {
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);
     let b = ca.admit_with(&world, "b", &[], &["--app", &format!("http://127.0.0.1:{port}")]);
     let a = ca.admit(&world, "a", &[]);
     a.wait_for_live(&world, 2);
-    let sent = ifrit_tokio::Limits::default().events + 10;
-    (0..sent).for_each(|_| _ = a.api("POST broadcast", "x").expect(200));
+
+    // The buffer charges 512 bytes for each broadcast in addition to its body.
+    const COST: usize = 64 * 1024;
+    let sent = ifrit_tokio::Limits::default().broadcast_bytes / COST + 10;
+    let body = "x".repeat(COST - 512);
+    (0..sent).for_each(|_| _ = a.api("POST broadcast", body.as_str()).expect(200));
     wait_for("the agent has received them", || {
         let mut rows = b.query(&world, "metrics", &[]).into_iter();
         rows.find(|it| {

@@ -104,6 +104,9 @@ pub struct Instance {
     pub tags: BTreeSet<String>,
     /// The instance's health.
     pub health: Health,
+    /// Whether the instance would pass if its member were not draining.
+    #[serde(skip)]
+    is_drained: bool,
 }
 
 /// The reason that a service cannot be registered.
@@ -431,16 +434,20 @@ impl Candidate {
 
         let is_passing =
             values.get(passing_key(name, port).as_str()).is_some_and(|value| !value.is_empty());
-        let health = match otherwise {
+        let claimed = match otherwise {
             _ if !member.state.is_live() => Health::Down,
-            _ if member.is_draining => Health::Maintenance,
             Some(health @ (Health::Maintenance | Health::Pending)) => health,
             _ if is_passing => Health::Passing,
             _ => Health::Critical,
         };
 
+        let is_draining = member.is_draining && member.state.is_live();
+        let health = if is_draining { Health::Maintenance } else { claimed };
+        let is_drained = is_draining && claimed == Health::Passing;
+
         let node = member.name.clone().unwrap_or_else(|| member.id.to_string());
-        let instance = Instance { service, member: member.id, node, addrs, tags, health };
+        let instance =
+            Instance { service, member: member.id, node, addrs, tags, health, is_drained };
         Some(Self { instance, is_passing, order })
     }
 
@@ -460,6 +467,7 @@ impl Instance {
             addrs: Vec::new(),
             tags: BTreeSet::new(),
             health,
+            is_drained: false,
         }
     }
 
@@ -491,6 +499,11 @@ impl Instance {
         candidates.sort_by(|left, right| left.sort_key().cmp(&right.sort_key()));
         candidates.dedup_by(|next, kept| next.instance.service == kept.instance.service);
         candidates.into_iter().map(|candidate| candidate.instance).collect()
+    }
+
+    /// Returns the instance as passing, if it is in maintenance only because its member is draining.
+    pub fn undrained(&self) -> Option<Self> {
+        self.is_drained.then(|| Self { health: Health::Passing, is_drained: false, ..self.clone() })
     }
 
     /// Returns the address to connect to: the first of [`Instance::addrs`].

@@ -116,7 +116,10 @@ pub use self::{
         stats::{AppCounters, NodeCounters, Queue, TransportCounters},
     },
     limits::{CONTACTS_MAX, GOSSIP_MAX, NodeLimits, REQUEST_MAX, SMALL_MAX, STREAM_MESSAGE_MAX},
-    node::{Node, NodeConfig, NodeError, NodeInput, NodeOutput, Reply, Save, WaitFor, Wills},
+    node::{
+        Node, NodeConfig, NodeError, NodeInput, NodeOutput, Reply, Save, ShutdownOutcome,
+        ShutdownPhase, WaitFor, Wills,
+    },
     renewal::{
         CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts,
     },

@@ -168,7 +168,8 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
             (StatusCode::PAYLOAD_TOO_LARGE, format!("the body is too long: at most {limit} bytes"))
         }
         RequestError::UnknownMember => return unknown(member),
-        RequestError::Timeout => (
+        RequestError::Busy => (StatusCode::SERVICE_UNAVAILABLE, format!("{member}: {error}")),
+        RequestError::Timeout | RequestError::NotSent => (
             StatusCode::GATEWAY_TIMEOUT,
             format!(
                 "no reply from {member} within {}: `ifrit explain` shows its state",

@@ -217,6 +217,13 @@ pub(crate) struct AgentSettings {
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true)]
     pub(crate) leave_on_stop: bool,
+    /// Take this agent's instances out of lookups while it loses most packets to all peers
+    ///
+    /// The agent stays live. Lookups still return its instances if no other instance passes.
+    #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = true,
+        action = ArgAction::Set, num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", hide_possible_values = true)]
+    pub(crate) drain_when_lossy: bool,
     /// Notify peers immediately, with the cause, if the agent crashes or is killed
     ///
     /// The agent then runs as the child of a supervisor process, which holds no key, forwards

@@ -245,6 +245,11 @@ impl StreamAdapter {
         self.report(Input::SetInbox(inbox));
     }
 
+    /// Responds to a message. See [`Input::Respond`].
+    pub fn respond(&mut self, to: MemberId, is_accepted: bool) {
+        self.report(Input::Respond { to, is_accepted });
+    }
+
     /// Executes a command. After [`Command::Leave`], keep the event loop running until
     /// [`StreamAdapter::has_left`].
     ///

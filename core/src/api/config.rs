@@ -29,6 +29,11 @@ pub struct Config {
     /// Without packets, a member must be dialled before it can be probed. A healthy member may then
     /// be reported down if the handshake takes longer than the patience.
     pub has_packets: bool,
+    /// Whether the member starts as if after [`Command::SetDraining`](crate::Command::SetDraining).
+    /// Defaults to `false`.
+    pub is_draining: bool,
+    /// Whether the member drains itself while all of its paths lose most packets (R38). Defaults to `true`.
+    pub drains_when_lossy: bool,
     /// The signature verifier. `ifrit_node::pki::RingVerifier` is faster than the default.
     pub verifier: Arc<dyn Verifier>,
 }
@@ -82,6 +87,8 @@ impl Config {
             tags: Vec::new(),
             seeds: Seeds::named(0),
             has_packets: true,
+            is_draining: false,
+            drains_when_lossy: true,
             verifier: Arc::new(P256Verifier),
         }
     }
@@ -158,6 +165,11 @@ pub struct PersistedState {
 }
 
 impl PersistedState {
+    /// Returns `true` if the previous generation left a network that had other members.
+    pub(crate) fn has_left_peers(&self) -> bool {
+        Frame::decode_saved(&self.records).is_ok_and(|saved| saved.has_left_peers)
+    }
+
     /// Returns the saved revocation lists that `root` or its former root has signed. Replaces
     /// `root` if a list carries a newer one.
     pub fn revocations(

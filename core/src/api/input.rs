@@ -173,6 +173,13 @@ pub enum Input<'a> {
         /// The peer.
         member: MemberId,
     },
+    /// Responds to the oldest unanswered message from a member, with [`Inbox::Manual`]. Never rejected.
+    Respond {
+        /// The message's sender.
+        to: MemberId,
+        /// Whether the sender gets `Ok`, rather than [`SendError::Refused`](crate::SendError::Refused).
+        is_accepted: bool,
+    },
 }
 
 impl Input<'_> {
@@ -204,6 +211,9 @@ pub enum Inbox {
     Paused,
     /// Refuse them.
     Closed,
+    /// Deliver them without responding. Each message needs one [`Input::Respond`], in the order of its sender's
+    /// messages. A sender thus gets `Ok` only when the application is ready for its message.
+    Manual,
 }
 
 /// A request from the application.
@@ -242,13 +252,14 @@ pub enum Command {
     /// until [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is
     /// `false`.
     ConfirmValues,
-    /// Announces that this member is about to leave, by signing a note with the `draining` flag.
-    /// The member stays live, and applications stop giving it new work. Only a restart clears the
-    /// flag.
-    ///
-    /// Keep serving until [`View::drain_known_at`](crate::view::View::drain_known_at). Then finish
-    /// the remaining work, and [leave](Command::Leave).
-    Drain,
+    /// Sets the `draining` flag until this member has left. Keep serving until
+    /// [`View::draining_known_at`](crate::view::View::draining_known_at). Then finish the remaining
+    /// work, and [leave](Command::Leave).
+    PrepareLeave,
+    /// Sets or clears the application's reason for the `draining` flag (R37). A draining member stays
+    /// live, but applications give it no new work. The flag stays set while there is another reason,
+    /// such as [`Command::PrepareLeave`].
+    SetDraining(bool),
     /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
     /// higher than this build's version, the member also sends frames and fields that no current
     /// build recognises.
@@ -318,6 +329,6 @@ mod tests {
         let encode = |command| postcard::to_allocvec(&command).unwrap();
         assert_eq!(encode(Command::SetValues(Vec::new())), [7, 0]);
         assert_eq!(encode(Command::ConfirmValues), [8]);
-        assert_eq!(encode(Command::Drain), [9]);
+        assert_eq!(encode(Command::PrepareLeave), [9]);
     }
 }

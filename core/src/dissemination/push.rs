@@ -80,18 +80,17 @@ impl Push<'_> {
         self.out.send(self.members.id(owner), Lane::Urgent, frame);
     }
 
-    /// Pushes a note. If the local member is departing, its own note goes to all connected peers,
-    /// because those peers may be sending it work.
+    /// Sends the local member's note to all connected peers, because it changes whether they may send it work.
+    pub(crate) fn send_own_note_to_all(&mut self, me: Ix, now: Mono) {
+        let frame = frames::note(self.members, me, now);
+        for peer in Vec::from_iter(self.out.peers().copied()) {
+            self.out.send(peer, Lane::Urgent, frame.clone());
+        }
+    }
+
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
         let frame = frames::note(self.members, ix, now);
-        let note = &self.members.peer(ix).note;
-        let to = if (note.draining() || note.leaving()) && note.id() == self.me {
-            self.out.peers().copied().collect()
-        } else {
-            self.targets(note.hash(), from)
-        };
-
-        for peer in to {
+        for peer in self.targets(self.members.peer(ix).note.hash(), from) {
             self.out.send(peer, Lane::Urgent, frame.clone());
         }
     }

@@ -47,6 +47,7 @@ impl Outcomes {
             | Input::RunQueueDelay(_)
             | Input::Command(_)
             | Input::Send { .. }
+            | Input::Respond { .. }
             | Input::SetInbox(_) => return,
         };
         self.0[kind as usize] = Outcome::Settled;

@@ -277,7 +277,8 @@ impl Validator<'_> {
 
         // Decide this before spending the token, after which every owner counts as frequent.
         let mut is_pushed = is_exempt;
-        if !is_exempt && note.is_urgent() && !self.notes.is_frequent(&id, now) {
+        let stored = self.members.by_id(&id).map(|peer| &*peer.note);
+        if !is_exempt && note.is_urgent(stored) && !self.notes.is_frequent(&id, now) {
             is_pushed = self.notes.on_flagged(id, self.members.params().rings, now);
         }
 

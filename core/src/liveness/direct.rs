@@ -1,10 +1,10 @@
-//! The probes that other components ask for: the monitor (R1), the dialer (R24) and healing (R9).
+//! The probes that other components ask for: the monitor (R1, R38), the dialer (R24) and healing (R9).
 //! Their answers do not affect the observer's verdicts.
 
 use super::{
-    Context,
+    Context, Path,
     packet::{ANY_GENERATION, Answer},
-    route::{Route, SentProbe, direct_routes},
+    route::{Route, SentProbe, direct_routes, path_to},
 };
 use crate::{MemberId, Mono, intake::trust::Trust, params::Params};
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -24,13 +24,25 @@ impl DirectProbes {
         }
     }
 
-    /// Verifies an answer to one of these probes. Returns its signer and the probe's route.
+    /// Sends a single probe to a member, preferably over its link.
+    pub(crate) fn send_one(&mut self, member: MemberId, ctx: &mut Context<'_>) {
+        let route = match path_to(&member, ctx) {
+            Some(Path::Link(_)) => Route::Link,
+            Some(Path::Addr(addr, _)) => Route::Addr(addr),
+            None => return,
+        };
+
+        let probe = SentProbe::send(&member, route, ANY_GENERATION, ctx);
+        self.0.entry(member).or_default().push((probe, ctx.now.mono));
+    }
+
+    /// Verifies an answer to one of these probes. Returns its signer, the probe's route and the round-trip time.
     pub(crate) fn on_answer(
         &mut self,
         answer: &Answer<'_>,
         trust: &mut Trust,
         ctx: &Context<'_>,
-    ) -> Option<(MemberId, Route)> {
+    ) -> Option<(MemberId, Route, Duration)> {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let member = ctx.members.id(ix);
 
@@ -48,8 +60,7 @@ impl DirectProbes {
             return None;
         }
 
-        self.cancel(&member);
-        Some((member, probe.route))
+        Some((member, probe.route, ctx.now.mono.since(sent)))
     }
 
     /// Forgets the probes of a member that has already responded, so that further answers are not

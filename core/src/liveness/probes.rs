@@ -25,6 +25,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
     direct: DirectProbes,
+    /// The probes that measure the loss at the local host. Each answer counts, not only the first.
+    samples: DirectProbes,
     responder: Responder,
     forwarder: Forwarder,
     keep_alives: KeepAlives,
@@ -33,6 +35,10 @@ pub(crate) struct Probes {
 impl Probes {
     pub(crate) fn direct(&mut self) -> &mut DirectProbes {
         &mut self.direct
+    }
+
+    pub(crate) fn samples(&mut self) -> &mut DirectProbes {
+        &mut self.samples
     }
 
     pub(crate) fn keep_alives(&mut self) -> &mut KeepAlives {
@@ -103,6 +109,7 @@ impl Probes {
     /// Forgets the probes whose answers are overdue.
     pub(crate) fn sweep(&mut self, members: &Membership, now: Mono) {
         self.direct.sweep(members.params(), now);
+        self.samples.sweep(members.params(), now);
         self.forwarder.sweep(members.slow_gossip_time() * 2, now);
     }
 

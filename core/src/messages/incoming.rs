@@ -1,10 +1,10 @@
-//! Reassembles incoming messages, and buffers them while the inbox is paused.
+//! Reassembles incoming messages, and buffers them until the application is ready for them.
 
 use super::{UNANSWERED_MAX, cost};
 use crate::{
     MemberId,
     api::{action::Misbehaviour, input::Inbox},
-    limits::MESSAGE_MAX,
+    limits::{MESSAGE_MAX, MESSAGE_WINDOW},
 };
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -15,6 +15,8 @@ use alloc::{
 pub(crate) struct IncomingMessages {
     inbox: Inbox,
     senders: BTreeMap<MemberId, Buffered>,
+    /// The messages that have been delivered with [`Inbox::Manual`], and await their responses.
+    deferred: BTreeMap<MemberId, Deferred>,
     /// Sequence number of the next frame on each link that has carried one.
     expected: BTreeMap<MemberId, u32>,
 }
@@ -26,6 +28,15 @@ struct Buffered {
     complete: VecDeque<Vec<u8>>,
     /// Total cost of `complete`.
     cost: usize,
+}
+
+#[derive(Debug, Default)]
+struct Deferred {
+    /// The cost of each message, oldest first.
+    costs: VecDeque<usize>,
+    total: usize,
+    /// Number of the oldest messages whose link has ended. Their responses would confirm the wrong messages.
+    orphans: usize,
 }
 
 impl IncomingMessages {
@@ -67,9 +78,12 @@ impl IncomingMessages {
         Ok(())
     }
 
-    /// Returns the sender's next complete message, unless the inbox is paused.
-    pub(crate) fn pop(&mut self, from: &MemberId) -> Option<Vec<u8>> {
-        if self.inbox == Inbox::Paused {
+    /// Returns the sender's next complete message, unless it must wait. If the caller `defers` the response,
+    /// [`IncomingMessages::end_deferred`] must follow.
+    pub(crate) fn pop(&mut self, from: &MemberId, defers: bool) -> Option<Vec<u8>> {
+        // Responses go out in order. The application holds at most one window, even across links.
+        let must_wait = |deferred: &Deferred| !defers || deferred.total >= MESSAGE_WINDOW;
+        if self.inbox == Inbox::Paused || self.deferred.get(from).is_some_and(must_wait) {
             return None;
         }
 
@@ -79,21 +93,43 @@ impl IncomingMessages {
         if buffered.complete.is_empty() && buffered.partial.is_empty() {
             self.senders.remove(from);
         }
+
+        if defers {
+            let deferred = self.deferred.entry(*from).or_default();
+            deferred.costs.push_back(cost(message.len()));
+            deferred.total += cost(message.len());
+        }
         Some(message)
     }
 
+    /// Removes the sender's oldest deferred message. Returns `true` if its link awaits the response.
+    pub(crate) fn end_deferred(&mut self, from: &MemberId) -> bool {
+        let Some(deferred) = self.deferred.get_mut(from) else { return false };
+        deferred.total -= deferred.costs.pop_front().unwrap_or(0);
+
+        let is_awaited = deferred.orphans == 0;
+        deferred.orphans = deferred.orphans.saturating_sub(1);
+        if deferred.costs.is_empty() {
+            self.deferred.remove(from);
+        }
+        is_awaited
+    }
+
     pub(crate) fn has_buffered(&self, peer: &MemberId) -> bool {
-        self.senders.contains_key(peer)
+        self.senders.contains_key(peer) || self.deferred.contains_key(peer)
     }
 
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.senders.remove(peer);
         self.expected.remove(peer);
+        if let Some(deferred) = self.deferred.get_mut(peer) {
+            deferred.orphans = deferred.costs.len();
+        }
     }
 
     /// See [`Messages::assert_invariants`](super::Messages::assert_invariants).
     pub(super) fn assert_invariants(&self) {
-        for buffered in self.senders.values() {
+        for (from, buffered) in &self.senders {
             debug_assert_eq!(
                 buffered.cost,
                 buffered.complete.iter().map(|message| cost(message.len())).sum::<usize>(),
@@ -105,8 +141,10 @@ impl IncomingMessages {
                 "a partial message must not exceed the size limit"
             );
             debug_assert!(
-                self.inbox == Inbox::Paused || buffered.complete.is_empty(),
-                "complete messages must be delivered or refused unless the inbox is paused"
+                self.inbox == Inbox::Paused
+                    || self.deferred.contains_key(from)
+                    || buffered.complete.is_empty(),
+                "complete messages must be delivered or refused unless the application is behind"
             );
         }
     }
@@ -132,10 +170,27 @@ mod tests {
 
         let buffered = (0..).take_while(|_| incoming.push(PEER, &[], true).is_ok()).count();
         assert_eq!(buffered, UNANSWERED_MAX / cost(0));
-        assert_eq!(incoming.pop(&PEER), None);
+        assert_eq!(incoming.pop(&PEER, false), None);
 
         assert_eq!(incoming.set_inbox(Inbox::Open), [PEER]);
-        assert_eq!(core::iter::from_fn(|| incoming.pop(&PEER)).count(), buffered);
+        assert_eq!(core::iter::from_fn(|| incoming.pop(&PEER, false)).count(), buffered);
         assert!(incoming.senders.is_empty());
+    }
+
+    #[test]
+    fn r34_new_link_gets_no_old_responses_and_no_second_window() {
+        let mut incoming = IncomingMessages::default();
+        for _ in 0..2 {
+            incoming.push(PEER, &[0; MESSAGE_MAX], true).unwrap();
+            assert!(incoming.pop(&PEER, true).is_some());
+        }
+
+        incoming.on_link_down(&PEER);
+        incoming.push(PEER, b"new", true).unwrap();
+        assert_eq!(incoming.pop(&PEER, true), None);
+
+        assert!(!incoming.end_deferred(&PEER));
+        assert!(incoming.pop(&PEER, true).is_some());
+        assert_eq!([(); 2].map(|()| incoming.end_deferred(&PEER)), [false, true]);
     }
 }

@@ -216,25 +216,49 @@ impl Messages {
         self.incoming.set_inbox(inbox)
     }
 
-    /// Delivers or refuses the complete messages of one sender, unless the inbox is paused. Returns
-    /// `false` if the sender is not reading: dropping a response would shift all later ones.
+    /// Delivers or refuses those complete messages of one sender that need not wait. Returns `false`
+    /// if the sender is not reading its responses.
     pub(crate) fn deliver(&mut self, from: MemberId, is_member: bool, out: &mut Outbox) -> bool {
-        let is_accepted = self.incoming.inbox() == Inbox::Open && is_member;
-        while let Some(bytes) = self.incoming.pop(&from) {
-            if out.queued(&from, Lane::App) >= LANE_QUEUE_MAX {
+        let is_accepted = self.incoming.inbox() != Inbox::Closed && is_member;
+        let defers = is_accepted && self.incoming.inbox() == Inbox::Manual;
+
+        while let Some(bytes) = self.incoming.pop(&from, defers) {
+            if !defers && !self.can_respond(&from, out) {
                 return false;
             }
 
             if is_accepted {
                 out.notify(Notification::Message { from, bytes: bytes.into() });
             }
-            if from == self.me {
-                self.outgoing.on_response(from, is_accepted, out);
-            } else {
-                self.outgoing.send(from, MessageFrame::Response { is_accepted }, out);
+            if !defers {
+                self.send_response(from, is_accepted, out);
             }
         }
         true
+    }
+
+    /// Sends the application's response to a deferred message. Returns `false` if the sender is not
+    /// reading its responses. [`Messages::deliver`] must follow.
+    pub(crate) fn respond(&mut self, to: MemberId, is_accepted: bool, out: &mut Outbox) -> bool {
+        let is_awaited = self.incoming.end_deferred(&to);
+        let can_respond = self.can_respond(&to, out);
+        if is_awaited && can_respond {
+            self.send_response(to, is_accepted, out);
+        }
+        can_respond
+    }
+
+    /// Returns `false` if the lane would drop a response, which would shift all later ones.
+    fn can_respond(&self, to: &MemberId, out: &Outbox) -> bool {
+        out.queued(to, Lane::App) < LANE_QUEUE_MAX
+    }
+
+    fn send_response(&mut self, to: MemberId, is_accepted: bool, out: &mut Outbox) {
+        if to == self.me {
+            self.outgoing.on_response(to, is_accepted, out);
+        } else {
+            self.outgoing.send(to, MessageFrame::Response { is_accepted }, out);
+        }
     }
 
     pub(crate) fn on_link_down(&mut self, peer: MemberId, out: &mut Outbox) {
@@ -245,7 +269,7 @@ impl Messages {
     /// Checks this component's invariants in debug builds. Call it at the end of a turn.
     ///
     /// The cached costs agree with the messages, no peer occupies more than one window in any
-    /// buffer, and only a paused inbox holds complete messages. Takes time linear in the number of
+    /// buffer, and complete messages wait only for the application. Takes time linear in the number of
     /// links and of unanswered messages.
     pub(crate) fn assert_invariants(&self) {
         self.outgoing.assert_invariants();

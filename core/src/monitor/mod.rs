@@ -26,6 +26,7 @@
 mod backoff;
 mod connections;
 pub(crate) mod join_burst;
+pub(crate) mod loss;
 mod statistics;
 mod survey;
 mod target;
@@ -34,7 +35,7 @@ mod turns;
 pub use statistics::{Monitored, RecentPings, RoundTrip};
 
 use crate::{
-    MemberId, Mono, Now,
+    MemberId, Mono, Now, Rng,
     limits::{SUSPECTS_SHARE, WITNESS_ROUND, WITNESSES, WITNESSES_SILENT},
     links::Links,
     membership::{Ix, Membership, Touched},
@@ -50,6 +51,7 @@ use backoff::Backoff;
 use connections::Schedule;
 use core::time::Duration;
 use join_burst::JoinBurst;
+use loss::{Drained, LossDetector};
 use survey::{Assignment, Survey};
 use target::{Due, Target};
 
@@ -107,6 +109,7 @@ pub(crate) struct Monitor {
     has_many_suspects: bool,
     /// Whether a member has been reported as too distant for the preset.
     has_distant_member: bool,
+    loss: LossDetector,
 }
 
 impl Monitor {
@@ -132,6 +135,7 @@ impl Monitor {
             last_response: now,
             has_many_suspects: false,
             has_distant_member: false,
+            loss: LossDetector::default(),
         }
     }
 
@@ -458,8 +462,37 @@ impl Monitor {
         let target = self.targets.get_mut(id)?;
         self.queue.remove(&(target.deadline(), *id));
         let result = update(target);
+        if let Some(is_missed) = target.take_outcome() {
+            self.loss.on_ping(is_missed);
+        }
         self.queue.insert((target.deadline(), *id));
         Some(result)
+    }
+
+    // ---- loss at the local host ----
+
+    pub(crate) fn loss(&self) -> &LossDetector {
+        &self.loss
+    }
+
+    /// Ends a round of the loss detector, and returns the members to probe in the next one (R38).
+    pub(crate) fn poll_loss(
+        &mut self,
+        drained: Drained,
+        params: &Params,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> Vec<MemberId> {
+        let monitored = self.targets.keys().copied().collect();
+        self.loss.poll(monitored, drained, params, rng, now)
+    }
+
+    /// Handles the answer to a probe of the loss detector.
+    pub(crate) fn on_sample(&mut self, id: &MemberId, round_trip: Duration, params: &Params) {
+        let measured = self.targets.get(id).filter(|target| target.is_measured());
+        let shortest =
+            measured.map_or(params.max_round_trip, |target| target.statistics().round_trip.min);
+        self.loss.on_answer(id, round_trip.saturating_sub(shortest));
     }
 
     // ---- accusations ----

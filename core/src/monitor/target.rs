@@ -48,6 +48,8 @@ pub(super) struct Target {
 
     round_trip: RoundTrip,
     recent: RecentPings,
+    /// Whether the latest ping was missed, until the monitor has counted it.
+    outcome: Option<bool>,
     /// Whether the pending or next ping only measures the loss, so that a miss starts no probe
     /// train.
     is_sample: bool,
@@ -124,6 +126,7 @@ impl Target {
             silence: None,
             round_trip: RoundTrip::default(),
             recent: RecentPings::default(),
+            outcome: None,
             is_sample: false,
         }
     }
@@ -372,7 +375,13 @@ impl Target {
         // A slow monitor cannot tell a lost response from one that it has not read yet.
         if params.slowdown == 1 {
             self.recent.add(is_missed);
+            self.outcome = Some(is_missed);
         }
+    }
+
+    /// Returns whether the latest ping was missed, once per ping.
+    pub(super) fn take_outcome(&mut self) -> Option<bool> {
+        self.outcome.take()
     }
 
     /// Returns `true` if no response is outstanding.

@@ -10,6 +10,7 @@ use crate::{
     },
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
     liveness::packet::Packet,
+    rebuttal::DrainReason,
 };
 use alloc::sync::Arc;
 
@@ -24,6 +25,7 @@ impl Protocol {
             | Input::PeerAlive { .. }
             | Input::Written { .. }
             | Input::SetInbox(_)
+            | Input::Respond { .. }
             | Input::NeedLink { .. }
             | Input::RunQueueDelay(_)
             | Input::Persisted { .. } => Ok(()),
@@ -92,7 +94,8 @@ impl Protocol {
             Command::SetRevocations(list) => self.trust.validate_revocations(list).map(|_| ()),
             Command::SetRoot(bundle) => self.trust.validate_root(bundle).map(|_| ()),
             Command::Leave
-            | Command::Drain
+            | Command::PrepareLeave
+            | Command::SetDraining(_)
             | Command::ConfirmValues
             | Command::SetTags(_)
             | Command::SetAddrs(_)
@@ -102,9 +105,9 @@ impl Protocol {
         }
     }
 
-    /// Reports a change to the local member's note. The view shows it immediately,
-    /// although the note that carries it may be rate-limited (R24).
-    fn report_update(&mut self) {
+    /// Reports a change to the local member's note. The view shows new tags and addresses
+    /// immediately, although the note that carries them may be rate-limited (R24).
+    pub(super) fn report_update(&mut self) {
         self.out
             .notify(Notification::Updated { member: self.me, epoch: self.local.note().epoch() });
     }
@@ -115,10 +118,9 @@ impl Protocol {
                 self.local.note_mut().leave(now.mono);
                 self.dialer.stop();
             }
-            Command::Drain if self.local.note().is_draining() => {}
-            Command::Drain => {
-                self.report_update();
-                self.local.note_mut().drain(now.mono);
+            Command::PrepareLeave => self.set_draining(DrainReason::Leaving, true, now.mono),
+            Command::SetDraining(is_draining) => {
+                self.set_draining(DrainReason::Application, is_draining, now.mono)
             }
             Command::SetTags(tags) => {
                 let (_, old_tags) = self.local.note().contents();

@@ -81,6 +81,8 @@ impl Protocol {
 
     /// Handles the verified answer to a probe from [`Protocol::probe_directly`].
     pub(super) fn on_direct_answer(&mut self, member: MemberId, route: Route, now: Now) {
+        self.probes.direct().cancel(&member);
+
         // The member has missed a ping on its link but answers at an address, so the link may be
         // dead.
         if self.monitor.is_silent(&member) && route != Route::Link {

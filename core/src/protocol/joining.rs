@@ -5,6 +5,7 @@ use crate::{
     Mono, Rng,
     api::action::Notification,
     bootstrap::{Bootstrap, Exchange, Phase},
+    rebuttal::DrainReason,
 };
 
 impl Protocol {
@@ -89,6 +90,7 @@ impl Protocol {
 
     fn on_joined(&mut self, now: Mono) {
         let is_confirmed = self.bootstrap.finish(now);
+        self.set_draining(DrainReason::Joining, false, now);
         // Persist promptly, so that the contacts survive an early crash.
         self.host.persistence_mut().save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !is_confirmed });

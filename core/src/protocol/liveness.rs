@@ -97,8 +97,16 @@ impl Protocol {
 
     /// Handles an answer to a local probe. Returns `true` if it is genuine.
     fn on_answer(&mut self, answer: &Answer<'_>, now: Now) -> bool {
+        let sample =
+            self.with_probes(|probes, trust, ctx| probes.samples().on_answer(answer, trust, ctx));
+        if let Some((member, _, round_trip)) = sample {
+            self.monitor.on_sample(&member, round_trip, self.membership.params());
+            return true;
+        }
+
         let direct =
             self.with_probes(|probes, trust, ctx| probes.direct().on_answer(answer, trust, ctx));
+        let direct = direct.map(|(member, route, _)| (member, route));
         let answered = direct.or_else(|| {
             self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx))
         });

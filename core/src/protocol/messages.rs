@@ -73,6 +73,14 @@ impl Protocol {
         }
     }
 
+    pub(super) fn respond(&mut self, to: MemberId, is_accepted: bool) {
+        if self.messages.respond(to, is_accepted, &mut self.out) {
+            self.deliver(to);
+        } else {
+            self.disconnect(to, DisconnectReason::Crowded);
+        }
+    }
+
     fn deliver(&mut self, from: MemberId) {
         let is_member = self.view().accepts_messages_from(&from);
         if !self.messages.deliver(from, is_member, &mut self.out) {

@@ -9,6 +9,7 @@ mod clocks;
 mod command;
 mod connections;
 mod dialing;
+mod draining;
 mod frames;
 mod healing;
 mod joining;
@@ -51,7 +52,7 @@ use crate::{
     },
     messages::Messages,
     monitor::Monitor,
-    rebuttal::LocalNote,
+    rebuttal::{DrainReason, LocalNote},
     values::Values,
 };
 use alloc::{sync::Arc, vec::Vec};
@@ -104,6 +105,8 @@ pub struct Protocol {
     // What the components share.
     me: MemberId,
     has_packets: bool,
+    /// Whether the member probes its own paths after missed pings (R38).
+    drains_when_lossy: bool,
     /// Time of the last input.
     now: Now,
     rng: Rng,
@@ -171,7 +174,16 @@ impl Protocol {
         // `Config::check` replaces the root if a saved revocation list carries a newer one.
         let configured = config.root.clone();
         let (certificate, revoked) = config.check(&me, &stored, now)?;
-        let Config { root, addrs, tags, seeds, has_packets, verifier } = config;
+        let Config {
+            root,
+            addrs,
+            tags,
+            seeds,
+            has_packets,
+            is_draining,
+            drains_when_lossy,
+            verifier,
+        } = config;
         let id = certificate.id;
         let network = root.params;
         let mono = now.mono;
@@ -185,6 +197,12 @@ impl Protocol {
         let mut signer = me.signer;
         let is_reachable = !addrs.is_empty();
         let mut own = LocalNote::new(id, (addrs, tags), network.rings, stored.epoch_ceiling, mono);
+
+        // Peers have moved the work of a member that has left, so they can wait until it has joined.
+        // After a quick restart, they still count on it.
+        own.set_draining(DrainReason::Joining, stored.has_left_peers(), mono);
+        own.set_draining(DrainReason::Application, is_draining, mono);
+
         let draft = own.draft(&membership, now, &mut rng);
         let note = draft.fields.sign(&network, &mut *signer);
         let my_ix = membership.insert_self(certificate, note, now);
@@ -213,6 +231,7 @@ impl Protocol {
             membership,
             me: id,
             has_packets,
+            drains_when_lossy: drains_when_lossy && has_packets,
             now,
             rng,
             out: Outbox::default(),
@@ -334,6 +353,10 @@ impl Protocol {
             }
             Input::NeedLink { member } => self.on_need_link(member, now.mono),
             Input::SetInbox(inbox) => self.set_inbox(inbox),
+            Input::Respond { to, is_accepted } => {
+                self.respond(to, is_accepted);
+                needs_turn = !self.links.contains(&to);
+            }
             Input::Wake | Input::RunQueueDelay(_) => {}
             Input::Command(command) => self.on_command(command, now)?,
         }
@@ -447,6 +470,7 @@ impl Protocol {
             self.poll_liveness();
             self.liveness.send_alarm(self.monitor.neighbours(), &mut self.out, now.mono);
             self.poll_keep_alives(now.mono);
+            self.poll_loss(now.mono);
         }
 
         // These depend on the verdicts above, because they wait for members to be checked (R9,

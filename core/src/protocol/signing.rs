@@ -62,12 +62,22 @@ impl Protocol {
             draft.fields.sign_as(is_later_version, self.trust.network(), self.local.signer());
         let note = self.trust.intern_note(note);
         let certificate = Arc::clone(self.local.certificate(&self.membership));
+        let previous = Arc::clone(&self.membership.peer(self.local.ix()).note);
         self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.reserve(draft.reservation);
 
         let my_ix = self.local.ix();
-        let has_joined = self.bootstrap.has_joined();
-        self.push().spread_note(my_ix, note.is_urgent(), None, has_joined, now);
+        let changes_draining = previous.draining() != note.draining();
+        if changes_draining || note.leaving() {
+            self.push().send_own_note_to_all(my_ix, now.mono);
+        } else {
+            let has_joined = self.bootstrap.has_joined();
+            self.push().spread_note(my_ix, note.is_rebuttal(), None, has_joined, now);
+        }
+        if changes_draining && !note.leaving() {
+            self.report_update();
+        }
+
         let Self { dissemination, membership, out, .. } = self;
         dissemination.handshakes_mut().send_note_to_all(
             draft.previous,

@@ -186,7 +186,10 @@ impl Protocol {
             Timer::Answers => self.probes.next_answers(),
             Timer::KeepAlive => self.probes.keep_alives().next(),
             Timer::Rebuttal => self.membership.next_timer(),
-            Timer::Ping => self.monitor.next().filter(|_| self.is_monitoring()),
+            Timer::Ping => {
+                let ping = self.monitor.next().filter(|_| self.is_monitoring());
+                ping.into_iter().chain(self.next_loss_round()).min()
+            }
             Timer::NeighbourDial => {
                 self.monitor.next_dial(&self.out).filter(|_| self.is_monitoring())
             }

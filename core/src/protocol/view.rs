@@ -36,7 +36,7 @@ pub struct MemberView {
     pub id: MemberId,
     /// The member's current state.
     pub state: State,
-    /// Whether the member has announced that it is about to leave.
+    /// Whether the member's note says that it takes no new work (R37).
     pub is_draining: bool,
     /// Reason why the member's process terminated, if its host reported one (R21).
     pub cause: Option<Cause>,
@@ -298,16 +298,23 @@ impl View<'_> {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
 
-    /// Returns the time by which the other members have learned of
-    /// [`Command::Drain`](crate::Command::Drain), or `None` if the note that announces the drain
-    /// has not been signed yet.
+    /// Returns the time by which the other members know whether this member is draining, or `None`
+    /// while a change of the flag waits for its note.
     ///
     /// That time is half the gossip time after the note was signed, which is also when the next
     /// note may follow (R24). It is an estimate, because no member acknowledges the note.
-    pub fn drain_known_at(&self) -> Option<Mono> {
+    pub fn draining_known_at(&self) -> Option<Mono> {
+        let draining = self.0.local.note().draining();
         let has_peers = self.is_ready() && self.live() > 1;
         let spread = if has_peers { self.0.membership.gossip_time() / 2 } else { Duration::ZERO };
-        Some(self.0.local.note().drain_signed()? + spread)
+
+        let known_at = draining.changed().map_or(Mono(0), |changed| changed + spread);
+        (!draining.needs_note()).then_some(known_at)
+    }
+
+    /// Returns `true` while this member drains itself, because all of its paths lose most packets (R38).
+    pub fn is_lossy(&self) -> bool {
+        self.0.monitor.loss().is_lossy()
     }
 
     /// Returns `true` if leaving now could lose a change to the local member's values.
@@ -568,12 +575,13 @@ impl View<'_> {
         let members = &self.0.membership;
         let peer = members.peer(ix);
 
-        // The local member's own changes show at once, even if their note is not signed yet.
-        let (addrs, tags, is_draining) = if ix == self.0.local.ix() {
+        // The local member's own changes show at once, even if their note is not signed yet. Its draining flag
+        // does not, because this member would then disagree with all others about the owners of keys.
+        let (addrs, tags) = if ix == self.0.local.ix() {
             let (addrs, tags) = self.0.local.note().contents();
-            (addrs.to_vec(), tags, self.0.local.note().is_draining())
+            (addrs.to_vec(), tags)
         } else {
-            (peer.note.addrs(), peer.note.tags(), peer.note.draining())
+            (peer.note.addrs(), peer.note.tags())
         };
 
         let state = self.state(ix);
@@ -589,7 +597,7 @@ impl View<'_> {
         MemberView {
             id: peer.note.id(),
             state,
-            is_draining,
+            is_draining: peer.note.draining(),
             cause: peer.note.cause(),
             since: since.unwrap_or_else(|| members.status_since(ix)).min(self.0.now.mono),
             epoch: peer.note.epoch(),

@@ -21,6 +21,7 @@
 //! * A victim with more bad rings than the tolerance rebuts once every half gossip time,
 //!   indefinitely.
 
+mod draining;
 mod epochs;
 mod rings;
 
@@ -37,6 +38,8 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
+pub(crate) use draining::DrainReason;
+use draining::Draining;
 use epochs::Epochs;
 pub(crate) use epochs::Reservation;
 use rings::DisabledRings;
@@ -47,9 +50,7 @@ pub(crate) struct LocalNote {
     me: MemberId,
     addrs: Vec<SocketAddr>,
     tags: Vec<u8>,
-    is_draining: bool,
-    /// Time at which the first note with the `draining` flag was signed.
-    drain_signed: Option<Mono>,
+    draining: Draining,
     is_leaving: bool,
     /// Whether the final note has been signed, because this member left or was revoked.
     has_ended: bool,
@@ -96,8 +97,7 @@ impl LocalNote {
             me,
             addrs,
             tags,
-            is_draining: false,
-            drain_signed: None,
+            draining: Draining::default(),
             is_leaving: false,
             has_ended: false,
             epochs: Epochs::new(ceiling, now),
@@ -131,12 +131,8 @@ impl LocalNote {
         self.is_leaving
     }
 
-    pub(crate) fn is_draining(&self) -> bool {
-        self.is_draining && !self.is_leaving
-    }
-
-    pub(crate) fn drain_signed(&self) -> Option<Mono> {
-        self.drain_signed
+    pub(crate) fn draining(&self) -> &Draining {
+        &self.draining
     }
 
     // ---- note contents ----
@@ -151,9 +147,11 @@ impl LocalNote {
         self.renew(now);
     }
 
-    pub(crate) fn drain(&mut self, now: Mono) {
-        self.is_draining = true;
-        self.renew(now);
+    pub(crate) fn set_draining(&mut self, reason: DrainReason, applies: bool, now: Mono) {
+        self.draining.set(reason, applies);
+        if self.draining.needs_note() {
+            self.wake(now);
+        }
     }
 
     pub(crate) fn leave(&mut self, now: Mono) {
@@ -326,7 +324,7 @@ impl LocalNote {
 
         let reserved = if self.is_leaving { 0 } else { u64::from(NOTE_BUCKET_REBUTTALS) };
         let allowed_at = earliest.max(self.notes.ready_at(reserved + 1, limit));
-        if self.is_stale {
+        if self.is_stale || self.draining.needs_note() {
             return Some(self.epochs.next_jump().map_or(allowed_at, |jump| allowed_at.max(jump)));
         }
         if self.rings.due(now).is_some() {
@@ -362,12 +360,10 @@ impl LocalNote {
 
         self.notes.take(1, members.params().note_limit(), now.mono);
         self.last_signed = Some(now.mono);
-        if self.is_draining {
-            self.drain_signed.get_or_insert(now.mono);
-        }
+        let is_draining = self.draining.sign(now.mono);
         self.renew_at = now.mono + renewal_delay(members.params(), rng);
 
-        Draft { fields: self.fields(is_rebuttal), reservation, previous }
+        Draft { fields: self.fields(is_rebuttal, is_draining), reservation, previous }
     }
 
     /// Returns the accusations that the next note rebuts.
@@ -376,12 +372,12 @@ impl LocalNote {
         self.accusations.values().filter(needs_rebuttal).cloned().collect()
     }
 
-    fn fields(&self, is_rebuttal: bool) -> NoteFields {
+    fn fields(&self, is_rebuttal: bool, is_draining: bool) -> NoteFields {
         NoteFields {
             id: self.me,
             epoch: self.epoch(),
             leaving: self.is_leaving,
-            draining: self.is_draining(),
+            draining: is_draining && !self.is_leaving,
             rebuttal: is_rebuttal,
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),

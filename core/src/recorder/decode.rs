@@ -88,6 +88,10 @@ impl<'a> Decoder<'a> {
                 ("send", format!("{} bytes to {}", bytes.len(), self.member(to)))
             }
             Input::SetInbox(inbox) => ("set-inbox", format!("{inbox:?}")),
+            Input::Respond { to, is_accepted } => (
+                if *is_accepted { "accept" } else { "refuse" },
+                format!("a message from {}", self.member(to)),
+            ),
             Input::RunQueueDelay(delay) => ("run-queue-delay", format!("{delay:?}")),
         };
         self.finish(words)
@@ -304,7 +308,8 @@ fn describe_command(command: &Command) -> String {
             format!("SetValues: {:?}", Vec::from_iter(values.iter().map(|value| &value.key)))
         }
         Command::Leave
-        | Command::Drain
+        | Command::PrepareLeave
+        | Command::SetDraining(_)
         | Command::SetAddrs(_)
         | Command::SetSeeds(_)
         | Command::ConfirmValues => {

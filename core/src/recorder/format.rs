@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub const MAGIC: [u8; 8] = *b"ifrit tr";
 /// Trace format version, which also covers the encoding of inputs and digests. Readers reject all
 /// other versions.
-pub(super) const VERSION: u8 = 10;
+pub(super) const VERSION: u8 = 11;
 /// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;
@@ -42,6 +42,8 @@ pub(super) struct Header<'a> {
     pub(super) tags: &'a [u8],
     pub(super) seeds: Seeds,
     pub(super) has_packets: bool,
+    pub(super) is_draining: bool,
+    pub(super) drains_when_lossy: bool,
     pub(super) certificate: &'a [u8],
     pub(super) epoch_ceiling: u64,
     pub(super) records: &'a [u8],
@@ -64,6 +66,8 @@ impl<'a> Header<'a> {
             tags: &config.tags,
             seeds: config.seeds,
             has_packets: config.has_packets,
+            is_draining: config.is_draining,
+            drains_when_lossy: config.drains_when_lossy,
             certificate,
             epoch_ceiling: stored.epoch_ceiling,
             records: &stored.records,

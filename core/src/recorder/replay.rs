@@ -270,6 +270,8 @@ impl<'a> Playback<'a> {
             tags: header.tags.to_vec(),
             seeds: header.seeds,
             has_packets: header.has_packets,
+            is_draining: header.is_draining,
+            drains_when_lossy: header.drains_when_lossy,
             verifier,
         };
         let me =

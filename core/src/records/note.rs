@@ -36,7 +36,7 @@ pub struct NoteFields {
     pub epoch: u64,
     /// Whether the owner is leaving, and therefore no longer live in any view.
     pub leaving: bool,
-    /// Whether the owner is about to leave. It is still live, but should be given no new work.
+    /// Whether the owner takes no new work, although it is live (R37).
     pub draining: bool,
     /// Whether the note is a rebuttal. Rebuttals are pushed in full (R7).
     pub rebuttal: bool,
@@ -246,9 +246,11 @@ impl Note {
     }
 
     /// Returns `true` if the note changes whether its owner can be used, in which case it is pushed
-    /// rather than announced (R7).
-    pub(crate) fn is_urgent(&self) -> bool {
-        self.is_rebuttal() || self.draining() || self.leaving()
+    /// rather than announced (R7). `previous` is the note that it replaces.
+    pub(crate) fn is_urgent(&self, previous: Option<&Self>) -> bool {
+        let changes_draining =
+            previous.is_some_and(|previous| previous.draining() != self.draining());
+        self.is_rebuttal() || self.leaving() || changes_draining
     }
 
     /// Returns `true` if the note is a rebuttal.

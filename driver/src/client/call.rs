@@ -19,7 +19,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent requests of one [`Responses`], which leaves capacity for other requests.
 const REQUEST_EACH_CONCURRENCY: usize = 64;
 
-/// The future of a request, a ping or the opening of a stream.
+/// The future of a request, a message, a ping or the opening of a stream.
 ///
 /// The call starts when the future is first polled. The future keeps the member running until it completes or is
 /// dropped.

@@ -84,6 +84,12 @@ pub enum MessageError {
     /// The recipient did not confirm the message.
     #[error(transparent)]
     Send(#[from] SendError),
+    /// The message was sent, but the recipient's handler did not take it in time.
+    #[error("timed out waiting for the recipient's handler; the message may still be delivered")]
+    Timeout,
+    /// The message timed out behind earlier messages to the same recipient.
+    #[error("timed out behind earlier messages; this message was not sent")]
+    NotSent,
     /// The message exceeds the size limit.
     #[error("message exceeds {limit} bytes; it was not sent")]
     TooLarge {

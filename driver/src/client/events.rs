@@ -18,7 +18,7 @@ pub struct Events(pub(super) Subscription<Event>);
 /// A subscription to the broadcasts received after the call to
 /// [`Client::broadcasts`](super::Client::broadcasts).
 ///
-/// The subscription buffers at most 4096 broadcasts and 16 MiB, unless [`Limits`](crate::Limits) says otherwise. It
+/// The subscription buffers at most 64 MiB, unless [`Limits`](crate::Limits) says otherwise. It
 /// yields the buffered broadcasts of different authors in round-robin order. When the buffer is full, it drops the
 /// oldest broadcast of the author with the most buffered data.
 ///

@@ -151,17 +151,16 @@ impl Handlers {
 
     /// Sets the handler for one-way messages; see [`Client::send`]. Only the default topic can have this handler.
     ///
-    /// The handler is called for one message at a time. If the handler falls behind, senders wait, so no message is
-    /// dropped. After a panic, processing continues with the next message. A member without this handler refuses
-    /// messages.
+    /// The handler is called for one message at a time, and senders take turns. After a panic, processing continues
+    /// with the next message. A member without this handler refuses messages.
     ///
-    /// A sender gets `Ok` once its message is queued, and the queue holds a few thousand small messages. Give
-    /// [`Client::leave`] and [`Client::stop`] a drain timeout in which the handler can process that many. Messages
-    /// that remain at the deadline are lost, and only this member learns of that. If the sender must know that its
-    /// message was processed, use a request.
+    /// A sender gets `Ok` once the handler has taken its message, so a slow handler slows its senders down.
+    /// [`Client::leave`] and [`Client::stop`] wait for the running handler, and refuse the waiting messages. If the
+    /// sender must know that its message was processed, use a request.
     ///
-    /// **Do not await [`Client::send`] in this handler**, but spawn a task for the call. Each member's inbox is a
-    /// bounded queue. If the handlers of two members send to each other while both inboxes are full, they deadlock.
+    /// **Do not await [`Client::send`] in this handler**, but spawn a task for the call. While any handler awaits
+    /// `send`, the member accepts up to 16 messages in advance. Beyond that, handlers that send to each other wait until
+    /// their calls time out.
     pub fn on_message<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,

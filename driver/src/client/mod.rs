@@ -67,9 +67,10 @@ use crate::{
     clock::Clock,
     driver::{
         events::Publisher,
-        inbox::{Call, Ticket},
+        inbox::{Call, MessageFailure, OutgoingMessage, Ticket},
         sequencer::Sequencer,
         signal::Signal,
+        tasks::is_handler_of,
     },
     store::Warning,
 };
@@ -80,7 +81,10 @@ use ifrit_core::{
     Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, crypto::Hash, params::NetworkParams,
     view::View,
 };
-use ifrit_node::{Node, NodeInput, Target, internals::AppSigner};
+use ifrit_node::{
+    Node, NodeInput, Target,
+    internals::{AppSigner, REQUEST_TIMEOUT_MAX as TIMEOUT_MAX},
+};
 use std::{
     fmt,
     net::SocketAddr,
@@ -108,6 +112,7 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 /// | follow changes and diagnose faults | [`events`](Self::events), [`problems`](Self::problems), [`explain`](Self::explain) |
 /// | send data to one member | [`request`](Self::request), [`send`](Self::send), [`open_stream`](Self::open_stream) |
 /// | send data to all members | [`broadcast`](Self::broadcast), [`values`](Self::values), [`set_tags`](Self::set_tags) |
+/// | take no work for a while | [`set_draining`](Self::set_draining) |
 /// | shut down | [`leave`](Self::leave), [`stop`](Self::stop) |
 ///
 /// On this page, *this member* is the member that the client belongs to. Its *view* is everything that it knows
@@ -279,7 +284,7 @@ impl Client {
 
     /// Returns the other live members, sorted by id.
     ///
-    /// The result omits members that are [draining](Member::is_draining), because they are about to leave. To track
+    /// The result omits members that are [draining](Member::is_draining), because they take no new work. To track
     /// changes, use [`Client::watch`].
     ///
     /// # Cancel safety
@@ -514,8 +519,11 @@ impl Client {
     /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to a member, which may be this member.
     ///
     /// The recipient handles the message in [`Handlers::on_message`]. This member connects to the recipient first
-    /// if necessary. The call returns `Ok` once the recipient has queued the message for its handler. If that
-    /// handler is slow, the call waits, without a timeout.
+    /// if necessary. The call returns `Ok` once the recipient's handler has taken the message. If that
+    /// handler is slow, the call waits until its [timeout](PendingCall::timeout), which is 10 s by default.
+    ///
+    /// While one of the recipient's handlers awaits `send` itself, the recipient accepts up to 16 messages ahead of
+    /// its handler, so that two members do not wait for each other. Its drain timeout must allow for those.
     ///
     /// A message is delivered at most once. Messages to one member arrive in the order in which their calls were
     /// first polled. To avoid a round trip per message, await several calls concurrently.
@@ -529,21 +537,42 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The message may still have been delivered after [`SendError::Lost`](error::SendError::Lost) and
-    /// [`MessageError::Stopped`], but not after any other error.
+    /// The message may still have been delivered after [`SendError::Lost`](error::SendError::Lost),
+    /// [`MessageError::Timeout`] and [`MessageError::Stopped`], but not after any other error.
     ///
     /// # Cancel safety
     /// This method is not cancel safe: if it is cancelled, the message may still be sent, but never
     /// in part.
-    pub async fn send(&self, to: MemberId, message: impl Into<Bytes>) -> Result<(), MessageError> {
-        let message = message.into();
-        if message.len() > MESSAGE_MAX {
-            return Err(MessageError::TooLarge { limit: MESSAGE_MAX });
-        }
+    pub fn send(
+        &self,
+        to: MemberId,
+        message: impl Into<Bytes>,
+    ) -> PendingCall<Result<(), MessageError>> {
+        let client = self.clone();
+        let body = message.into();
 
-        let (reply, sent) = oneshot::channel();
-        self.call_in_order(Call::Send(to, message, reply)).await?;
-        Ok(sent.await.map_err(|_| Stopped)??)
+        PendingCall::new(move |timeout| async move {
+            if body.len() > MESSAGE_MAX {
+                return Err(MessageError::TooLarge { limit: MESSAGE_MAX });
+            }
+
+            let (reply, sent) = oneshot::channel();
+            let is_from_handler = is_handler_of(client.id());
+            let message = OutgoingMessage {
+                to,
+                body,
+                timeout: timeout.min(TIMEOUT_MAX),
+                is_from_handler,
+                reply,
+            };
+            client.call_in_order(Call::Send(message)).await?;
+
+            sent.await.map_err(|_| Stopped)?.map_err(|failure| match failure {
+                MessageFailure::Send(error) => MessageError::Send(error),
+                MessageFailure::Timeout => MessageError::Timeout,
+                MessageFailure::NotSent => MessageError::NotSent,
+            })
+        })
     }
 
     /// Broadcasts `body` to all other members.
@@ -561,7 +590,7 @@ impl Client {
     /// [`Broadcast::Missed`], and does not delay other members.
     ///
     /// # Restarts and crashes
-    /// A member that is draining or stopped fetches broadcasts after its restart, from the members that still store
+    /// A member that is stopping or stopped fetches broadcasts after its restart, from the members that still store
     /// them. Members store broadcasts in memory for ten minutes, up to 4 MiB and four generations per author, and
     /// lose them when they restart.
     ///

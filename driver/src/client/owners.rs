@@ -35,13 +35,13 @@ impl Client {
     /// # async fn backoff() {}
     /// const WRONG_OWNER: u32 = 421;
     ///
-    /// async fn get(me: &Client, key: &str) -> Result<Bytes, Failure> {
+    /// async fn get(me: &Client, key: &str) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
     ///     for _ in 0..10 {
     ///         let owner = me.owner(key).await?.ok_or("this member is not ready")?;
     ///         match me.request(owner.id, key.to_owned()).await {
     ///             Err(RequestError::Remote(failure)) if failure.code == Code::from(WRONG_OWNER) => backoff().await,
     ///             // The owner began to leave while the request was waiting.
-    ///             Err(RequestError::Refused) => backoff().await,
+    ///             Err(RequestError::Refused | RequestError::Unreachable(_)) => backoff().await,
     ///             result => return Ok(result?),
     ///         }
     ///     }
@@ -51,7 +51,7 @@ impl Client {
     /// /// Serves a request on the key's owner.
     /// async fn handle(context: Context, key: Bytes) -> Result<Bytes, Failure> {
     ///     let me = context.client()?;
-    ///     // Peers can see a restarted member as live before it has joined.
+    ///     // Peers can see a new member as live before it has joined.
     ///     me.joined().await?;
     ///     if !me.owns(&key).await? {
     ///         return Err(Failure::new(WRONG_OWNER, "another member owns this key: retry"));
@@ -174,6 +174,28 @@ impl fmt::Debug for Among {
 }
 
 impl Snapshot {
+    /// Returns the snapshot as it would be if `member` stopped draining, to find the keys that it would own.
+    ///
+    /// ```
+    /// # use ifrit_driver::Snapshot;
+    /// fn keys_to_fetch(snapshot: &Snapshot, keys: Vec<String>) -> Vec<String> {
+    ///     let me = snapshot.me.id;
+    ///     let later = snapshot.as_if_serving(me);
+    ///     keys.into_iter().filter(|key| later.owner(key).is_some_and(|owner| owner.id == me)).collect()
+    /// }
+    /// ```
+    #[must_use]
+    pub fn as_if_serving(&self, member: MemberId) -> Self {
+        let mut snapshot = self.clone();
+        snapshot.me.is_draining &= member != self.me.id;
+
+        if let Some(mut other) = snapshot.draining.remove(&member) {
+            other.is_draining = false;
+            Arc::make_mut(&mut snapshot.members).insert(member, other);
+        }
+        snapshot
+    }
+
     /// Returns the [owner](Client::owner) of `key` in this snapshot, which may be [`Snapshot::me`].
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
         self.owner_among(key, |_| true)

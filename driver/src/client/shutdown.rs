@@ -1,4 +1,4 @@
-//! Leaving and stopping.
+//! Draining, leaving and stopping.
 
 use super::{
     Client,
@@ -6,26 +6,73 @@ use super::{
 };
 use crate::driver::{
     DRAIN_TIMEOUT,
-    inbox::{Call, ShutdownMode, ShutdownOutcome},
+    inbox::{Call, ShutdownMode},
     tasks::is_handler_of,
 };
 use futures_channel::oneshot;
 use futures_util::{FutureExt, future::BoxFuture};
+use ifrit_core::{Command, Mono, view::Readiness};
+use ifrit_node::{Node, ShutdownOutcome};
 use std::{
     fmt,
     pin::Pin,
+    sync::atomic::Ordering,
     task::{Context, Poll},
     time::Duration,
 };
 
 impl Client {
+    /// Sets whether this member is [draining](super::Member::is_draining), and waits until the other members know.
+    ///
+    /// A draining member stays live and keeps serving, but owns no keys, and [`Client::peers`] omits it. Use this to
+    /// hand over a shard before the member leaves, for as long as that takes:
+    ///
+    /// ```
+    /// # async fn hand_over(_: &ifrit_driver::Client) {}
+    /// # async fn example(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// me.set_draining(true).await?;
+    /// hand_over(&me).await; // sends each entry to `me.owner(key)`
+    /// me.leave().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// Handlers keep running meanwhile. One that changes an entry after its hand-over must forward the change to the
+    /// key's new owner.
+    ///
+    /// To fetch a shard before the member owns it, [start as draining](super::Builder::draining), and find its keys
+    /// with [`Snapshot::as_if_serving`](super::Snapshot::as_if_serving). The old owners keep taking writes until the
+    /// member stops draining, so they must then send it what has changed.
+    ///
+    /// The wait is an estimate, because no member acknowledges the flag. It takes half the gossip time (0.45 s on a
+    /// LAN), and as long again if the member has only just started or changed its tags. `false` withdraws only your own
+    /// reason: a member also drains while it leaves, until it has rejoined after leaving, and while it is
+    /// [lossy](super::Builder::drain_when_lossy).
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_draining(&self, is_draining: bool) -> Result<(), Stopped> {
+        // This command fails only if the member has stopped, has left or is revoked.
+        self.command(Command::SetDraining(is_draining)).await.map_err(|_| Stopped)?;
+        if !self.shared.member.is_announced.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+
+        let is_known = |now: Mono, node: &Node| {
+            let view = node.view();
+            view.draining_known_at().is_some_and(|at| at <= now)
+                || view.readiness() == Readiness::Revoked
+        };
+        self.wait(is_known).await
+    }
+
     /// Leaves the network without losing work.
     ///
     /// Leaving has three steps. The first and the last step each take half the network's gossip time (0.45 s on a
     /// LAN), so that all members learn of them.
     ///
     /// 1. The member announces that it is [draining](super::Member::is_draining), and keeps serving while the
-    ///    announcement spreads. It stays live, but it owns no keys, and [`Client::watch`] reports it as removed.
+    ///    announcement spreads. It skips this step if you have [set the flag](Client::set_draining) earlier. **If the
+    ///    member holds data, do so, and hand the data over before you call this method.**
     /// 2. The member finishes its work, as in [`Client::stop`]. It also waits until its neighbours have its last
     ///    [values](Client::values).
     /// 3. The member tells all members that it has left, and stops. By then, [`Client::owner`] returns `None` on
@@ -34,7 +81,7 @@ impl Client {
     /// A request that is routed with [`Client::owner`] or [`Client::watch`] therefore does not fail, provided that
     /// it reaches the member before the first step ends. A later request, such as one that has waited for
     /// [capacity](Client#isolation), fails with
-    /// [`Refused`](super::error::RequestError::Refused), and can safely be sent to the new owner.
+    /// `Refused` or `Unreachable`, and can safely be sent to the new owner.
     ///
     /// If your handlers observe [`Context::stopping`](super::Context::stopping), leaving takes about a second.
     ///
@@ -64,7 +111,7 @@ impl Client {
     /// a member can take without being reported down. Calls to the member fail until it is back. To avoid that, use
     /// [`Client::leave`].
     ///
-    /// Stopping has three steps. The first two are called *draining*, and by default take at most 5 s together.
+    /// Stopping has three steps. The first two finish its work, and by default take at most 5 s together.
     ///
     /// 1. The member refuses new requests, streams and messages, and [`Client::stopping`] completes. The member
     ///    waits until its handlers have returned and their responses are delivered.
@@ -76,11 +123,11 @@ impl Client {
     /// Such a call starts a handler, so a task that keeps calling could prolong the first step. Once the work for other
     /// members is done, only handlers can therefore call their own member. Other tasks get `Stopped`.
     ///
-    /// # Work that draining does not wait for
-    /// A stream that this member has opened may be idle, so draining waits for such a stream only if it is being
+    /// # Work that a shutdown does not wait for
+    /// A stream that this member has opened may be idle, so the member waits for such a stream only if it is being
     /// finished. Complete your own transfers before you stop the member.
     ///
-    /// Draining waits only for connected neighbours to confirm this member's broadcasts. A member that is
+    /// The member waits only for connected neighbours to confirm this member's broadcasts. A member that is
     /// unreachable can get those broadcasts later only from a member that is still running.
     ///
     /// # Calling from a handler
@@ -123,8 +170,8 @@ impl Client {
 
     /// Begins the shutdown, and waits for its outcome.
     ///
-    /// In one of the member's handlers, returns `None` at once, because draining waits for that handler. An abort
-    /// does not drain, so it always waits for the outcome.
+    /// In one of the member's handlers, returns `None` at once, because the shutdown waits for that handler. An abort
+    /// does not, so it always waits for the outcome.
     async fn shut_down(
         &self,
         mode: ShutdownMode,

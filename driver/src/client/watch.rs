@@ -35,22 +35,23 @@ pub struct Snapshot {
     ///
     /// The list is empty if `members` is unchanged, for example because only the local member has changed.
     pub changes: Vec<Change>,
-    /// The other members that are draining. They own the keys if all members are draining.
-    pub(super) draining: BTreeMap<MemberId, Member>,
+    /// The other live members that are draining. They own the keys only if all members are draining.
+    pub draining: BTreeMap<MemberId, Member>,
 }
 
 /// A change to the set of live members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
-    /// A member became live.
+    /// A member became live, or has stopped draining.
     Added(Member),
     /// The state, addresses or tags of a live member changed.
     Updated(Member),
     /// A live member has restarted, so its sessions are gone. Its addresses and tags may have
     /// changed.
     Restarted(Member),
-    /// A member is [draining](Member::is_draining), or its state is no longer live.
+    /// A member is no longer live, or is [draining](Member::is_draining). A draining member still serves, and may be
+    /// added again with its state intact.
     Removed(Member),
 }
 
@@ -83,10 +84,12 @@ impl Client {
     /// async fn balance(me: Client) -> Result<(), Stopped> {
     ///     let mut watch = me.watch().await?;
     ///     while let Some(snapshot) = watch.next().await {
-    ///         println!("{} other members are live", snapshot.members.len());
+    ///         println!("{} other members take work", snapshot.members.len());
     ///         for change in &snapshot.changes {
-    ///             if let Change::Removed(member) = change {
-    ///                 println!("{member}: reassigning its work");
+    ///             match change {
+    ///                 Change::Added(member) => println!("{member}: giving it work"),
+    ///                 Change::Removed(member) => println!("{member}: reassigning its work"),
+    ///                 _ => {}
     ///             }
     ///         }
     ///     }
@@ -218,12 +221,12 @@ impl Watch {
             return;
         }
 
-        let was_draining = self.draining.remove(&member.id).is_some();
+        let previous = self.draining.remove(&member.id);
         let is_draining = member.is_draining && member.state.is_live();
         if is_draining {
             self.draining.insert(member.id, member.clone());
         }
-        self.is_due |= was_draining != is_draining;
+        self.is_due |= previous.as_ref() != is_draining.then_some(member);
 
         let known = self.members.get(&member.id);
         let change = match (known, member.state.is_live() && !is_draining) {

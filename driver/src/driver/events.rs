@@ -1,9 +1,12 @@
 //! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is
 //! notified of how many events it missed. The sources of the items share that queue fairly.
 
-use super::limits::{EVENT_BYTES_MAX, EVENTS_MAX, Limits};
-use ifrit_core::MemberId;
-use ifrit_node::{Broadcast, Event, Topic, internals::BROADCAST_GENERATIONS_MAX};
+use super::limits::{EVENTS_MAX, Limits};
+use ifrit_core::{BROADCAST_MAX, MemberId};
+use ifrit_node::{
+    Broadcast, Event, Topic,
+    internals::{BROADCAST_GENERATIONS_MAX, BROADCAST_OVERHEAD},
+};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
@@ -14,8 +17,10 @@ use std::{
 
 /// An item that can be published.
 pub(crate) trait Publish: Clone {
-    /// Returns the number of bytes that count towards [`Limits::event_bytes`].
-    fn bytes(&self) -> usize;
+    /// Returns the total cost of the items that a subscriber's queue holds.
+    fn capacity(limits: &Limits) -> usize;
+
+    fn cost(&self) -> usize;
 
     fn source(&self) -> Source {
         None
@@ -42,10 +47,13 @@ fn is_for(source: &Source, wanted: &Topic) -> bool {
 }
 
 impl Publish for Event {
-    /// Events do not count towards the byte limit: their number is bounded, and a member entry is
-    /// at most 1 kB.
-    fn bytes(&self) -> usize {
-        0
+    fn capacity(limits: &Limits) -> usize {
+        limits.events.max(1)
+    }
+
+    /// Events are counted, because a member entry is at most 1 kB.
+    fn cost(&self) -> usize {
+        1
     }
 
     fn lagged(missed: u64, _: &Source) -> Self {
@@ -72,12 +80,18 @@ impl Publish for Broadcast {
         }
     }
 
-    fn bytes(&self) -> usize {
-        match self {
+    /// The queue holds as much as a member stores for its peers, so that a backlog that can be fetched also fits.
+    fn capacity(limits: &Limits) -> usize {
+        limits.broadcast_bytes.max(BROADCAST_MAX + BROADCAST_OVERHEAD)
+    }
+
+    fn cost(&self) -> usize {
+        let bytes = match self {
             Self::Message { body, .. } => body.len(),
             Self::Equivocation { one, other, .. } => one.len() + other.len(),
             _ => 0,
-        }
+        };
+        bytes + BROADCAST_OVERHEAD
     }
 
     fn lagged(missed: u64, source: &Source) -> Self {
@@ -107,9 +121,6 @@ impl Shares {
     }
 }
 
-/// Size added to each item's share, so that both default limits are reached at about the same size.
-const ITEM_COST: usize = EVENT_BYTES_MAX / EVENTS_MAX;
-
 /// A subscriber's queue, which serves its sources round-robin. When it is full, it drops the oldest
 /// item of the [largest source](Self::largest_source).
 #[derive(Debug)]
@@ -122,7 +133,7 @@ struct EventQueue<T> {
     /// If the last item was a lag report, the gaps behind it. The subscriber may still be processing that report.
     reported_gaps: BTreeMap<u64, Range<u64>>,
     len: usize,
-    bytes: usize,
+    cost: usize,
     ended: bool,
     reader: Option<Waker>,
     limits: Limits,
@@ -135,7 +146,7 @@ struct SourceQueue<T> {
     /// The sequence numbers of those items, in each generation that members may still store.
     gaps: BTreeMap<u64, Range<u64>>,
     items: VecDeque<T>,
-    bytes: usize,
+    cost: usize,
 }
 
 impl<T: Publish> EventQueue<T> {
@@ -147,7 +158,7 @@ impl<T: Publish> EventQueue<T> {
             served: None,
             reported_gaps: BTreeMap::new(),
             len: 0,
-            bytes: 0,
+            cost: 0,
             ended,
             reader: None,
             limits,
@@ -159,7 +170,7 @@ impl<T: Publish> EventQueue<T> {
             missed: 0,
             gaps: BTreeMap::new(),
             items: VecDeque::new(),
-            bytes: 0,
+            cost: 0,
         })
     }
 
@@ -188,23 +199,23 @@ impl<T: Publish> EventQueue<T> {
         let queue = self.sources.get_mut(source)?;
         let item = queue.items.pop_front()?;
 
-        queue.bytes -= item.bytes();
-        self.bytes -= item.bytes();
+        queue.cost -= item.cost();
+        self.cost -= item.cost();
         self.len -= 1;
-        self.shares.update(source, |share| share - item.bytes() - ITEM_COST);
+        self.shares.update(source, |share| share - item.cost());
         Some(item)
     }
 
     fn push(&mut self, item: T) {
         self.len += 1;
-        self.shares.update(&item.source(), |share| share + item.bytes() + ITEM_COST);
-        self.bytes += item.bytes();
+        self.shares.update(&item.source(), |share| share + item.cost());
+        self.cost += item.cost();
 
         let queue = self.source(item.source());
-        queue.bytes += item.bytes();
+        queue.cost += item.cost();
         queue.items.push_back(item);
 
-        while self.len > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
+        while self.cost > T::capacity(&self.limits) {
             let Some(source) = self.largest_source() else { return };
             self.drop_oldest(source);
         }
@@ -218,7 +229,7 @@ impl<T: Publish> EventQueue<T> {
         self.sources
             .range(first_source..)
             .take_while(|(source, _)| author(source) == largest_author)
-            .max_by_key(|(_, queue)| queue.bytes + queue.items.len() * ITEM_COST)
+            .max_by_key(|(_, queue)| queue.cost)
             .map(|(source, _)| source.clone())
     }
 
@@ -456,13 +467,13 @@ mod tests {
     #[test]
     fn broadcast_queue_enforces_byte_limit_and_reports_lag() {
         let limits = crate::driver::testing::limits(|it| {
-            it.event_bytes = 2 * 1024 * 1024;
+            it.broadcast_bytes = 2 * 1024 * 1024;
         });
         let publisher = Publisher::new(limits);
         let broadcasts = publisher.subscribe();
         let author = MemberId([1; 32]);
         let body = Bytes::from(vec![7; 64 * 1024]);
-        let capacity = (limits.event_bytes / body.len()) as u64;
+        let capacity = (limits.broadcast_bytes / (body.len() + BROADCAST_OVERHEAD)) as u64;
         for sequence in 0..capacity + 3 {
             publisher.publish(&Broadcast::Message {
                 author,
@@ -486,6 +497,21 @@ mod tests {
         assert_eq!(broadcasts.try_next(), None);
     }
 
+    /// Returns limits under which about [`EVENTS_MAX`] tiny broadcasts fit.
+    fn small_limits() -> Limits {
+        Limits { broadcast_bytes: EVENTS_MAX * BROADCAST_OVERHEAD, ..Limits::default() }
+    }
+
+    #[test]
+    fn queue_holds_all_broadcasts_that_a_peer_can_store() {
+        let publisher = Publisher::new(Limits::default());
+        let broadcasts = publisher.subscribe();
+        let stored = Limits::default().broadcast_bytes / BROADCAST_OVERHEAD;
+
+        (0..stored).for_each(|n| publisher.publish(&message((n % 16) as u8, "", 0)));
+        assert_eq!(lock(&broadcasts.0).len, stored);
+    }
+
     fn message(author: u8, topic: &str, len: usize) -> Broadcast {
         Broadcast::Message {
             author: MemberId([author; 32]),
@@ -499,10 +525,10 @@ mod tests {
 
     #[test]
     fn unread_broadcasts_include_those_dropped_in_each_generation() {
-        let publisher = Publisher::new(Limits { events: 1, ..Limits::default() });
+        let publisher = Publisher::new(Limits { broadcast_bytes: 0, ..Limits::default() });
         let subscriptions = [publisher.subscribe(), publisher.subscribe()];
         for position in [(1, 7), (1, 8), (2, 0), (2, 1)] {
-            let mut broadcast = message(1, "", 0);
+            let mut broadcast = message(1, "", BROADCAST_MAX);
             if let Broadcast::Message { generation, sequence, .. } = &mut broadcast {
                 (*generation, *sequence) = position;
             }
@@ -520,7 +546,7 @@ mod tests {
 
     #[test]
     fn many_topics_do_not_increase_an_authors_share() {
-        let publisher = Publisher::new(Limits::default());
+        let publisher = Publisher::new(small_limits());
         publisher.start_backlog();
         (0..1_000).for_each(|_| publisher.publish(&message(2, "", 1)));
         (0..2 * EVENTS_MAX)
@@ -532,7 +558,7 @@ mod tests {
     #[test]
     fn flood_displaces_and_delays_no_other_author_or_topic() {
         for (flooder, topic, len) in [(1, "", 1), (1, "", 60_000), (2, "bulk", 1)] {
-            let publisher = Publisher::new(Limits::default());
+            let publisher = Publisher::new(small_limits());
             publisher.start_backlog();
             publisher.publish(&message(2, "", 1));
             let flood = message(flooder, topic, len);

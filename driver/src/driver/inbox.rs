@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
 use ifrit_node::{
     Broadcast, BroadcastError, CaResponse, Code, Event, Failure, Node, RequestError, RequestToken,
-    Save, StreamError, StreamId, Target, Topic, TopicTooLong, Unfinished,
+    Save, ShutdownOutcome, StreamError, StreamId, Target, Topic, TopicTooLong,
 };
 use std::{
     collections::VecDeque,
@@ -29,7 +29,7 @@ pub(crate) type BroadcastReply = oneshot::Sender<Result<u64, BroadcastError>>;
 /// Reply channel for the result of a stream operation.
 pub(crate) type StreamReply<T> = oneshot::Sender<Result<T, StreamError>>;
 /// Reply channel for the outcome of a message.
-pub(crate) type MessageReply = oneshot::Sender<Result<(), SendError>>;
+pub(crate) type MessageReply = oneshot::Sender<Result<(), MessageFailure>>;
 /// Callback for each event, and once with `None` when it is added. Returns `false` to be removed.
 pub(crate) type Observer = Box<dyn FnMut(&Node, Option<&Event>) -> bool + Send>;
 /// An operation on the node. Returns `false` to be retried, because of back-pressure.
@@ -58,7 +58,7 @@ pub(crate) enum Call {
         is_from_handler: bool,
         reply: StreamReply<StreamHalves>,
     },
-    Send(MemberId, Bytes, MessageReply),
+    Send(OutgoingMessage),
     Broadcast(Topic, Bytes, BroadcastReply),
     /// The position of a message or a broadcast in the sequencer. Handling it also handles all earlier calls there.
     Ordered(Position<Self>),
@@ -134,15 +134,21 @@ pub enum HandlerError {
 
 ifrit_core::debug_as_display!(HandlerError);
 
-/// What a shutdown has achieved.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ShutdownOutcome {
-    /// Work that was unfinished when draining ended.
-    pub(crate) cut_off: Unfinished,
-    /// Whether the departure ran to its end, rather than being interrupted.
-    pub(crate) has_left: bool,
-    /// Whether no peer has acknowledged the departure.
-    pub(crate) is_unheard: bool,
+/// A message that a caller wants to send.
+pub(crate) struct OutgoingMessage {
+    pub(crate) to: MemberId,
+    pub(crate) body: Bytes,
+    pub(crate) timeout: Duration,
+    pub(crate) is_from_handler: bool,
+    pub(crate) reply: MessageReply,
+}
+
+/// Why a message has failed, unless the member has stopped.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MessageFailure {
+    Send(SendError),
+    Timeout,
+    NotSent,
 }
 
 /// Identifies a running handler for a request, gossip or a gossip reply.
@@ -205,6 +211,8 @@ pub(crate) enum TaskResult {
     },
     /// The handler for the broadcasts to this topic has emptied its queue.
     BroadcastsHandled(Topic),
+    /// The message handler has taken a message, whose sender awaits the response.
+    MessageTaken,
     MessagesHandled,
     /// The application's runtime has shut down.
     RuntimeGone,

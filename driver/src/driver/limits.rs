@@ -13,9 +13,6 @@ pub(super) const EVENTS_MAX: usize = 4_096;
 /// Period for which startup events and broadcasts are retained for the first subscriber. It
 /// outlasts a join, but is finite so that programs that never subscribe get the memory back.
 pub(crate) const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
-/// Maximum bytes of broadcasts buffered per subscriber: eight times the burst that a member accepts
-/// from one author.
-pub(super) const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Maximum disk space for all traces. The trace of one generation may use half of it.
 const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 
@@ -32,7 +29,8 @@ pub struct Limits {
     pub response_bytes: usize,
     /// Maximum number of events in the [history](crate::Client::history). Defaults to 4096.
     pub history: usize,
-    /// Maximum bytes of broadcasts stored for forwarding to other members. Defaults to 64 MiB.
+    /// Maximum bytes of broadcasts stored for forwarding to other members, and buffered per subscriber.
+    /// Each broadcast counts 512 bytes beyond its body. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
     /// Maximum number of requests that are handled concurrently (at least one). Further requests wait. Defaults to
     /// 8192.
@@ -43,11 +41,8 @@ pub struct Limits {
     pub handlers: usize,
     /// Timeout for handling a request. Defaults to 30 s.
     pub handler_timeout: Duration,
-    /// Maximum number of events, and of broadcasts, buffered per subscriber (at least one).
-    /// Defaults to 4096.
+    /// Maximum number of events buffered per subscriber (at least one). Defaults to 4096.
     pub events: usize,
-    /// Maximum bytes of broadcasts buffered per subscriber. Defaults to 16 MiB.
-    pub event_bytes: usize,
     /// Maximum disk space for recordings, in bytes. Defaults to 1 GiB.
     pub record_bytes: u64,
 }
@@ -63,7 +58,6 @@ impl Default for Limits {
             handlers: HANDLERS_MAX,
             handler_timeout: HANDLER_TIMEOUT,
             events: EVENTS_MAX,
-            event_bytes: EVENT_BYTES_MAX,
             record_bytes: RECORD_BYTES,
         }
     }

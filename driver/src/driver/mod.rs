@@ -51,8 +51,7 @@ use self::{
     events::Publisher,
     handler::{HandlerPool, Job},
     inbox::{
-        AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, ShutdownMode,
-        ShutdownOutcome, TaskResult,
+        AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, ShutdownMode, TaskResult,
     },
     lendable::Lendable,
     log::EventLog,
@@ -66,6 +65,7 @@ use self::{
     tasks::{Lookups, Spawner, Tasks},
     trace::TraceWriter,
     waits::{Conditions, PendingBroadcasts, PendingMessages, PendingRequests},
+    workers::Demand,
 };
 use crate::{
     clock::Clock,
@@ -77,10 +77,11 @@ use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
-use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
+use ifrit_core::{Inbox, MemberId, Mono, Now};
 use ifrit_node::{
     Broadcast, CaRequest, CaResponse, Code, Event, Failure, Node, NodeEvent, NodeInput, NodeOutput,
-    Notice, Problem, ProblemKind, RequestError, StreamError, Topic, Unfinished,
+    Notice, Problem, ProblemKind, RequestError, ShutdownOutcome, ShutdownPhase, StreamError, Topic,
+    Unfinished,
 };
 use std::{
     pin::Pin,
@@ -106,16 +107,12 @@ const RESULTS_PER_TURN: usize = 256;
 const OUTPUTS_PER_TURN: usize = 256;
 /// Delay before retrying a command that the node rejected because of back-pressure.
 const BACKPRESSURE_RETRY_DELAY: Duration = Duration::from_millis(5);
-/// Time after which a paused inbox suggests a deadlock rather than a burst.
-const INBOX_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// Delay after a socket polling error, so that a broken socket does not cause a busy loop.
 const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Default time for which leaving or stopping waits for unfinished work. Together with the other
 /// phases, it fits in the 10 s that `docker stop` allows, unless the disk is slow.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time allowed for leaving, in addition to the gossip time. The core closes its links after half the gossip time.
-pub(crate) const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for stopping, not counting draining and leaving. Allows for a slow disk.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -149,9 +146,6 @@ pub(crate) struct Driver<R: Runtime> {
     handlers: HandlerPool,
     /// Number of gossip replies so far, which identifies their handlers.
     gossip_replies: u64,
-    inbox: Inbox,
-    /// Time at which to warn that the inbox is still paused.
-    inbox_warning: Option<Mono>,
     mux: StreamMux,
     trace: Option<TraceWriter>,
     timer: LoopTimer,
@@ -160,7 +154,6 @@ pub(crate) struct Driver<R: Runtime> {
     /// Fires when the member begins to refuse new work.
     stopping: Trigger,
     shutdown_waiters: Vec<oneshot::Sender<ShutdownOutcome>>,
-    outcome: ShutdownOutcome,
 }
 
 /// Configuration and resources for a [`Driver`].
@@ -187,21 +180,14 @@ pub(crate) struct DriverConfig<R: Runtime> {
 enum Phase {
     /// The loop serves calls, but neither runs the node nor reads the socket.
     Unannounced,
+    /// The node runs, and may be shutting down.
     Running,
-    /// The member has announced that it is draining. It keeps serving until `limit`, by which time the announcement
-    /// has spread. `deadline` is the deadline of the next phase.
-    Announcing {
-        limit: Mono,
-        deadline: Mono,
-    },
-    /// Unfinished work has until this deadline to complete. The member then leaves or stops.
-    Draining(Mono, ShutdownMode),
-    /// The departure note has until this deadline to be sent.
-    Leaving(Mono),
     /// The links are closed. Pending socket and disk writes have until this deadline to complete.
     Stopping(Mono),
     /// The member was aborted. An in-flight save has until this deadline to complete.
     Aborted(Mono),
+    /// The member was shut down while it was unannounced, so there is nothing to finish or to announce.
+    Discarded,
 }
 
 /// State of the node after the last turn.
@@ -252,9 +238,6 @@ impl<R: Runtime> Driver<R> {
             observers: Vec::new(),
             registry: config.registry,
             gossip_replies: 0,
-            inbox: Inbox::Open,
-            inbox_warning: None,
-            outcome: ShutdownOutcome::default(),
             lookups: Lookups::default(),
             handlers: HandlerPool::new(config.limits),
             mux,
@@ -273,7 +256,7 @@ impl<R: Runtime> Driver<R> {
 
     /// Runs the event loop until a client stops it or the last client is dropped. Then fires `closed`.
     pub(crate) async fn run(mut self, closed: Trigger) {
-        self.run_message_handler(self.now());
+        self.update_inbox(self.now());
 
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
@@ -287,8 +270,9 @@ impl<R: Runtime> Driver<R> {
                 let is_concurrent =
                     self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
 
+                let accepts_calls = self.accepts_calls();
                 self.node.lend();
-                let reason = cooperative(self.wait(), is_concurrent).await;
+                let reason = cooperative(self.wait(accepts_calls), is_concurrent).await;
                 self.node.reclaim();
                 reason
             };
@@ -302,7 +286,8 @@ impl<R: Runtime> Driver<R> {
         let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
         let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
         let runtime = self.tasks.runtime.clone();
-        let outcome = self.outcome;
+        let mut outcome = self.node.shutdown_outcome();
+        outcome.has_left |= self.phase == Phase::Discarded;
         self.tasks.drop_on_application_runtime(std::mem::take(&mut self.registry));
 
         // Release the socket and the directory and finish the trace before reporting that shutdown
@@ -340,7 +325,7 @@ impl<R: Runtime> Driver<R> {
         self.write_trace();
 
         self.handle_timers(now);
-        self.advance(now)
+        self.has_ended(now)
     }
 
     /// Processes input, up to a budget per source. Returns the updated time.
@@ -365,7 +350,8 @@ impl<R: Runtime> Driver<R> {
             self.process_calls(now);
             self.cancel_abandoned(now);
             self.send_broadcasts(now);
-            self.messages.retry(now, &mut self.node);
+            self.messages.poll(now, &mut self.node);
+            self.run_message_handler(now);
         }
         now
     }
@@ -375,12 +361,6 @@ impl<R: Runtime> Driver<R> {
         if self.backlog_until.take_if(|until| *until <= now.mono).is_some() {
             self.events.drop_backlog();
             self.broadcasts.drop_backlog();
-        }
-
-        if self.inbox_warning.take_if(|at| *at <= now.mono).is_some() {
-            tracing::warn!(
-                "the message handler has blocked its senders for {INBOX_WARNING_DELAY:?}: if it awaits `send`, spawn a task instead"
-            );
         }
 
         self.persister.retry(&self.tasks, now.mono);
@@ -400,16 +380,16 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn is_shutting_down(&self) -> bool {
-        !matches!(self.phase, Phase::Unannounced | Phase::Running)
+        !self.is_alive() || self.node.shutdown_phase() != ShutdownPhase::Running
     }
 
     fn is_alive(&self) -> bool {
-        !matches!(self.phase, Phase::Aborted(_))
+        !matches!(self.phase, Phase::Aborted(_) | Phase::Discarded)
     }
 
     /// Returns `true` if the node runs, and exchanges packets.
     fn is_online(&self) -> bool {
-        !matches!(self.phase, Phase::Unannounced | Phase::Aborted(_))
+        matches!(self.phase, Phase::Running | Phase::Stopping(_))
     }
 
     fn node_deadline(&self) -> Option<Mono> {
@@ -486,6 +466,7 @@ impl<R: Runtime> Driver<R> {
                 now = self.now();
             }
 
+            self.report_unfinished();
             match self.node.poll(now) {
                 NodeOutput::Packet { to, bytes, .. } if network.is_probe(bytes) => {
                     self.udp.send_probe(to, bytes, now.mono);
@@ -574,10 +555,20 @@ impl<R: Runtime> Driver<R> {
             }
             NodeEvent::Message { from, body } => {
                 // Without a handler, the inbox is closed.
-                if let Some(worker) = &mut self.registry.messages {
+                if let Some(worker) = &self.registry.messages {
                     worker.push((Peer::new(from, &self.node), body));
                 }
                 self.run_message_handler(now);
+            }
+            NodeEvent::Stopping => {
+                self.stopping.fire();
+                self.run_message_handler(now);
+            }
+            NodeEvent::Stopped => {
+                for broadcast in self.registry.take_unprocessed_broadcasts() {
+                    self.node.redeliver_after_restart(&broadcast);
+                }
+                self.phase = Phase::Stopping(now.mono + STOP_TIMEOUT);
             }
             NodeEvent::Sent { to, token, result } => {
                 self.messages.on_sent(now, &mut self.node, to, token, result)
@@ -621,19 +612,26 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Passes queued messages to their handler, and pauses the inbox while it is behind.
-    fn run_message_handler(&mut self, now: Now) {
-        let inbox = match &mut self.registry.messages {
-            Some(worker) => worker.run(&self.tasks),
-            None => Inbox::Closed,
-        };
-        if inbox == self.inbox {
-            return;
-        }
-
-        self.inbox = inbox;
+    /// Accepts messages once they have a handler.
+    fn update_inbox(&mut self, now: Now) {
+        let inbox = if self.registry.messages.is_some() { Inbox::Manual } else { Inbox::Closed };
         self.node.set_inbox(now, inbox);
-        self.inbox_warning = (inbox == Inbox::Paused).then_some(now.mono + INBOX_WARNING_DELAY);
+    }
+
+    /// Passes queued messages to their handler, and responds to those that it has taken.
+    fn run_message_handler(&mut self, now: Now) {
+        let Some(worker) = &mut self.registry.messages else { return };
+
+        let demand = if self.node.shutdown_phase() >= ShutdownPhase::Finishing {
+            Demand::Stopping
+        } else if self.messages.is_awaited_by_handler() {
+            Demand::Ahead
+        } else {
+            Demand::Next
+        };
+        for (to, is_accepted) in worker.run(demand, &self.tasks) {
+            self.node.respond_to_message(now, to, is_accepted);
+        }
     }
 
     fn on_task_result(&mut self, now: Now, result: TaskResult) {
@@ -671,11 +669,12 @@ impl<R: Runtime> Driver<R> {
                     worker.run(&topic, &self.tasks);
                 }
             }
+            // Every turn responds to the messages that have been taken.
+            TaskResult::MessageTaken => {}
             TaskResult::MessagesHandled => {
                 if let Some(worker) = &mut self.registry.messages {
                     worker.on_idle();
                 }
-                self.run_message_handler(now);
             }
             TaskResult::RuntimeGone => {
                 self.begin_shutdown(now, ShutdownMode::Abort, Duration::ZERO)
@@ -727,7 +726,7 @@ impl<R: Runtime> Driver<R> {
                 let id = self.node.open_stream_on_topic(now, to, topic, timeout);
                 self.mux.add_opening(id, ticket, to, reply);
             }
-            Call::Send(to, body, reply) => self.messages.send(now, &mut self.node, to, body, reply),
+            Call::Send(message) => self.messages.send(now, &mut self.node, message),
             Call::Broadcast(topic, body, done) => {
                 self.pending_broadcasts.add(topic, body, done);
                 self.send_broadcasts(now);
@@ -743,7 +742,7 @@ impl<R: Runtime> Driver<R> {
                 self.tasks.drop_on_application_runtime(handlers);
 
                 self.registry.run_broadcast_handlers(&self.tasks);
-                self.run_message_handler(now);
+                self.update_inbox(now);
             }
             Call::WaitFor(condition, interval, met) => {
                 self.conditions.add(condition, interval, met)
@@ -773,81 +772,33 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Begins shutting down. Until draining is complete, the latest request decides whether the member leaves, and
-    /// can only shorten the deadline. `Abort` interrupts any phase.
     fn begin_shutdown(&mut self, now: Now, mode: ShutdownMode, timeout: Duration) {
-        let deadline = now.mono + timeout;
         match (mode, self.phase) {
-            // No peer knows of this generation, so there is nothing to drain or to announce.
+            (_, Phase::Aborted(_) | Phase::Discarded) => {}
             (_, Phase::Unannounced) => {
-                self.outcome.has_left = true;
                 self.stopping.fire();
-                self.phase = Phase::Aborted(now.mono);
+                self.phase = Phase::Discarded;
             }
-            (ShutdownMode::Abort, phase) => {
-                if let Phase::Announcing { .. } | Phase::Draining(..) = phase {
-                    self.outcome.cut_off = self.unfinished();
-                }
+            (ShutdownMode::Abort, _) => {
                 self.stopping.fire();
                 self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT);
             }
-            (ShutdownMode::Leave, Phase::Running) => {
-                self.phase = Phase::Announcing { limit: now.mono + timeout / 2, deadline };
-            }
-            (ShutdownMode::Leave, Phase::Announcing { limit, deadline: current_deadline }) => {
-                self.phase = Phase::Announcing {
-                    limit: limit.min(now.mono + timeout / 2),
-                    deadline: current_deadline.min(deadline),
-                }
-            }
-            (ShutdownMode::Stop, Phase::Running) => self.begin_draining(now, deadline, mode),
-            (ShutdownMode::Stop, Phase::Announcing { deadline: current_deadline, .. }) => {
-                self.begin_draining(now, current_deadline.min(deadline), mode)
-            }
-            (ShutdownMode::Leave | ShutdownMode::Stop, Phase::Draining(current_deadline, _)) => {
-                self.phase = Phase::Draining(current_deadline.min(deadline), mode)
-            }
-            (ShutdownMode::Stop, Phase::Leaving(_)) => self.close(now),
-            (ShutdownMode::Leave | ShutdownMode::Stop, _) => {}
+            (ShutdownMode::Leave, _) => self.node.leave(now, timeout),
+            (ShutdownMode::Stop, _) => self.node.stop(now, timeout),
         }
-    }
-
-    /// Announces the departure, and begins to drain once the announcement has spread or `limit` has passed.
-    fn finish_announcing(&mut self, now: Now, limit: Mono, deadline: Mono) {
-        let view = self.node.view();
-        let is_announced = view.member(&view.me()).is_some_and(|me| me.is_draining);
-        let limit = view.drain_known_at().map_or(limit, |at| at.min(limit));
-        self.phase = Phase::Announcing { limit, deadline };
-
-        let mut is_over = now.mono >= limit;
-        if !is_announced && !is_over {
-            // After back-pressure, the next turn tries again. A revoked member has nothing to announce.
-            is_over =
-                self.node.handle(now, NodeInput::Command(Command::Drain)) == Err(Refused::Left);
-            self.node_state = NodeState::Busy;
-        }
-        if is_over {
-            self.begin_draining(now, deadline, ShutdownMode::Leave);
-        }
-    }
-
-    fn begin_draining(&mut self, now: Now, deadline: Mono, mode: ShutdownMode) {
-        self.node.drain(now);
-        self.stopping.fire();
-        self.phase = Phase::Draining(deadline, mode);
-        self.node_state = NodeState::Busy;
     }
 
     /// Returns `true` if only the application's own calls remain to be drained. New calls then fail. Otherwise, a
     /// task that keeps calling would keep the member running until the deadline.
     fn is_winding_down(&self) -> bool {
-        match self.phase {
-            Phase::Unannounced | Phase::Running | Phase::Announcing { .. } => false,
-            Phase::Draining(..) => {
+        match self.node.shutdown_phase() {
+            _ if !self.is_alive() => true,
+            ShutdownPhase::Running | ShutdownPhase::Announcing => false,
+            ShutdownPhase::Finishing => {
                 let accepted = self.node.unfinished();
                 self.running_handlers() + accepted.requests + accepted.streams == 0
             }
-            Phase::Leaving(_) | Phase::Stopping(_) | Phase::Aborted(_) => true,
+            ShutdownPhase::Leaving | ShutdownPhase::Stopped => true,
         }
     }
 
@@ -855,7 +806,10 @@ impl<R: Runtime> Driver<R> {
     /// handler, so it is allowed only while it may be part of work that was already accepted.
     fn rejects_call(&self, to: Option<MemberId>, is_from_handler: bool) -> bool {
         let me = self.node.view().me();
-        if !matches!(self.phase, Phase::Draining(..)) || to != Some(me) || is_from_handler {
+        if self.node.shutdown_phase() != ShutdownPhase::Finishing
+            || to != Some(me)
+            || is_from_handler
+        {
             return self.is_winding_down();
         }
 
@@ -869,78 +823,25 @@ impl<R: Runtime> Driver<R> {
         self.handlers.len() + self.mux.handlers() + self.registry.backlog()
     }
 
-    /// Returns the work that draining waits for. Values count only if the member is leaving.
-    fn unfinished(&self) -> Unfinished {
-        let is_leaving = matches!(self.phase, Phase::Draining(_, ShutdownMode::Leave));
-
-        let mut unfinished = self.node.unfinished();
-        unfinished.handlers = self.running_handlers();
-        unfinished.outgoing_requests = self.requests.len();
-        unfinished.streams += self.mux.finishing();
-        unfinished.broadcasts += self.pending_broadcasts.len();
-        unfinished.values &= is_leaving;
-        unfinished
-    }
-
-    /// Leaves or stops, once all work is complete or `deadline` has passed.
-    fn finish_draining(&mut self, now: Now, deadline: Mono, mode: ShutdownMode) {
-        let unfinished = self.unfinished();
-        let has_work = self.node_state == NodeState::Busy || !unfinished.is_empty();
-        if has_work && now.mono < deadline {
+    /// Tells a node that is shutting down about the work of which only the driver knows.
+    fn report_unfinished(&mut self) {
+        if self.node.shutdown_phase() == ShutdownPhase::Running {
             return;
         }
 
-        if mode == ShutdownMode::Stop {
-            self.close(now);
-        } else {
-            let result = self.node.handle(now, NodeInput::Command(Command::Leave));
-            self.node_state = NodeState::Busy;
-            if result == Err(Refused::Backpressure) {
-                // The next turn takes the node's output, and then tries again.
-                return;
-            }
-            self.phase =
-                Phase::Leaving(now.mono + self.node.view().params().gossip_time + LEAVE_MARGIN);
-        }
-
-        if !unfinished.is_empty() {
-            tracing::warn!("shutting down before all work is complete; {unfinished}");
-        }
-        self.outcome.cut_off = unfinished;
+        let mut unfinished = Unfinished::default();
+        unfinished.handlers = self.running_handlers();
+        unfinished.outgoing_requests = self.requests.len();
+        unfinished.streams = self.mux.finishing();
+        unfinished.broadcasts = self.pending_broadcasts.len();
+        self.node.set_unfinished(unfinished);
     }
 
-    fn close(&mut self, now: Now) {
-        for broadcast in self.registry.take_unprocessed_broadcasts() {
-            self.node.redeliver_after_restart(&broadcast);
-        }
-
-        self.node.stop(now);
-        self.phase = Phase::Stopping(now.mono + STOP_TIMEOUT);
-        self.node_state = NodeState::Busy;
-    }
-
-    /// Advances the shutdown phase if it is due. Returns `true` once shutdown is complete.
-    fn advance(&mut self, now: Now) -> bool {
+    /// Returns `true` once shutdown is complete.
+    fn has_ended(&self, now: Now) -> bool {
         match self.phase {
             Phase::Unannounced | Phase::Running => false,
-            Phase::Announcing { limit, deadline } => {
-                self.finish_announcing(now, limit, deadline);
-                false
-            }
-            Phase::Draining(deadline, mode) => {
-                self.finish_draining(now, deadline, mode);
-                false
-            }
-            Phase::Leaving(limit) => {
-                let has_left = self.node_state != NodeState::Busy && self.node.has_left();
-                if has_left || now.mono >= limit {
-                    // At the limit, the note has been sent, but the CA may not have responded.
-                    self.outcome.has_left = true;
-                    self.outcome.is_unheard = self.node.is_departure_unheard();
-                    self.close(now);
-                }
-                false
-            }
+            Phase::Discarded => true,
             Phase::Stopping(limit) => {
                 let is_idle = self.node_state != NodeState::Busy
                     && !self.udp.is_full()
@@ -954,12 +855,9 @@ impl<R: Runtime> Driver<R> {
     /// Returns the time at which the next turn is due if no input arrives first.
     fn deadline(&self) -> Option<Mono> {
         let limit = match self.phase {
-            Phase::Unannounced | Phase::Running => None,
+            Phase::Unannounced | Phase::Running | Phase::Discarded => None,
             Phase::Aborted(limit) => return Some(limit),
-            Phase::Announcing { limit, .. }
-            | Phase::Draining(limit, _)
-            | Phase::Leaving(limit)
-            | Phase::Stopping(limit) => Some(limit),
+            Phase::Stopping(limit) => Some(limit),
         };
         let retry_at =
             self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
@@ -973,23 +871,24 @@ impl<R: Runtime> Driver<R> {
             self.conditions.deadline(),
             self.pending_broadcasts.deadline(),
             self.messages.deadline(),
-            self.inbox_warning,
             self.log.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
 
-    /// Waits for the next input or deadline. All branches are cancel-safe.
-    async fn wait(&mut self) -> WakeReason {
+    fn accepts_calls(&self) -> bool {
+        // A closed channel is always ready, so stop polling it once shutdown has begun.
+        let calls_closed = self.is_shutting_down() && self.calls.is_closed();
+        self.is_alive() && self.deferred_call.is_none() && !calls_closed
+    }
+
+    /// Waits for the next input or deadline, while the node is lent. All branches are cancel-safe.
+    async fn wait(&mut self, accepts_calls: bool) -> WakeReason {
         if let Some(at) = self.deadline().and_then(|at| self.clock.instant(at)) {
             self.timer.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
         }
 
         let is_online = self.is_online();
-        // A closed channel is always ready, so stop polling it once shutdown has begun.
-        let calls_closed = self.is_shutting_down() && self.calls.is_closed();
-        let accepts_calls = self.is_alive() && self.deferred_call.is_none() && !calls_closed;
-
         let socket = self.udp.socket();
         let readable = when(is_online, socket.readable()).fuse();
         let writable = when(is_online && self.udp.is_full(), socket.writable()).fuse();

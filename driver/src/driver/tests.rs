@@ -174,7 +174,10 @@ fn abort_waits_only_for_in_flight_save() {
 #[test]
 fn leave_times_out_when_note_cannot_be_sent() {
     let (elapsed, gossip_time) = measure_shutdown(ShutdownMode::Leave);
-    assert!(elapsed <= gossip_time + LEAVE_MARGIN + STOP_TIMEOUT, "{elapsed:?}");
+    assert!(
+        elapsed <= gossip_time + ifrit_node::internals::LEAVE_MARGIN + STOP_TIMEOUT,
+        "{elapsed:?}"
+    );
 }
 
 /// A socket that always has another probe to read.

@@ -254,6 +254,8 @@ mod tests {
         let verifier = Arc::new(RingVerifier);
         let config = Config {
             has_packets: true,
+            is_draining: false,
+            drains_when_lossy: true,
             root: me.root.clone(),
             addrs: vec![],
             tags: vec![],

@@ -1,12 +1,14 @@
 //! Pending client calls: requests, messages, conditions and broadcasts.
 
-use super::inbox::{BroadcastReply, Condition, MessageReply, RequestReply, Ticket};
+use super::inbox::{
+    BroadcastReply, Condition, MessageFailure, OutgoingMessage, RequestReply, Ticket,
+};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
 use ifrit_node::{BroadcastError, Node, RequestError, RequestId, Topic, internals::RoundRobin};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
@@ -60,30 +62,43 @@ impl PendingRequests {
 /// Callers waiting for the outcome of a message. Each queued message belongs to a waiting caller.
 #[derive(Default)]
 pub(crate) struct PendingMessages {
-    /// Messages that the node has rejected because of back-pressure, by recipient.
-    queues: BTreeMap<MemberId, VecDeque<(Bytes, MessageReply)>>,
-    /// Callers whose message the node has accepted, by token.
-    sent: BTreeMap<u64, MessageReply>,
+    /// The messages by their number, which gives their order.
+    messages: BTreeMap<u64, PendingMessage>,
+    next: u64,
+    /// The messages that the node has rejected because of back-pressure, by recipient.
+    queues: BTreeMap<MemberId, BTreeSet<u64>>,
+    /// The messages that the node has accepted, by token.
+    sent: BTreeMap<u64, u64>,
+    deadlines: BTreeSet<(Mono, u64)>,
+    /// Number of messages whose caller is a handler.
+    from_handlers: usize,
     /// Time at which to retry all queues, which may be blocked by a limit that they share.
     retry_at: Option<Mono>,
+}
+
+struct PendingMessage {
+    message: OutgoingMessage,
+    deadline: Mono,
+    is_sent: bool,
 }
 
 /// Interval between retries of all queued messages.
 const MESSAGE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl PendingMessages {
-    pub(crate) fn send(
-        &mut self,
-        now: Now,
-        node: &mut Node,
-        to: MemberId,
-        body: Bytes,
-        reply: MessageReply,
-    ) {
-        let queue = self.queues.entry(to).or_default();
-        queue.push_back((body, reply));
+    pub(crate) fn send(&mut self, now: Now, node: &mut Node, message: OutgoingMessage) {
+        let number = self.next;
+        self.next += 1;
+
+        let to = message.to;
+        let deadline = now.mono + message.timeout;
+        self.deadlines.insert((deadline, number));
+        self.from_handlers += usize::from(message.is_from_handler);
+        self.messages.insert(number, PendingMessage { message, deadline, is_sent: false });
 
         // A longer queue is already blocked by back-pressure.
+        let queue = self.queues.entry(to).or_default();
+        queue.insert(number);
         if queue.len() == 1 {
             self.flush(now, node, to);
         }
@@ -97,8 +112,8 @@ impl PendingMessages {
         token: u64,
         result: Result<(), SendError>,
     ) {
-        if let Some(reply) = self.sent.remove(&token) {
-            _ = reply.send(result);
+        if let Some(pending) = self.sent.remove(&token).and_then(|number| self.remove(number)) {
+            _ = pending.message.reply.send(result.map_err(MessageFailure::Send));
         }
         self.flush(now, node, to);
     }
@@ -107,48 +122,80 @@ impl PendingMessages {
         self.sent.len()
     }
 
-    pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.retry_at
+    /// Returns `true` if a handler is waiting for the outcome of a message.
+    pub(crate) fn is_awaited_by_handler(&self) -> bool {
+        self.from_handlers > 0
     }
 
-    pub(crate) fn retry(&mut self, now: Now, node: &mut Node) {
-        if self.retry_at.is_none_or(|at| at > now.mono) {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let timeout = self.deadlines.first().map(|(at, _)| *at);
+        timeout.into_iter().chain(self.retry_at).min()
+    }
+
+    /// Fails the messages that have timed out, and retries the queued ones.
+    pub(crate) fn poll(&mut self, now: Now, node: &mut Node) {
+        while let Some(&(_, number)) = self.deadlines.first().filter(|(at, _)| *at <= now.mono)
+            && let Some(pending) = self.remove(number)
+        {
+            let failure =
+                if pending.is_sent { MessageFailure::Timeout } else { MessageFailure::NotSent };
+            _ = pending.message.reply.send(Err(failure));
+        }
+
+        if self.retry_at.take_if(|at| *at <= now.mono).is_none() {
             return;
         }
-        self.retry_at = None;
 
-        for queue in self.queues.values_mut() {
-            queue.retain(|(_, reply)| !reply.is_canceled());
+        let is_abandoned = |number: &u64| self.messages[number].message.reply.is_canceled();
+        for number in Vec::from_iter(self.queues.values().flatten().copied().filter(is_abandoned)) {
+            self.remove(number);
         }
-
-        let recipients: Vec<_> = self.queues.keys().copied().collect();
-        for to in recipients {
+        for to in Vec::from_iter(self.queues.keys().copied()) {
             self.flush(now, node, to);
         }
     }
 
     /// Passes queued messages to the node until it applies back-pressure.
     fn flush(&mut self, now: Now, node: &mut Node, to: MemberId) {
-        let Some(queue) = self.queues.get_mut(&to) else { return };
-        while let Some((body, reply)) = queue.pop_front() {
-            if reply.is_canceled() {
+        while let Some(&number) = self.queues.get(&to).and_then(BTreeSet::first)
+            && let Some(pending) = self.messages.get_mut(&number)
+        {
+            if pending.message.reply.is_canceled() {
+                self.remove(number);
                 continue;
             }
 
-            match node.send(now, to, &body) {
-                Ok(token) => _ = self.sent.insert(token, reply),
+            match node.send(now, to, &pending.message.body) {
+                Ok(token) => {
+                    pending.is_sent = true;
+                    self.sent.insert(token, number);
+                    self.dequeue(to, number);
+                }
                 Err(Refused::Backpressure) => {
                     self.retry_at.get_or_insert(now.mono + MESSAGE_RETRY_INTERVAL);
-                    queue.push_front((body, reply));
                     return;
                 }
                 // The client has checked the size, so the member is shutting down. Dropping the
                 // reply channel reports that.
-                Err(_) => {}
+                Err(_) => drop(self.remove(number)),
             }
         }
+    }
 
-        self.queues.remove(&to);
+    fn remove(&mut self, number: u64) -> Option<PendingMessage> {
+        let pending = self.messages.remove(&number)?;
+        self.deadlines.remove(&(pending.deadline, number));
+        self.from_handlers -= usize::from(pending.message.is_from_handler);
+        self.dequeue(pending.message.to, number);
+        Some(pending)
+    }
+
+    fn dequeue(&mut self, to: MemberId, number: u64) {
+        let Some(queue) = self.queues.get_mut(&to) else { return };
+        queue.remove(&number);
+        if queue.is_empty() {
+            self.queues.remove(&to);
+        }
     }
 }
 

@@ -9,20 +9,18 @@ use super::{
     tasks::{Report, Tasks},
 };
 use futures_util::{FutureExt, pin_mut, select_biased};
-use ifrit_core::{Inbox, internals::MESSAGE_OVERHEAD};
+use ifrit_core::MemberId;
 use ifrit_node::{Broadcast, Topic};
 use std::{
+    collections::{BTreeMap, VecDeque},
     future::Future,
     panic::AssertUnwindSafe,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Mutex},
 };
 
-/// Bytes of messages queued for the handler at which the inbox is paused. Resuming adds at most one
-/// window per sender.
-const MESSAGE_QUEUE_BYTES: usize = 256 * 1024;
+/// Number of messages that are accepted ahead of their handler while a handler awaits `send`. Otherwise two
+/// handlers that send to each other would deadlock at once. A stop must have time to handle this many.
+const MESSAGES_AHEAD: usize = 16;
 /// Number of items after which a task yields, in case its handler never does.
 const ITEMS_PER_YIELD: usize = 32;
 
@@ -74,52 +72,120 @@ impl BroadcastWorker {
     }
 }
 
+/// Runs the message handler. A sender gets `Ok` only when the handler takes its message, so an orderly stop loses no
+/// accepted message. The senders' windows bound the queue.
 pub(super) struct MessageWorker {
     handler: AsyncFn<Message>,
-    queue: Vec<Message>,
-    queued_bytes: usize,
-    /// If a task is running, the number of its messages that it has not finished.
-    running: Option<Arc<AtomicUsize>>,
+    queue: Arc<Mutex<MessageQueue>>,
+    is_running: bool,
+}
+
+/// Which of the waiting messages to respond to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    /// Those that the handler takes.
+    Next,
+    /// Up to [`MESSAGES_AHEAD`] more.
+    Ahead,
+    /// All, by refusing them.
+    Stopping,
+}
+
+#[derive(Default)]
+struct MessageQueue {
+    /// The messages that have no response yet.
+    waiting: BTreeMap<MemberId, VecDeque<Message>>,
+    /// Their senders, which take turns.
+    turns: VecDeque<MemberId>,
+    /// The messages that have been accepted, but not passed to the handler.
+    accepted: VecDeque<Message>,
+    /// The responses that the event loop has yet to send.
+    responses: Vec<(MemberId, bool)>,
+}
+
+impl MessageQueue {
+    /// Responds to the next sender's oldest message. Returns `false` if no message is waiting.
+    fn respond(&mut self, is_accepted: bool) -> bool {
+        let Some(from) = self.turns.pop_front() else { return false };
+        let messages = self.waiting.entry(from).or_default();
+        self.accepted.extend(messages.pop_front().filter(|_| is_accepted));
+        self.responses.push((from, is_accepted));
+
+        if messages.is_empty() {
+            self.waiting.remove(&from);
+        } else {
+            self.turns.push_back(from);
+        }
+        true
+    }
 }
 
 impl MessageWorker {
     pub(super) fn new(handler: AsyncFn<Message>) -> Self {
-        Self { handler, queue: Vec::new(), queued_bytes: 0, running: None }
+        Self { handler, queue: Arc::default(), is_running: false }
     }
 
+    /// Returns the number of accepted messages that have not been handled.
     pub(super) fn len(&self) -> usize {
-        let in_task =
-            self.running.as_ref().map_or(0, |unfinished| unfinished.load(Ordering::Relaxed));
-        self.queue.len() + in_task
+        lock(&self.queue).accepted.len() + usize::from(self.is_running)
     }
 
-    pub(super) fn push(&mut self, message: Message) {
-        let (_, body) = &message;
-        self.queued_bytes += MESSAGE_OVERHEAD + body.len();
-        self.queue.push(message);
+    pub(super) fn push(&self, message: Message) {
+        let from = message.0.id;
+        let mut queue = lock(&self.queue);
+        if !queue.waiting.contains_key(&from) {
+            queue.turns.push_back(from);
+        }
+        queue.waiting.entry(from).or_default().push_back(message);
     }
 
     pub(super) fn on_idle(&mut self) {
-        self.running = None;
+        self.is_running = false;
     }
 
-    /// Starts a task if there are messages and no task is running. Returns the state that the inbox
-    /// should be in.
-    pub(super) fn run<R: Runtime>(&mut self, tasks: &Tasks<R>) -> Inbox {
-        if self.running.is_none() && !self.queue.is_empty() {
-            let mut batch = std::mem::take(&mut self.queue).into_iter();
-            let unfinished = self.running.insert(Arc::new(batch.len().into())).clone();
-            self.queued_bytes = 0;
+    /// Starts a task if there are messages and no task is running. Returns the responses that are due: each
+    /// message's sender, and whether the message is accepted.
+    pub(super) fn run<R: Runtime>(
+        &mut self,
+        demand: Demand,
+        tasks: &Tasks<R>,
+    ) -> Vec<(MemberId, bool)> {
+        let mut queue = lock(&self.queue);
 
-            let messages = std::iter::from_fn(move || {
-                unfinished.store(batch.len(), Ordering::Relaxed);
-                batch.next()
-            });
-            let handling = handle_each(self.handler.clone(), messages);
-            spawn(tasks, handling, TaskResult::MessagesHandled);
+        // An idle handler is about to take a message, so its response need not wait for the task.
+        let ahead =
+            if demand == Demand::Ahead { MESSAGES_AHEAD } else { usize::from(!self.is_running) };
+        if demand == Demand::Stopping {
+            while queue.respond(false) {}
         }
+        while queue.accepted.len() < ahead && queue.respond(true) {}
 
-        if self.queued_bytes < MESSAGE_QUEUE_BYTES { Inbox::Open } else { Inbox::Paused }
+        let responses = std::mem::take(&mut queue.responses);
+        let first = if self.is_running { None } else { queue.accepted.pop_front() };
+        drop(queue);
+
+        if let Some(first) = first {
+            self.start(first, tasks);
+        }
+        responses
+    }
+
+    fn start<R: Runtime>(&mut self, first: Message, tasks: &Tasks<R>) {
+        self.is_running = true;
+        let queue = self.queue.clone();
+        let results = tasks.results.clone();
+
+        let further = std::iter::from_fn(move || {
+            let mut queue = lock(&queue);
+            // The event loop is woken once for all responses that are due.
+            if queue.accepted.is_empty() && queue.respond(true) && queue.responses.len() == 1 {
+                _ = results.try_send(TaskResult::MessageTaken);
+            }
+            queue.accepted.pop_front()
+        });
+
+        let handling = handle_each(self.handler.clone(), std::iter::once(first).chain(further));
+        spawn(tasks, handling, TaskResult::MessagesHandled);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
     types::{code::Code, tags::escaped},
 };
 use ifrit_core::LinkError;
-use std::{fmt, io, time::Duration};
+use std::{any::Any, error::Error, fmt, io, time::Duration};
 
 /// Identifies an outgoing request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -92,12 +92,13 @@ impl From<StreamError> for io::Error {
 
 /// An error that a handler returns, and that is sent to its caller.
 ///
-/// Anything that implements `Display` converts into a `Failure` with `?`, including
+/// Any `'static` type that implements `Display` converts into a `Failure` with `?`, including
 /// `Box<dyn Error>` and `anyhow::Error`. The failure's code is then [`Code::Error`], and the text
 /// is the error's message. Do not propagate errors whose message other members must not see.
+/// If you forward a request, `?` on its [`RequestError`] keeps the code and the text of the remote failure.
 ///
 /// Because of this conversion, `Failure` itself implements neither `Display` nor `Error`. Its
-/// `Debug` output contains the message.
+/// `Debug` output contains the message, and `?` converts it into a `Box<dyn Error>`.
 ///
 /// ```
 /// use ifrit_node::Failure;
@@ -138,11 +139,41 @@ impl fmt::Debug for Failure {
     }
 }
 
-impl<E: fmt::Display> From<E> for Failure {
+impl<E: fmt::Display + 'static> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self::new(Code::Error, error.to_string())
+        let any: &dyn Any = &error;
+        let sendable =
+            any.downcast_ref::<Box<dyn Error + Send + Sync>>().map(|boxed| &**boxed as &dyn Error);
+        let boxed = sendable.or_else(|| any.downcast_ref::<Box<dyn Error>>().map(Box::as_ref));
+        if let Some(BoxedFailure(failure)) = boxed.and_then(|boxed| boxed.downcast_ref()) {
+            return failure.clone();
+        }
+
+        match any.downcast_ref().or_else(|| boxed?.downcast_ref()) {
+            // The other codes would tell the caller that the forwarding handler has not run.
+            Some(error @ RequestError::Remote(failure)) if error.may_have_run() => failure.clone(),
+            _ => Self::new(Code::Error, error.to_string()),
+        }
     }
 }
+
+impl From<Failure> for Box<dyn Error + Send + Sync> {
+    fn from(failure: Failure) -> Self {
+        Box::new(BoxedFailure(failure))
+    }
+}
+
+impl From<Failure> for Box<dyn Error> {
+    fn from(failure: Failure) -> Self {
+        Box::new(BoxedFailure(failure))
+    }
+}
+
+#[derive(thiserror::Error)]
+#[error("{0:?}")]
+struct BoxedFailure(Failure);
+
+ifrit_core::debug_as_display!(BoxedFailure);
 
 /// The reason that a request failed. [`RequestError::may_have_run`] says whether the request is
 /// safe to repeat.
@@ -156,9 +187,12 @@ pub enum RequestError {
     /// malformed or dropped at a memory limit.
     #[error("the response was lost; the handler may have run")]
     Lost,
-    /// The request timed out.
+    /// The request was sent, and timed out.
     #[error("the request timed out; the handler may have run")]
     Timeout,
+    /// The request timed out while it was waiting for a link, or for capacity.
+    #[error("the request timed out before it was sent")]
+    NotSent,
     /// The peer refused the request, because the peer is stopping or the local member is not live
     /// in its view.
     #[error("the member refused the request; the handler did not run")]
@@ -179,10 +213,10 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member; the request was not sent")]
     UnknownMember,
-    /// The pending requests to this recipient have used up its share of
-    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes). Only a `Node` reports
-    /// this error. A `Client` makes the request wait instead.
-    #[error("too many pending requests; the request was not sent")]
+    /// The request was shed, because earlier requests to the same member and topic have timed out under overload.
+    /// A `Node` also reports this error if the recipient has used up its share of
+    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
+    #[error("the member or the link to it is overloaded; the request was not sent")]
     Busy,
     /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the
     /// node stopped.
@@ -204,6 +238,7 @@ impl RequestError {
             | Self::Refused
             | Self::TooLarge { .. }
             | Self::UnknownMember
+            | Self::NotSent
             | Self::Busy
             | Self::Stopped => false,
             Self::Remote(failure) => !matches!(failure.code, Code::NoHandler | Code::Busy),
@@ -212,7 +247,7 @@ impl RequestError {
     }
 }
 
-/// Work that a node has accepted but not completed. See [`Node::drain`](crate::Node::drain).
+/// Work that a node has accepted but not completed. See [`Node::leave`](crate::Node::leave).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unfinished {
@@ -240,6 +275,18 @@ impl Unfinished {
     /// Returns `true` if all work is complete.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self {
+            broadcasts: self.broadcasts + other.broadcasts,
+            values: self.values || other.values,
+            messages: self.messages + other.messages,
+            requests: self.requests + other.requests,
+            outgoing_requests: self.outgoing_requests + other.outgoing_requests,
+            streams: self.streams + other.streams,
+            handlers: self.handlers + other.handlers,
+        }
     }
 }
 

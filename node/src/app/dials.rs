@@ -111,6 +111,13 @@ impl Dials {
         self.waiting.remove(to).unwrap_or_default().into_items().collect()
     }
 
+    /// Removes and returns the first waiter of a class.
+    pub(super) fn take_first(&mut self, to: &MemberId, class: &Class) -> Option<Waiter> {
+        let waiter = self.waiting.get(to)?.first_of(class)?;
+        self.remove_waiter(to, class, waiter);
+        Some(waiter)
+    }
+
     pub(super) fn remove_waiter(&mut self, to: &MemberId, class: &Class, waiter: Waiter) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
         waiting.remove(class, waiter);

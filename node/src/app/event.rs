@@ -78,6 +78,12 @@ pub enum NodeEvent {
     Stream(StreamEvent),
     /// A broadcast from another member. Never [`Broadcast::Lagged`].
     Broadcast(Broadcast),
+    /// During [`Node::leave`](crate::Node::leave) or [`Node::stop`](crate::Node::stop), the member has begun
+    /// to refuse new requests, streams and messages.
+    Stopping,
+    /// The shutdown has its [outcome](crate::Node::shutdown_outcome). Poll until
+    /// [`NodeOutput::Wait`](crate::NodeOutput::Wait), to close the links and save the state. Then drop the node.
+    Stopped,
 }
 
 /// An event on a message [`Stream`](crate::Stream).

@@ -42,7 +42,7 @@ use self::{
     broadcast::Disseminator,
     dials::{Dials, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
-    requests::{Gossip, IncomingRequests, LocalRequests, OutgoingRequests},
+    requests::{Gossip, IncomingRequests, OutgoingRequests},
     stream_type::Header,
     streams::{Framing, LocalStreams, Messages},
 };
@@ -57,7 +57,11 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono, Now};
-use std::{collections::VecDeque, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt,
+    time::Duration,
+};
 
 #[derive(Debug)]
 pub(crate) struct App {
@@ -75,7 +79,6 @@ pub(crate) struct App {
 struct Parts {
     outgoing: OutgoingRequests,
     incoming: IncomingRequests,
-    local_requests: LocalRequests,
     local_streams: LocalStreams,
     gossip: Gossip,
     messages: Messages,
@@ -132,7 +135,6 @@ impl App {
         let parts = Parts {
             outgoing: OutgoingRequests::new(limits.outgoing_bytes),
             incoming: IncomingRequests::new(limits.response_bytes),
-            local_requests: LocalRequests::new(limits.outgoing_bytes),
             local_streams: LocalStreams::new(limits.outgoing_bytes),
             gossip: Gossip::new(signer.network(), gossip_interval),
             messages: Messages::new(limits.outgoing_bytes),
@@ -182,17 +184,11 @@ impl App {
 
     /// Returns the time at which [`Session::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let Parts { outgoing, local_requests, messages, disseminator, gossip, .. } = &self.parts;
-        [
-            outgoing.deadline(),
-            local_requests.deadline(),
-            messages.deadline(),
-            disseminator.deadline(),
-            gossip.deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let Parts { outgoing, messages, disseminator, gossip, .. } = &self.parts;
+        [outgoing.deadline(), messages.deadline(), disseminator.deadline(), gossip.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns `true` if a stream has data that was not read in this turn, or if a waiting stream
@@ -220,6 +216,11 @@ impl App {
         streams.take_used(|peer| transport.links_to(peer).any(|link| is_used(peer, link)))
     }
 
+    /// Returns the members whose requests have been shed for a while, each with one such topic.
+    pub(crate) fn review_shedding(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
+        self.parts.outgoing.review_shedding(now)
+    }
+
     /// Handles a view change, which may affect the ring neighbours.
     pub(crate) fn on_members_changed(&mut self) {
         self.parts.disseminator.on_members_changed();
@@ -238,10 +239,10 @@ impl App {
 
     /// Returns the accepted work that is not complete yet. Takes O(streams) time.
     pub(crate) fn unfinished(&self, quorum: &Quorum) -> Unfinished {
-        let Parts { incoming, local_requests, messages, disseminator, .. } = &self.parts;
+        let Parts { incoming, outgoing, messages, disseminator, .. } = &self.parts;
         Unfinished {
             broadcasts: disseminator.broadcasts.unconfirmed(quorum),
-            requests: incoming.unfinished() + local_requests.len(),
+            requests: incoming.unfinished() + outgoing.local(),
             streams: messages.unfinished(),
             ..Unfinished::default()
         }
@@ -350,7 +351,6 @@ impl<'a> Session<'a> {
     /// turn's budget ran out.
     pub(crate) fn wake(&mut self) {
         self.parts.outgoing.wake(&mut self.io);
-        self.parts.local_requests.wake(&mut self.io);
         self.open_ready();
 
         self.parts.messages.wake(&mut self.io);
@@ -395,12 +395,18 @@ impl<'a> Session<'a> {
         self.on_link_event(&LinkEvent::Down { member });
     }
 
+    /// Fails the requests and streams that have not started. A member that has left may still respond to the others.
+    pub(crate) fn on_member_left(&mut self, member: MemberId) {
+        let waiters = self.io.dials.take_waiters(&member);
+        self.parts.fail_waiters(waiters, LinkError::NotLive, &mut self.io);
+    }
+
     /// Fails the requests and streams of a member that is down. After a will or a revocation, its
     /// link stays open for a moment.
     pub(crate) fn on_member_down(&mut self, member: MemberId) {
+        self.on_member_left(member);
+
         let Self { parts, io } = self;
-        let waiters = io.dials.take_waiters(&member);
-        parts.fail_waiters(waiters, LinkError::NotLive, io);
         if io.view.is_revoked(&member) {
             parts.disseminator.remove_neighbour(member, io);
         }
@@ -434,7 +440,6 @@ impl<'a> Session<'a> {
     pub(crate) fn close(&mut self) {
         self.parts.is_closed = true;
         self.parts.outgoing.end_all(&mut self.io);
-        self.parts.local_requests.end_all(&mut self.io);
         self.parts.messages.end_all(&mut self.io);
         self.parts.local_streams.end_all(self.io.events);
         self.parts.framing = Framing::default();
@@ -532,7 +537,8 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         let key = io.streams.next_readable()?;
 
-        let read = match io.streams.owner(key) {
+        let owner = io.streams.owner(key);
+        let read = match owner {
             None => 0,
             Some(Owner::Unidentified(from)) => self.accept(key, from, budget),
             Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
@@ -544,6 +550,11 @@ impl<'a> Session<'a> {
             Some(Owner::Broadcast(from)) => parts.disseminator.read(from, key, budget, io),
             Some(Owner::Credit(_)) => parts.messages.read_grants(key, budget, io),
         };
+
+        // Message streams raise the link's window through their own credit.
+        if matches!(owner, Some(Owner::Unidentified(_) | Owner::Out(_) | Owner::In(_))) {
+            self.io.transport.flow_control(key.link).on_bodies_read(read);
+        }
 
         self.open_ready();
         if read > 0 {

@@ -27,6 +27,19 @@ pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PE
 /// Number of times that a request is sent to a peer that has no capacity for it. A correct peer
 /// needs two attempts, and more only if it evicts the request.
 pub(crate) const REQUEST_ATTEMPTS_MAX: u8 = 8;
+/// An overloaded flow's requests queue for one part in this many of their spare time, which is their timeout minus
+/// their latency without a queue. The rest is a margin for varying latencies.
+pub(crate) const SHED_SPARE_TIME_SHARE: u32 = 3;
+/// A response shows a queue if it has used more than one part in this many of its spare time.
+pub(crate) const SHED_QUEUE_SHARE: u32 = 16;
+/// A request beyond its flow's limit waits for one part in this many of its timeout, and is then shed. That
+/// absorbs small bursts, and lets the limit grow before anything is shed.
+pub(crate) const SHED_HOLD_SHARE: u32 = 8;
+/// Number of timeouts for which a flow's limit outlasts its last use. Batches that are sent once per timeout would
+/// otherwise never meet it.
+pub(crate) const SHED_LIMIT_TIMEOUTS: u32 = 2;
+/// Time for which a flow must shed requests before that is reported as a problem.
+pub(crate) const SHED_PROBLEM_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
 /// queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
 pub const STREAMS_PER_PEER: usize = 2048;
@@ -60,16 +73,16 @@ pub(crate) const RECEIVING_SMALL_PER_PEER: usize = 2 * SEND_WINDOW as usize;
 pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
 /// Default of [`NodeLimits::response_bytes`]: a burst of 320 responses of the maximum size.
 pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
-/// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and as much again for small
-/// responses and for those that have lost a packet.
-pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = 2 * RESPONSE_BYTES_PER_PEER;
+/// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and twice as much for small
+/// responses and for those that have lost a packet, which can fill two send windows.
+pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = 3 * RESPONSE_BYTES_PER_PEER;
 /// Maximum bytes of incomplete responses across all peers. Beyond this, the largest response of the
 /// peer with the most buffered data is dropped.
 pub(crate) const RESPONSE_BYTES_TOTAL: usize = 128 * REQUEST_MAX;
 /// Maximum size of a failure's text. Longer text is truncated.
 pub(crate) const FAILURE_TEXT_MAX: usize = 1024;
 /// Maximum request timeout. Longer timeouts are clamped to this value.
-pub(crate) const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of transitions in the history: enough for an hour of severe disruption in a
 /// network of 1000 members.
 pub(crate) const HISTORY_MAX: usize = 4096;
@@ -81,7 +94,7 @@ pub const GOSSIP_MAX: usize = 64 * 1024;
 pub(crate) const GOSSIP_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Bytes added to the size of each broadcast in all quotas, to account for storing, verifying and
 /// announcing it.
-pub(crate) const BROADCAST_OVERHEAD: usize = 512;
+pub const BROADCAST_OVERHEAD: usize = 512;
 /// Bytes per second that a member accepts from one author. This bounds the traffic that a flooding
 /// author can cause at each member.
 pub(crate) const BROADCAST_RATE: u64 = 1024 * 1024;
@@ -253,11 +266,15 @@ pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = 64;
 /// message streams. It exceeds [`SEND_WINDOW`] plus three times `LANE_RESERVE`, so that
 /// lower-priority lanes cannot fill it.
 pub const LINK_WINDOW: u32 = 512 * 1024;
-/// Maximum unacknowledged bytes across the streams of a link.
+/// Maximum bytes by which a link's receive window grows for requests and responses. The window then exceeds
+/// [`SEND_WINDOW_MAX`] as [`LINK_WINDOW`] exceeds [`SEND_WINDOW`].
+pub(crate) const BODY_WINDOW_MAX: u64 = 5 * 1024 * 1024;
+/// Maximum of that growth across all links. A link keeps its part until it closes.
+pub(crate) const BODY_WINDOWS_TOTAL: u64 = 64 * BODY_WINDOW_MAX;
+/// Initial limit on the unacknowledged bytes across the streams of a link.
 pub const SEND_WINDOW: u64 = 256 * 1024;
-/// Additional unacknowledged bytes allowed for message streams whose window has grown beyond
-/// [`STREAM_INITIAL_WINDOW`].
-pub(crate) const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
+/// Size to which that limit follows the congestion window. It allows 40 MB/s at a round-trip time of 100 ms.
+pub(crate) const SEND_WINDOW_MAX: u64 = SEND_WINDOW + 4 * STREAM_WINDOW_MAX;
 /// Bytes that one flow may write to a link whose send window is full, before it is the next flow's turn. Sixteen
 /// flows thus get a turn in each round trip.
 pub(crate) const SEND_QUANTUM: usize = SEND_WINDOW as usize / 16;

@@ -41,6 +41,10 @@ pub struct NodeConfig {
     /// Whether to also receive history: the broadcasts from before the member's first start that
     /// other members still store.
     pub broadcast_history: bool,
+    /// Whether the member starts as draining, until [`Command::SetDraining`](ifrit_core::Command::SetDraining).
+    pub is_draining: bool,
+    /// Whether the member drains itself while all of its paths lose most packets. Defaults to `true`.
+    pub drains_when_lossy: bool,
     /// Interval between rounds of application gossip. Defaults to the network's gossip time, and is
     /// at least 10 ms.
     pub gossip_interval: Option<Duration>,
@@ -66,6 +70,8 @@ impl NodeConfig {
             stored: PersistedState::default(),
             delivered: Vec::new(),
             broadcast_history: false,
+            is_draining: false,
+            drains_when_lossy: true,
             gossip_interval: None,
             seed: RngSeed(random()),
             limits: NodeLimits::default(),

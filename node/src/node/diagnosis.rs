@@ -53,9 +53,17 @@ impl Node {
 
     /// Reports what the view and the transport have shown since the last review.
     pub(super) fn review_problems(&mut self, now: Now) {
-        for event in self.problems.review(&self.protocol.view(), now.mono) {
+        let view = self.protocol.view();
+        let mut events = self.problems.review(&view, now.mono);
+        events.extend(self.problems.set_shedding(
+            &self.app.review_shedding(now.mono),
+            &view,
+            now.mono,
+        ));
+        for event in events {
             self.emit(event);
         }
+
         if let Some(rejection) = self.transport.take_rejection() {
             self.emit(rejection.into());
         }

@@ -8,6 +8,7 @@ mod diagnosis;
 mod lookups;
 mod renewal;
 mod seeds;
+mod shutdown;
 pub(crate) mod tap;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -17,10 +18,11 @@ mod wills;
 pub use self::{
     api::{NodeInput, NodeOutput, Reply, Save, WaitFor},
     config::{NodeConfig, NodeError},
+    shutdown::{LEAVE_MARGIN, ShutdownOutcome, ShutdownPhase},
     wills::Wills,
 };
 
-use self::{awaited::Awaited, seeds::Seeds};
+use self::{awaited::Awaited, seeds::Seeds, shutdown::Shutdown};
 use crate::{
     app::{
         App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, SignatureStatus,
@@ -127,7 +129,8 @@ pub struct Node {
     has_new_seeds: bool,
     /// Time at which the member left, until a peer shows that it has received the note.
     unheard_since: Option<Now>,
-    /// While draining, the time at which the neighbours are next asked to confirm the values.
+    shutdown: Shutdown,
+    /// During a shutdown, the time at which the neighbours are next asked to confirm the values.
     confirm_at: Option<Mono>,
     stopped: bool,
     /// Epoch and number of contacts for which wills were last signed (R21).
@@ -248,6 +251,8 @@ impl Node {
         let seeds = Seeds::new(config.seeds, contacts, ca.has_ca(), now.mono);
         let core = Config {
             has_packets: true,
+            is_draining: config.is_draining,
+            drains_when_lossy: config.drains_when_lossy,
             root: config.identity.root.clone(),
             addrs: config.addrs,
             tags: config.tags,
@@ -291,6 +296,7 @@ impl Node {
             review_at: Mono(0),
             has_new_seeds: false,
             unheard_since: None,
+            shutdown: Shutdown::default(),
             confirm_at: None,
             stopped: false,
             wills_signed_for: None,
@@ -393,7 +399,7 @@ impl Node {
                 return self.output_packet(now, packet);
             }
 
-            if self.step(now) {
+            if self.step(now) || self.poll_shutdown(now) {
                 continue;
             }
 
@@ -510,11 +516,19 @@ impl Node {
     pub fn set_inbox(&mut self, now: Now, inbox: Inbox) {
         let now = self.advance(now);
 
-        // Once the node is draining, the inbox stays closed.
-        if self.confirm_at.is_none() {
+        // Once the node refuses new work, the inbox stays closed.
+        if self.shutdown_phase() < ShutdownPhase::Finishing {
             // This input is never rejected.
             let _ = self.core(now, CoreInput::SetInbox(inbox));
         }
+    }
+
+    /// Responds to the oldest unanswered message from `to`, if the inbox is [`Inbox::Manual`].
+    pub fn respond_to_message(&mut self, now: Now, to: MemberId, is_accepted: bool) {
+        let now = self.advance(now);
+
+        // This input is never rejected.
+        let _ = self.core(now, CoreInput::Respond { to, is_accepted });
     }
 
     /// Opens a message stream, and dials the member if there is no link to it. Exactly one
@@ -570,7 +584,7 @@ impl Node {
     /// receive the broadcasts that are still retained.
     ///
     /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives
-    /// no event for its own broadcast. Before leaving or stopping, [drain](Node::drain) the node,
+    /// no event for its own broadcast. End the node with [`Node::leave`] or [`Node::stop`],
     /// or its last broadcasts may be lost.
     ///
     /// # Errors
@@ -668,24 +682,8 @@ impl Node {
         self.transport.on_local_address_changed(now);
     }
 
-    /// Prepares to leave or stop without losing work. The node refuses new requests, streams and
-    /// messages, delivers no more broadcasts, and hands its own broadcasts and values over to its neighbours.
-    ///
-    /// An orderly departure has four steps. To stop without leaving, omit the first and the third.
-    ///
-    /// 1. Send [`Command::Drain`](ifrit_core::Command::Drain), and serve until [`View::drain_known_at`].
-    /// 2. Call this method, and run the node until [`Node::unfinished`] is empty or your deadline has passed.
-    /// 3. Send [`Command::Leave`](ifrit_core::Command::Leave), and wait for [`Node::has_left`].
-    /// 4. Call [`Node::stop`].
-    pub fn drain(&mut self, now: Now) {
-        // The inbox is closed first, because `set_inbox` has no effect once `confirm_at` is set.
-        self.set_inbox(now, Inbox::Closed);
-        self.confirm_at = Some(now.mono);
-        self.session(now).drain();
-    }
-
     /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
-    /// only after [`Node::drain`]. Takes O(streams + neighbours) time.
+    /// only during a shutdown. Takes O(streams + neighbours) time.
     pub fn unfinished(&self) -> Unfinished {
         let view = self.view();
         let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
@@ -706,19 +704,6 @@ impl Node {
         if view.joined() { view.remaining_peers() } else { usize::MAX }
     }
 
-    /// Returns `true` once a departure is complete: the links are closed, and the CA has been
-    /// notified or has proved unreachable.
-    pub fn has_left(&self) -> bool {
-        self.transport.counters().links == 0 && self.ca.has_left()
-    }
-
-    /// Returns `true` if the member has left, and none of the live members in its view has
-    /// acknowledged the departure so far.
-    pub fn is_departure_unheard(&self) -> bool {
-        let view = self.view();
-        self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
-    }
-
     /// Returns a peer that has recently refused a link as a duplicate, unless this member has joined. Either a copy
     /// of this member is running, or that peer is Byzantine.
     pub fn refused_as_duplicate_by(&self) -> Option<MemberId> {
@@ -727,16 +712,16 @@ impl Node {
 
     /// Has the member's next generation deliver `broadcast` again, along with the later broadcasts of its series.
     ///
-    /// Call this just before [`Node::stop`], for each broadcast that the application has received but not processed.
+    /// Call this on [`NodeEvent::Stopped`], for each broadcast that the application has received but not processed.
     /// The node does the same for the broadcasts that [`Node::poll`] has not returned by then.
     pub fn redeliver_after_restart(&mut self, broadcast: &crate::Broadcast) {
         self.app.redeliver_after_restart(broadcast);
     }
 
-    /// Closes all links and cancels all requests. The view is saved, so that the member can find
+    /// Closes all links at once and cancels all requests, unlike [`Node::stop`]. The view is saved, so that the member can find
     /// other members without seeds after a restart. Call [`Node::poll`] until it returns
     /// [`NodeOutput::Wait`], then drop the node.
-    pub fn stop(&mut self, now: Now) {
+    pub fn close(&mut self, now: Now) {
         let now = self.advance(now);
         if !self.stopped {
             self.pending.push_back(PendingOutput::Persist(None, Save::Records(self.snapshot())));

@@ -144,7 +144,7 @@ impl Node {
         }
     }
 
-    /// Asks the neighbours to confirm the values while draining. This needs no timer of its own,
+    /// Asks the neighbours to confirm the values during a shutdown. This needs no timer of its own,
     /// because the disseminator's timer causes turns at the same interval.
     fn confirm_values(&mut self, now: Now) {
         if self.confirm_at.is_some_and(|at| at <= now.mono) && self.unfinished().values {
@@ -222,6 +222,7 @@ impl Node {
             (self.app.deadline(), WaitFor::Request),
             (self.ca.deadline(), WaitFor::Upkeep),
             (self.awaited.deadline(), WaitFor::Upkeep),
+            (self.shutdown_deadline(), WaitFor::Upkeep),
         ];
 
         let earliest =
@@ -556,6 +557,7 @@ impl Node {
                 | Notification::Revoked { .. },
                 Some(member),
             ) => self.session(now).on_member_down(member),
+            (Notification::Left { .. }, Some(member)) => self.session(now).on_member_left(member),
             _ => {}
         }
     }

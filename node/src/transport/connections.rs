@@ -4,6 +4,7 @@ use super::{
     event::LinkKey,
     link::{Link, Stage},
 };
+use crate::limits::BODY_WINDOWS_TOTAL;
 use ifrit_core::MemberId;
 use quinn_proto::ConnectionHandle;
 use std::{
@@ -33,6 +34,8 @@ pub(super) struct Connections {
     removed: BTreeMap<LinkKey, Box<Slot>>,
     generations: u32,
     panics: u64,
+    /// Bytes by which the receive windows have grown for requests and responses.
+    body_windows: u64,
     /// Links with new events, each listed once.
     busy: VecDeque<usize>,
     /// Links that may have something to send, each listed once.
@@ -63,6 +66,7 @@ impl Connections {
     pub(super) fn remove(&mut self, slot: usize) {
         self.set_deadline(slot, None);
         let Some(entry) = self.slots.get_mut(slot).and_then(Option::take) else { return };
+        self.body_windows = self.body_windows.saturating_sub(entry.link.body_window());
 
         if !entry.is_poisoned && entry.link.member().is_some() {
             self.removed.insert(LinkKey { slot, generation: entry.generation }, entry);
@@ -140,6 +144,13 @@ impl Connections {
         self.by_key(key)?;
         self.mark_sender(key.slot);
         self.with(key.slot, f)
+    }
+
+    /// See [`Link::on_bodies_read`]. A link takes at most half of the remaining budget.
+    pub(super) fn on_bodies_read(&mut self, key: LinkKey, bytes: usize) {
+        let available = (BODY_WINDOWS_TOTAL - self.body_windows) / 2;
+        self.body_windows +=
+            self.update(key, |link| link.on_bodies_read(bytes, available)).unwrap_or(0);
     }
 
     pub(super) fn is_poisoned(&mut self, slot: usize) -> bool {

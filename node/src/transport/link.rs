@@ -433,9 +433,24 @@ impl Link {
         self.conn.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
     }
 
-    /// Sets the size to which the send window may grow, excluding the reserve for lanes.
-    pub(super) fn set_send_window(&mut self, window: u64) {
-        self.send_queue.set_window_max(&mut self.conn, window);
+    /// Counts bytes of requests and responses, which may grow the receive window by up to `available` bytes.
+    /// Returns the growth.
+    pub(super) fn on_bodies_read(&mut self, bytes: usize, available: u64) -> u64 {
+        let growth = self.receive_window.on_bodies_read(
+            bytes,
+            available,
+            self.conn.rtt(),
+            self.last_received,
+        );
+        if growth > 0 {
+            self.apply_receive_window();
+        }
+        growth
+    }
+
+    /// Returns the part of the receive window that has grown for requests and responses.
+    pub(super) fn body_window(&self) -> u64 {
+        self.receive_window.for_bodies()
     }
 
     fn flush_lanes(&mut self, mut on_written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {

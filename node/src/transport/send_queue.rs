@@ -13,7 +13,7 @@
 
 use crate::{
     limits::{
-        SEND_QUANTUM, SEND_WINDOW, SMALL_RESERVE,
+        SEND_QUANTUM, SEND_WINDOW, SEND_WINDOW_MAX, SMALL_RESERVE,
         fair::{RoundRobin, Usage, has_share},
     },
     types::flow::{Flow, Size},
@@ -32,8 +32,6 @@ pub(super) const BULK_PRIORITY: i32 = -1;
 pub(super) struct SendQueue {
     /// Maximum number of unacknowledged bytes, excluding any reserve.
     window: u64,
-    /// Size to which `window` may grow.
-    window_max: u64,
     /// The streams that have unwritten data.
     streams: BTreeMap<StreamId, Backlog>,
     /// Those streams with their tickets, by the size of their next write.
@@ -49,7 +47,6 @@ impl Default for SendQueue {
     fn default() -> Self {
         Self {
             window: SEND_WINDOW,
-            window_max: SEND_WINDOW,
             streams: BTreeMap::new(),
             order: RoundRobin::default(),
             next_ticket: 0,
@@ -116,18 +113,13 @@ impl SendQueue {
         self.window
     }
 
-    pub(super) fn set_window_max(&mut self, conn: &mut Connection, size: u64) {
-        self.window_max = size;
-        self.update_window(conn);
-    }
-
     /// Grows the window as far as the path can fill it in two round trips. Buffered data uses up the peer's flow control
     /// credit, so on a slow path, more would only hold up the lanes and the expedited writes.
     ///
     /// The window does not shrink with the congestion window, because no flow would get a turn until the excess was sent.
     fn update_window(&mut self, conn: &mut Connection) {
         let useful = conn.congestion_state().window().saturating_mul(2);
-        self.window = self.window.max(useful).min(self.window_max);
+        self.window = self.window.max(useful).min(SEND_WINDOW_MAX);
         conn.set_send_window(self.window);
     }
 

@@ -5,10 +5,7 @@ use super::{
     event::{CloseReason, LinkKey, StreamKey},
     link::Link,
 };
-use crate::{
-    limits::{SEND_WINDOW, SEND_WINDOW_EXTRA, STREAM_WINDOW_MAX},
-    types::flow::Flow,
-};
+use crate::types::flow::Flow;
 use bytes::Bytes;
 use quinn_proto::{Chunks, ReadError, VarInt, WriteError};
 use std::ops::Range;
@@ -233,14 +230,9 @@ impl<'a> FlowControl<'a> {
         self.connections.update(self.link, |link| link.set_receive_window(window));
     }
 
-    /// Scales the send window to the number of streams on which the peer has granted more than the
-    /// initial window.
-    pub(crate) fn scale_send_window(&mut self, streams: u64) {
-        if self.connections.by_key(self.link).is_some() {
-            let window = SEND_WINDOW + (streams * STREAM_WINDOW_MAX).min(SEND_WINDOW_EXTRA);
-            self.connections.with(self.link.slot, |link| link.set_send_window(window));
-            on_window_freed(self.connections, self.link);
-        }
+    /// Records that `bytes` of requests or responses have been read, which may grow the receive window.
+    pub(crate) fn on_bodies_read(&mut self, bytes: usize) {
+        self.connections.on_bodies_read(self.link, bytes);
     }
 }
 

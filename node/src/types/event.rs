@@ -375,7 +375,11 @@ impl fmt::Display for Event {
                 write!(f, "{} is draining", name(member))
             }
             Self::Updated { member } => {
-                write!(f, "{} has changed its addresses or tags", name(member))
+                write!(
+                    f,
+                    "{} has changed its addresses or tags, or has stopped draining",
+                    name(member)
+                )
             }
             Self::ValuesChanged { member } => {
                 write!(f, "{} has published new values", name(member))

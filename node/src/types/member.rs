@@ -24,8 +24,9 @@ pub struct Member {
     pub id: MemberId,
     /// The member's liveness state.
     pub state: State,
-    /// Whether the member has announced that it is about to leave. The member is still live, but
-    /// owns no keys, and should be given no new work.
+    /// Whether the member is *draining*: it is live, but owns no keys, and should be given no new work.
+    /// A member drains on its application's word, before it leaves, until it has rejoined after leaving, and
+    /// while it loses most packets.
     #[serde(default, rename = "draining", skip_serializing_if = "std::ops::Not::not")]
     pub is_draining: bool,
     /// The name in the member's certificate.

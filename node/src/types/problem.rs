@@ -73,6 +73,10 @@ pub enum Problem {
         /// The error.
         reason: String,
     },
+    /// The paths from this member to all monitored members lose most packets, so it has set its draining flag.
+    ///
+    /// Ends when one of these members has answered 14 probes in a row, which takes 6 s by default.
+    SelfDrained,
     /// A live member misses many of the local member's pings. If most peers miss pings, the problem
     /// names the local member instead.
     ///
@@ -112,6 +116,15 @@ pub enum Problem {
     ValuesMissing {
         /// The member.
         member: Member,
+    },
+    /// Requests to a member have been shed for five seconds, because its handler or the link to it is overloaded.
+    ///
+    /// Ends when no request has had to wait for the length of its timeout.
+    RequestsShed {
+        /// The recipient, which may be the local member.
+        member: Member,
+        /// The topic of one such request.
+        topic: String,
     },
     /// No seed responds, apart from any that decline to sync, probably because they have not joined
     /// either. The member keeps retrying.
@@ -186,6 +199,7 @@ impl Problem {
             Self::Lossy { member, .. }
             | Self::NoLink { member, .. }
             | Self::Unreachable { member }
+            | Self::RequestsShed { member, .. }
             | Self::ValuesMissing { member } => Some(member),
             Self::ClockWrong { .. }
             | Self::DuplicateIdentity { .. }
@@ -193,6 +207,7 @@ impl Problem {
             | Self::SendFailed { .. }
             | Self::Overloaded { .. }
             | Self::SaveFailed { .. }
+            | Self::SelfDrained
             | Self::SeedsUnreachable
             | Self::CaUnreachable { .. }
             | Self::CaRefused { .. }
@@ -223,6 +238,15 @@ impl fmt::Display for Problem {
                 f,
                 "this member, {}, loses pings to several peers, {loss_percent} % to one of them: check this \
                  host's network for packet loss",
+                name(member)
+            ),
+            Self::SelfDrained => f.write_str(
+                "this member loses most packets to all of its peers, and takes no work until that ends: check this host's network",
+            ),
+            Self::RequestsShed { member, topic } => write!(
+                f,
+                "requests to {} on topic {topic:?} are being shed, because earlier ones have timed out: send fewer, or \
+                 check its handler and the link to it",
                 name(member)
             ),
             Self::NoLink { member, reason } => write!(
@@ -343,6 +367,8 @@ impl ProblemKind {
             Self::SendFailed => "packets no longer fail to be sent",
             Self::Overloaded => "this member runs at full speed again",
             Self::SaveFailed => "state saved after earlier failures",
+            Self::SelfDrained => "this member no longer drains itself for packet loss",
+            Self::RequestsShed => "is no longer sent more requests than it can complete",
             Self::Lossy => "is no longer seen to lose pings",
             Self::NoLink => "has no more failing connection attempts",
             Self::Unreachable => "answers directly again",

@@ -10,6 +10,7 @@ use super::{
     event::Event,
     member::Member,
     problem::{Problem, ProblemKind},
+    topic::Topic,
 };
 use ifrit_core::{
     LinkError, MemberId, Mono,
@@ -75,6 +76,38 @@ impl Problems {
         Some(Event::Resolved { problem, member: None })
     }
 
+    /// Replaces the problems about shed requests, given each overloaded recipient and a topic. Returns their events.
+    pub(crate) fn set_shedding(
+        &mut self,
+        overloaded: &BTreeMap<MemberId, Topic>,
+        view: &View<'_>,
+        now: Mono,
+    ) -> Vec<Event> {
+        let mut events = Vec::new();
+        self.open.retain(|(problem, id), open| {
+            let has_ended = *problem == ProblemKind::RequestsShed
+                && id.is_some_and(|id| !overloaded.contains_key(&id));
+            if has_ended {
+                events.push(Event::Resolved {
+                    problem: *problem,
+                    member: open.problem.member().cloned(),
+                });
+            }
+            !has_ended
+        });
+
+        for (id, topic) in
+            overloaded.iter().filter(|(id, _)| view.state_of(id).is_some_and(State::is_live))
+        {
+            let member = Member::in_view(*id, view, State::Live);
+            let problem = Problem::RequestsShed { member, topic: topic.as_str().to_owned() };
+            if self.record(&problem, now) {
+                events.push(problem.into());
+            }
+        }
+        events
+    }
+
     /// Records a peer's claim that it already has a link to this newcomer.
     pub(crate) fn on_refused_as_duplicate(&mut self, peer: MemberId, now: Mono) {
         let refusals = self.refusals.entry(peer).or_default();
@@ -113,7 +146,8 @@ impl Problems {
         });
 
         let blocked = duplicate.into_iter().chain(find_blocked(view, is_duplicate));
-        for problem in self.find_lossy(view).into_iter().chain(blocked) {
+        let drained = view.is_lossy().then_some(Problem::SelfDrained);
+        for problem in self.find_lossy(view).into_iter().chain(drained).chain(blocked) {
             let is_new = self.record(&problem, now);
             if is_new {
                 events.push(problem.into());
@@ -226,6 +260,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
                 && !view.monitored().any(|peer| peer.id == member);
             is_clear(&reachability.pings) || is_handed_over
         }
+        ProblemKind::SelfDrained => !view.is_lossy(),
         ProblemKind::DuplicateIdentity => !is_duplicate,
         ProblemKind::NoLink => !is_unexplained(&reachability, is_duplicate),
         ProblemKind::CaClockWrong => view.is_clock_wrong(),
@@ -236,6 +271,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         // Whoever has reported these also resolves them.
         ProblemKind::SendFailed
         | ProblemKind::SaveFailed
+        | ProblemKind::RequestsShed
         | ProblemKind::CaUnreachable
         | ProblemKind::CaRefused
         | ProblemKind::RenewalFailed

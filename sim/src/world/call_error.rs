@@ -31,7 +31,7 @@ pub enum CallError {
     Lost,
     /// The recipient refused it, or reset the stream.
     Refused,
-    /// A limit of the sender was reached.
+    /// It was shed under overload, or a limit of the sender was reached.
     Busy,
     /// The caller gave up, after the load's `cancel_after`.
     Cancelled,
@@ -59,7 +59,7 @@ impl CallFailure {
 impl From<RequestError> for CallFailure {
     fn from(error: RequestError) -> Self {
         let kind = match error {
-            RequestError::Timeout => CallError::Timeout,
+            RequestError::Timeout | RequestError::NotSent => CallError::Timeout,
             RequestError::Unreachable(_) | RequestError::UnknownMember => CallError::Unreachable,
             RequestError::Lost => CallError::Lost,
             // The handlers of a load never fail, so a remote error comes from the library.

@@ -101,6 +101,8 @@ impl World {
             index: node,
             config: Config {
                 has_packets: self.setup.has_packets,
+                is_draining: false,
+                drains_when_lossy: true,
                 root: self.pki.root().clone(),
                 addrs: self.advertised_addrs(node),
                 tags: Vec::new(),
@@ -189,7 +191,7 @@ impl World {
                 client.stop();
                 self.step_client(node);
             }
-            _ => _ = self.with_node(node, |node, now| node.stop(now)),
+            _ => _ = self.with_node(node, |node, now| node.close(now)),
         }
         self.crash(node);
     }

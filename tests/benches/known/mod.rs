@@ -46,6 +46,8 @@ pub(crate) fn member(
     let me = pki.enrol(0);
     let config = Config {
         has_packets: true,
+        is_draining: false,
+        drains_when_lossy: true,
         root: pki.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),

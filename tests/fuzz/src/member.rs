@@ -102,6 +102,8 @@ fn start(
     let me = &WORLD.members[0];
     let config = Config {
         has_packets: true,
+        is_draining: false,
+        drains_when_lossy: true,
         root: WORLD.ca.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),
@@ -450,7 +452,8 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
                 4 => Command::SetRoot(WORLD.next.root().bundle()),
                 5 => Command::SetRevocations(choices.bytes(200).to_vec()),
                 6 if number > 250 => Command::Leave,
-                6 if number > 240 => Command::Drain,
+                6 if number > 245 => Command::PrepareLeave,
+                6 if number > 235 => Command::SetDraining(number > 240),
                 _ => return,
             }));
         }

@@ -109,6 +109,8 @@ fn check_saved_view(bytes: &[u8]) {
         let me = &WORLD.members[0];
         let config = Config {
             has_packets: true,
+            is_draining: false,
+            drains_when_lossy: true,
             root: WORLD.ca.root().clone(),
             addrs: Vec::new(),
             tags: Vec::new(),

@@ -80,6 +80,8 @@ fn members(signer: P256Signer) -> Proof {
         root,
         addrs: vec![],
         has_packets: false,
+        is_draining: false,
+        drains_when_lossy: true,
         tags: vec![],
         seeds: Seeds::named(0),
         verifier: Arc::new(P256Verifier),

@@ -79,6 +79,8 @@ impl Victim {
         let me = peer(&ca, 0);
         let config = Config {
             has_packets: true,
+            is_draining: false,
+            drains_when_lossy: true,
             root: ca.root().clone(),
             addrs: Vec::new(),
             tags: Vec::new(),

@@ -78,18 +78,17 @@ pub(crate) async fn unfinished_work_omits_messages_that_were_handled<D: Driver>(
     });
     recipient.register(handlers).await.expect("name is free");
 
-    for _ in 0..10 {
-        D::within("send", sender.send(recipient.id(), "")).await.expect("message is queued");
-    }
-    D::within("first message", beginnings.recv()).await.expect("handler runs");
-    for _ in 0..6 {
-        permit.send(()).await.expect("handler runs");
-        D::within("next message", beginnings.recv()).await.expect("handler runs");
+    for number in 0..7 {
+        if number > 0 {
+            permit.send(()).await.expect("handler runs");
+        }
+        D::within("send", sender.send(recipient.id(), "")).await.expect("handler takes it");
+        D::within("message", beginnings.recv()).await.expect("handler runs");
     }
 
     let result = recipient.stop().drain_timeout(Duration::ZERO).await;
     assert!(
-        matches!(&result, Err(ShutdownError::Unfinished(work)) if work.handlers == 4),
+        matches!(&result, Err(ShutdownError::Unfinished(work)) if work.handlers == 1),
         "{result:?}"
     );
 }

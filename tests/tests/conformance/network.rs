@@ -176,7 +176,7 @@ pub(crate) async fn request_by_address_returns_responder_id<D: Driver>() {
         D::within("request failure", sender.request_addr(unused_addr, "hello").timeout(timeout))
             .await;
     assert!(
-        matches!(response, Err(RequestError::Unreachable(_) | RequestError::Timeout)),
+        matches!(response, Err(RequestError::Unreachable(_) | RequestError::NotSent)),
         "{response:?}"
     );
     cluster.converge::<D>().await;

@@ -252,6 +252,8 @@ fn rejected_event_has_no_effect_and_is_not_recorded() {
     let root = world.pki().root().clone();
     let config = Config {
         has_packets: true,
+        is_draining: false,
+        drains_when_lossy: true,
         root,
         addrs: vec![],
         tags: vec![],

@@ -94,6 +94,7 @@ impl StateMachine for Toy {
             | Input::Packet { .. }
             | Input::Send { .. }
             | Input::SetInbox(_)
+            | Input::Respond { .. }
             | Input::NeedLink { .. }
             | Input::RunQueueDelay(_) => {
                 return Ok(());

@@ -436,7 +436,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         builder = builder.open_network(root);
     }
 
-    builder = builder.tags(settings.name_and_tags());
+    builder = builder.tags(settings.name_and_tags()).drain_when_lossy(settings.drain_when_lossy);
     if let Some(file) = &settings.record {
         builder = builder.record(file);
     }

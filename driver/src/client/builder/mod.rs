@@ -46,6 +46,8 @@ pub struct Builder<R> {
     handlers: Vec<Handlers>,
     gossip_interval: Option<Duration>,
     broadcast_history: bool,
+    is_draining: bool,
+    drains_when_lossy: bool,
     record: Option<PathBuf>,
     limits: Limits,
     on_transient_error: Option<ErrorCallback>,
@@ -74,6 +76,8 @@ impl<R: Runtime> Builder<R> {
             handlers: Vec::new(),
             gossip_interval: None,
             broadcast_history: false,
+            is_draining: false,
+            drains_when_lossy: true,
             record: None,
             limits: Limits::default(),
             on_transient_error: None,
@@ -277,6 +281,20 @@ impl<R: Runtime> Builder<R> {
     /// `flush`.
     pub fn broadcast_history(mut self, enabled: bool) -> Self {
         self.broadcast_history = enabled;
+        self
+    }
+
+    /// Sets whether the member starts as draining, so that it owns no keys until you call [`Client::set_draining`],
+    /// unless all members are draining. Disabled by default.
+    pub fn draining(mut self, is_draining: bool) -> Self {
+        self.is_draining = is_draining;
+        self
+    }
+
+    /// Sets whether the member [drains](Client::set_draining) itself while the paths to all of its peers lose most
+    /// packets. It then reports [`Problem::SelfDrained`](crate::Problem::SelfDrained). Enabled by default.
+    pub fn drain_when_lossy(mut self, enabled: bool) -> Self {
+        self.drains_when_lossy = enabled;
         self
     }
 

@@ -129,6 +129,8 @@ impl<R: Runtime> Builder<R> {
         config.seed = fresh_seed(&provider)?;
         config.gossip_interval = self.gossip_interval;
         config.broadcast_history = self.broadcast_history;
+        config.is_draining = self.is_draining;
+        config.drains_when_lossy = self.drains_when_lossy;
         config.limits = limits.of_node();
 
         let new_node =

@@ -78,8 +78,9 @@ pub struct Catalog {
 struct Entry {
     version: u64,
     instances: Vec<Arc<Instance>>,
-    /// While this member is cut off: the instances that last passed, as they appear if no other passes.
-    stale: BTreeMap<MemberId, Instance>,
+    /// The instances that are returned only if no other passes, as they then appear: those of draining members and,
+    /// while this member is cut off, those that last passed.
+    fallbacks: BTreeMap<MemberId, Instance>,
 }
 
 impl Catalog {
@@ -110,9 +111,9 @@ impl Catalog {
 
     /// Like [`Catalog::instances`], but returns only those that match `filter`.
     ///
-    /// Prefer this method to filtering the result of `instances`, for example by tag. While this member is
-    /// [cut off](Completeness::CutOff), it falls back to the instances that last passed if no *matching* instance
-    /// passes. With a later filter, a passing instance that does not match would prevent that fallback.
+    /// Prefer this method to filtering the result of `instances`, for example by tag. If no *matching* instance
+    /// passes, it falls back to the instances of draining members, and to those that last passed while this member is
+    /// [cut off](Completeness::CutOff). With a later filter, a passing instance that does not match would prevent that fallback.
     pub fn select<F: Fn(&Instance) -> bool>(
         &self,
         name: &str,
@@ -124,12 +125,12 @@ impl Catalog {
         let has_passing_match =
             || instances.clone().any(|instance| instance.is_passing() && filter(instance));
         let fallback = entry
-            .map(|entry| &entry.stale)
-            .filter(|stale| !stale.is_empty() && !has_passing_match());
+            .map(|entry| &entry.fallbacks)
+            .filter(|fallbacks| !fallbacks.is_empty() && !has_passing_match());
 
         let matching = instances.filter(move |instance| filter(instance));
         matching.map(move |instance| {
-            fallback.and_then(|stale| stale.get(&instance.member)).unwrap_or(instance)
+            fallback.and_then(|fallbacks| fallbacks.get(&instance.member)).unwrap_or(instance)
         })
     }
 
@@ -567,7 +568,7 @@ impl Indexer {
 
         let catalog = &mut self.catalog;
         let is_unchanged = match catalog.services.get(&name) {
-            Some(old) => old.instances == entry.instances && old.stale == entry.stale,
+            Some(old) => old.instances == entry.instances && old.fallbacks == entry.fallbacks,
             None => entry.instances.is_empty(),
         };
         if is_unchanged {
@@ -591,7 +592,7 @@ impl Indexer {
             claims.cloned().partition(|instance| self.is_live(instance.member));
 
         // The signed health holds only for a live member whose values are current.
-        let mut stale = BTreeMap::new();
+        let mut fallbacks = BTreeMap::new();
         for instance in instances.iter_mut().chain(&mut down) {
             let id = instance.member;
             let (health, is_in_doubt) = if !self.is_live(id) {
@@ -599,24 +600,25 @@ impl Indexer {
             } else if self.overdue.contains(&id) {
                 (Health::Unknown, true)
             } else {
+                fallbacks.extend(instance.undrained().map(|instance| (id, instance)));
                 continue;
             };
 
             if self.is_cut_off && is_in_doubt && instance.is_passing() {
                 let mut instance = Instance::clone(instance);
                 instance.health = Health::Stale;
-                stale.insert(id, instance);
+                fallbacks.insert(id, instance);
             }
             Arc::make_mut(instance).health = health;
         }
 
         down.retain(|instance| {
-            stale.contains_key(&instance.member) || !self.hidden.contains(&instance.member)
+            fallbacks.contains_key(&instance.member) || !self.hidden.contains(&instance.member)
         });
 
         // An instance that is down is omitted if another instance has its address. Live instances take precedence,
         // and then stale instances.
-        down.sort_by_key(|instance| !stale.contains_key(&instance.member));
+        down.sort_by_key(|instance| !fallbacks.contains_key(&instance.member));
         let mut taken_addrs: BTreeSet<_> =
             instances.iter().flat_map(|instance| &instance.addrs).copied().collect();
         for instance in down {
@@ -627,7 +629,7 @@ impl Indexer {
         }
 
         instances.sort_by_key(|instance| instance.member);
-        Entry { version, instances, stale }
+        Entry { version, instances, fallbacks }
     }
 
     /// Returns `true` for a live peer, and for the local member.

@@ -133,6 +133,8 @@ fn r18_open_network_rejects_revocations() {
     let [me, victim] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("join"));
     let config = Config {
         has_packets: true,
+        is_draining: false,
+        drains_when_lossy: true,
         root: me.root.clone(),
         addrs: Vec::new(),
         tags: Vec::new(),

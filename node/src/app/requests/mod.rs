@@ -17,7 +17,7 @@
 //!
 //! 1. **Client.** `Client::request` queues a call for the driver and awaits the response.
 //! 2. **Driver.** `Driver::on_call` passes it to [`Requests::send`].
-//! 3. **Application layer.** `OutgoingRequests::enqueue` waits in `Dials` for its share of a link.
+//! 3. **Application layer.** Once the `Shedder` has admitted the request, it waits in `Dials` for its share of a link.
 //!    `Session::open_ready` then opens a stream and sends the body.
 //! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the
 //!    bytes until `Node::poll` calls `Transport::transmit`, which returns the packets that the driver sends.
@@ -27,17 +27,15 @@ mod gossip;
 mod incoming;
 mod intake;
 mod ledger;
-mod local;
 mod outgoing;
+mod shedding;
 #[cfg(test)]
 mod tests;
 
 #[cfg(test)]
 pub(super) use self::incoming::encode as encode_response;
 pub use self::outgoing::{Requests, Target};
-pub(super) use self::{
-    gossip::Gossip, incoming::IncomingRequests, local::LocalRequests, outgoing::OutgoingRequests,
-};
+pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
 
 use super::stream_type;
 use crate::{

@@ -1,6 +1,11 @@
-//! Outgoing requests.
+//! Outgoing requests. Those to the local member need no link, but produce the same events.
 
-use super::{LocalRequests, Purpose, ledger::Ledger};
+use super::{
+    Purpose,
+    incoming::encode,
+    ledger::Ledger,
+    shedding::{Admitted, FlowKey, Shedder, Verdict},
+};
 use crate::{
     app::{
         Session,
@@ -14,17 +19,21 @@ use crate::{
     limits::{fair::Budget, *},
     transport::{Read, Reset, StreamKey},
     types::{
+        code::Code,
         flow::{BySize, Flow, Size},
         topic::Topic,
     },
 };
 use bytes::{Buf, Bytes};
-use ifrit_core::{LinkError, MemberId, Mono};
+use ifrit_core::{LinkError, MemberId, Mono, Now};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     time::Duration,
 };
+
+/// Marks the token of a request to the local member, whose other bits are the request's id.
+const LOCAL: u64 = 1 << 63;
 
 /// The recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,11 +82,9 @@ impl Requests<'_> {
     /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
     /// 64 bytes for [`Target::Echo`].
     ///
-    /// The request waits in the node until the recipient has capacity for it. If the pending
-    /// requests exceed the recipient's share of
-    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes), the request fails at once
-    /// with [`RequestError::Busy`]. This error signals backpressure, so send the request again
-    /// after the next reply.
+    /// The request waits in the node until the recipient has capacity for it. It fails with
+    /// [`RequestError::Busy`] under lasting overload, or at once if the pending requests exceed the
+    /// recipient's share of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_on_topic(to, Topic::default(), body, timeout)
     }
@@ -105,8 +112,9 @@ impl Requests<'_> {
             Err(RequestError::Stopped)
         } else if body.len() > purpose.max() {
             Err(RequestError::TooLarge { limit: purpose.max() })
-        } else if to.member() == Some(io.transport.me()) {
-            parts.local_requests.send(id, (purpose, topic), body, timeout, io)
+        } else if to == Target::Echo(io.transport.me()) {
+            io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Ok(body) });
+            Ok(())
         } else {
             let flow = Flow { stream_type: purpose.stream_type(), topic };
             parts.outgoing.enqueue(id, to, flow, body, timeout, io)
@@ -122,7 +130,6 @@ impl Requests<'_> {
 
     /// Cancels a request. A [`NodeEvent::Reply`] follows, unless the request has already completed.
     pub fn cancel(&mut self, id: RequestId) {
-        self.0.parts.local_requests.fail(id, RequestError::Cancelled, &mut self.0.io);
         self.0.parts.outgoing.end(id, Err(RequestError::Cancelled), &mut self.0.io);
         self.0.open_ready();
     }
@@ -131,12 +138,22 @@ impl Requests<'_> {
     /// already sent.
     pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
         let Session { parts, io } = &mut self.0;
-        match LocalRequests::request_of(token) {
-            Some(id) => parts.local_requests.respond(id, response, io),
-            None => parts.incoming.respond(token, response, io),
+        if token.0 & LOCAL == 0 {
+            parts.incoming.respond(token, response, io);
+        } else {
+            parts.outgoing.respond_locally(RequestId(token.0 & !LOCAL), response, io);
         }
         self.0.open_ready();
     }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    /// The member at the recipient's address is not known yet.
+    Resolving,
+    /// The request waits for the [`Shedder`].
+    Held,
+    Admitted(Admitted),
 }
 
 #[derive(Debug)]
@@ -145,10 +162,14 @@ struct OutgoingRequest {
     /// The recipient to whose share of the budget the request is charged. `None` stands for all addresses.
     account: Option<MemberId>,
     flow: Flow,
+    timeout: Duration,
     deadline: Mono,
+    /// Time at which the request fails, which is before its deadline while it is held.
+    fails_at: Mono,
+    stage: Stage,
     body: Bytes,
     stream: Option<StreamKey>,
-    /// Number of streams that have been opened for the request.
+    /// Number of streams that have been opened for the request, or 1 while the local handler has it.
     attempts: u8,
     /// Whether the body waits until the recipient asks for it.
     waits: bool,
@@ -175,6 +196,51 @@ impl OutgoingRequest {
 
     fn class(&self) -> Class {
         Class::Requests(self.flow.clone(), self.size())
+    }
+
+    fn flow_key(&self, to: MemberId) -> FlowKey {
+        FlowKey::new(to, self.flow.clone(), self.size(), self.timeout)
+    }
+
+    /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have run its handler.
+    fn may_have_arrived(&self, io: &mut Io<'_>) -> bool {
+        let is_flushed = |stream| io.transport.stream(stream).is_flushed();
+        self.attempts > 0 && !self.waits && self.stream.is_none_or(is_flushed)
+    }
+
+    /// Replaces an error that says that the handler may have run, for a request that was not sent.
+    fn unsent_error(&self, error: RequestError, io: &Io<'_>) -> RequestError {
+        let is_gone = self.to.member().is_some_and(|to| io.view.is_gone(&to));
+        match error {
+            RequestError::Timeout if matches!(self.stage, Stage::Held) => RequestError::Busy,
+            RequestError::Timeout => RequestError::NotSent,
+            RequestError::Lost if is_gone => RequestError::Unreachable(LinkError::NotLive),
+            RequestError::Lost => RequestError::Unreachable(LinkError::TimedOut),
+            error => error,
+        }
+    }
+
+    /// Returns what the request's result says about the load on its way to `to`.
+    fn verdict(
+        &self,
+        to: MemberId,
+        admitted: Admitted,
+        result: &Result<Bytes, RequestError>,
+        io: &Io<'_>,
+    ) -> Verdict {
+        // An outage or a pause is no overload, so the peer must have acknowledged a packet late in the request's life.
+        let halfway = Now { mono: admitted.at + io.now.mono.since(admitted.at) / 2, ..io.now };
+        let is_link_working =
+            || to == io.transport.me() || io.transport.is_acked_since(&to, halfway);
+
+        match result {
+            Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => Verdict::TimedOut,
+            Ok(_) | Err(RequestError::Remote(_)) => Verdict::Served(self.deadline),
+            Err(RequestError::Timeout | RequestError::NotSent) if is_link_working() => {
+                Verdict::TimedOut
+            }
+            Err(_) => Verdict::Nothing,
+        }
     }
 
     /// Sends the body. If the peer has stopped the stream, its reset says why.
@@ -219,6 +285,9 @@ pub(crate) struct OutgoingRequests {
     budgets: BySize<Budget<Option<MemberId>, Flow>>,
     /// Memory used by partially received responses.
     responses: Ledger<RequestId>,
+    shedder: Shedder,
+    /// Number of requests to the local member.
+    local: usize,
 }
 
 impl OutgoingRequests {
@@ -229,11 +298,23 @@ impl OutgoingRequests {
             deadlines: BTreeSet::new(),
             budgets: BySize::new(|_| Budget::new(capacity)),
             responses: Ledger::default(),
+            shedder: Shedder::default(),
+            local: 0,
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
         Some(self.deadlines.first()?.0)
+    }
+
+    /// Returns the number of pending requests to the local member.
+    pub(crate) fn local(&self) -> usize {
+        self.local
+    }
+
+    /// See [`Shedder::review`].
+    pub(crate) fn review_shedding(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
+        self.shedder.review(now)
     }
 
     /// Returns the size of the requests in the fuller size class.
@@ -254,12 +335,16 @@ impl OutgoingRequests {
         timeout: Duration,
         io: &mut Io<'_>,
     ) -> Result<(), RequestError> {
-        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
+        let timeout = timeout.min(REQUEST_TIMEOUT_MAX);
+        let deadline = io.now.mono + timeout;
         let request = OutgoingRequest {
             to,
             account: to.member(),
             flow,
+            timeout,
             deadline,
+            fails_at: deadline,
+            stage: Stage::Resolving,
             body,
             stream: None,
             attempts: 0,
@@ -271,26 +356,91 @@ impl OutgoingRequests {
         };
 
         let budget = &mut self.budgets[request.size()];
+        let is_local = to.member() == Some(io.transport.me());
         match to {
             // A ping is still sent, because its purpose is to find out whether the member is really
             // gone.
-            Target::Member(member) if io.view.is_gone(&member) => {
+            Target::Member(member) if !is_local && io.view.is_gone(&member) => {
                 return Err(RequestError::Unreachable(LinkError::NotLive));
             }
-            Target::Member(member) | Target::Echo(member) if io.is_unknown(&member) => {
+            Target::Member(member) | Target::Echo(member)
+                if !is_local && io.is_unknown(&member) =>
+            {
                 return Err(RequestError::UnknownMember);
             }
             _ if !budget.admits(&request.account, &request.flow) => return Err(RequestError::Busy),
-            Target::Member(member) | Target::Echo(member) => {
-                io.dials.wait_for_stream(member, request.class(), Waiter::Request(id))
-            }
-            Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
+            _ => {}
         }
 
         budget.take(&request.account, &request.flow, request.cost());
         self.deadlines.insert((deadline, id));
         self.requests.insert(id, request);
+        self.local += usize::from(is_local);
+
+        match to {
+            Target::Member(member) | Target::Echo(member) => self.admit(id, member, io),
+            Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
+        }
         Ok(())
+    }
+
+    /// Starts a request whose recipient is known, or holds it while its flow is overloaded.
+    fn admit(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        let now = io.now.mono;
+
+        match self.shedder.admit(request.flow_key(to), id, request.cost(), request.deadline, now) {
+            Some(admitted) => self.start(id, to, admitted, io),
+            None => {
+                request.stage = Stage::Held;
+                let fails_at = now + request.deadline.since(now) / SHED_HOLD_SHARE;
+                self.reschedule(id, fails_at);
+            }
+        }
+    }
+
+    fn reschedule(&mut self, id: RequestId, fails_at: Mono) {
+        let Some(request) = self.requests.get_mut(&id).filter(|it| it.fails_at != fails_at) else {
+            return;
+        };
+        self.deadlines.remove(&(request.fails_at, id));
+        self.deadlines.insert((fails_at, id));
+        request.fails_at = fails_at;
+    }
+
+    /// Queues an admitted request for its share of the link, or passes it to the local handler.
+    fn start(&mut self, id: RequestId, to: MemberId, admitted: Admitted, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        request.stage = Stage::Admitted(admitted);
+
+        if to == io.transport.me() {
+            request.attempts = 1;
+            let token = RequestToken(id.0 | LOCAL);
+            let topic = request.flow.topic.clone();
+            io.events.push_back(NodeEvent::Request {
+                token,
+                from: to,
+                topic,
+                body: request.body.clone(),
+            });
+        } else {
+            io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
+        }
+
+        let deadline = request.deadline;
+        self.reschedule(id, deadline);
+    }
+
+    /// Completes a request to the local member with its handler's response.
+    fn respond_locally(
+        &mut self,
+        id: RequestId,
+        response: Result<Bytes, Failure>,
+        io: &mut Io<'_>,
+    ) {
+        // Use the wire encoding, so that the same limits apply as between members.
+        let (status, rest) = encode(response);
+        self.complete(id, parse([&[status], &rest[..]].concat().into()), io);
     }
 
     /// Sends gossip to a connected neighbour and waits up to `timeout` for the response.
@@ -319,7 +469,7 @@ impl OutgoingRequests {
 
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
-            io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
+            self.admit(id, to, io);
         }
     }
 
@@ -371,7 +521,16 @@ impl OutgoingRequests {
                 request.waits = true;
                 io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
             }
-            Reset::Busy | Reset::Refused => self.end(id, Err(RequestError::Refused), io),
+            Reset::Busy => self.end(id, Err(RequestError::Refused), io),
+            Reset::Refused => {
+                let class = request.class();
+                self.end(id, Err(RequestError::Refused), io);
+
+                // The queued requests would be refused too, or lost when a stopping peer closes its link.
+                while let Some(Waiter::Request(id)) = io.dials.take_first(&to, &class) {
+                    self.end(id, Err(RequestError::Refused), io);
+                }
+            }
             Reset::Dropped | Reset::Code(_) => self.end(id, Err(RequestError::Lost), io),
         }
     }
@@ -447,22 +606,45 @@ impl OutgoingRequests {
     }
 
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
-        while let Some((&id, _)) = self.requests.first_key_value() {
-            self.end(id, Err(RequestError::Cancelled), io);
+        // The held requests must not start.
+        self.shedder = Shedder::default();
+
+        while let Some((&id, request)) = self.requests.first_key_value() {
+            let error = if request.may_have_arrived(io) {
+                RequestError::Cancelled
+            } else {
+                RequestError::Stopped
+            };
+            self.end(id, Err(error), io);
         }
     }
 
-    /// Completes a request and reports the result. Does nothing if the request has already
-    /// completed.
+    /// Ends a request and reports the result. Does nothing if the request has already completed.
     pub(crate) fn end(
         &mut self,
         id: RequestId,
-        result: Result<Bytes, RequestError>,
+        mut result: Result<Bytes, RequestError>,
         io: &mut Io<'_>,
     ) {
+        let Some(request) = self.requests.get(&id) else { return };
+        let is_handled_locally =
+            request.attempts > 0 && request.to.member() == Some(io.transport.me());
+        if result.is_err() && !request.may_have_arrived(io) {
+            result = result.map_err(|error| request.unsent_error(error, io));
+        }
+
+        self.complete(id, result, io);
+        if is_handled_locally {
+            io.events.push_back(NodeEvent::Cancelled { token: RequestToken(id.0 | LOCAL) });
+        }
+    }
+
+    /// Releases everything that a request holds, and reports `result`.
+    fn complete(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
         let Some(mut request) = self.requests.remove(&id) else { return };
-        self.deadlines.remove(&(request.deadline, id));
+        self.deadlines.remove(&(request.fails_at, id));
         self.budgets[request.size()].release(&request.account, &request.flow, request.cost());
+        self.local -= usize::from(request.account == Some(io.transport.me()));
 
         let from = request.to.member();
         tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
@@ -478,6 +660,10 @@ impl OutgoingRequests {
             (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
 
+        if let Some(to) = from {
+            self.update_load(id, &request, to, &result, io);
+        }
+
         match (Purpose::of(&request.flow), from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
                 io.events.push_back(NodeEvent::Reply { id, from, result });
@@ -488,10 +674,37 @@ impl OutgoingRequests {
             (Purpose::Gossip, ..) => {}
         }
     }
+
+    /// Tells the shedder that a request has ended, and starts the held requests that now fit.
+    fn update_load(
+        &mut self,
+        id: RequestId,
+        request: &OutgoingRequest,
+        to: MemberId,
+        result: &Result<Bytes, RequestError>,
+        io: &mut Io<'_>,
+    ) {
+        let key = request.flow_key(to);
+        let now = io.now.mono;
+
+        match request.stage {
+            Stage::Resolving => {}
+            Stage::Held => {
+                self.shedder.remove_held(&key, id, *result == Err(RequestError::Busy), now)
+            }
+            Stage::Admitted(admitted) => {
+                self.shedder.on_end(&key, admitted, request.verdict(to, admitted, result, io), now)
+            }
+        }
+
+        while let Some((id, admitted)) = self.shedder.release(&key, now) {
+            self.start(id, to, admitted, io);
+        }
+    }
 }
 
 /// Decodes a response. A malformed response is reported as [`RequestError::Lost`].
-pub(super) fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
+fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
     match response.first() {
         Some(&REPLY_BODY) => {
             response.advance(1);

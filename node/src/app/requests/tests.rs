@@ -318,11 +318,11 @@ fn hung_peer_exhausts_only_its_own_share_of_the_outgoing_budget() {
 #[test]
 fn small_response_overtakes_large_ones() {
     let mut world = World::pair();
-    for _ in 0..8 {
+    for _ in 0..32 {
         send_to_topic(&mut world, 1, "download", 1);
     }
     let small = send_to_topic(&mut world, 1, "heartbeat", 2);
-    world.until(|world| received(world, 2).len() == 9);
+    world.until(|world| received(world, 2).len() == 33);
 
     let (large, small_token): (Vec<_>, Vec<_>) =
         received(&mut world, 2).into_iter().partition(|(_, _, body)| body.len() == 1);
@@ -627,7 +627,7 @@ fn failed_request_by_address_reports_one_result() {
     let (now, short) = (world.at(), Duration::from_secs(1));
     let end = world.end(1);
     let late = end.session(now).requests().send(addr(9), "?".into(), short);
-    assert_eq!(wait_for_result(&mut world, 1, late), Err(RequestError::Timeout));
+    assert_eq!(wait_for_result(&mut world, 1, late), Err(RequestError::NotSent));
     // A member of another network counts as unreachable.
     let outsider = identity(&authority(1), 7);
     world.start_as(7, &outsider);

@@ -71,14 +71,15 @@ impl Window {
         usize::try_from(self.limit - self.written).unwrap_or(usize::MAX).min(bytes)
     }
 
-    pub(crate) fn on_written(&mut self, bytes: usize) {
-        self.written += bytes as u64;
+    /// Raises the total send limit to `limit` bytes, as granted by the peer. Returns `true` if the limit increased.
+    pub(crate) fn extend(&mut self, limit: u64) -> bool {
+        let has_grown = limit > self.limit;
+        self.limit = self.limit.max(limit);
+        has_grown
     }
 
-    /// Returns the growth of the receive window beyond its initial size, and whether the peer has
-    /// granted more than the initial window.
-    fn usage(&self) -> (u64, bool) {
-        (self.size - STREAM_INITIAL_WINDOW, self.limit > STREAM_INITIAL_WINDOW)
+    pub(crate) fn on_written(&mut self, bytes: usize) {
+        self.written += bytes as u64;
     }
 }
 
@@ -87,8 +88,6 @@ impl Window {
 struct LinkCredit {
     /// Total bytes granted to the link's streams in excess of [`STREAM_INITIAL_WINDOW`] each.
     extra: u64,
-    /// Number of streams for which the peer has granted more than [`STREAM_INITIAL_WINDOW`].
-    extended_streams: u64,
     /// Grants that have not been sent yet.
     pending: BTreeMap<StreamKey, u64>,
     send_stream: Option<StreamKey>,
@@ -152,13 +151,11 @@ impl Credit {
     /// Releases the credit of a closed stream for use by other streams.
     pub(crate) fn release(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
         let Some(share) = self.links.get_mut(&key.link) else { return };
-        let (extra, is_extended) = window.usage();
+        let extra = window.size - STREAM_INITIAL_WINDOW;
         share.pending.remove(&key);
         share.extra -= extra;
         self.extra -= extra;
-        share.extended_streams -= u64::from(is_extended);
 
-        io.transport.flow_control(key.link).scale_send_window(share.extended_streams);
         io.uses.set_extra_window(key.link, share.extra, io.transport);
     }
 
@@ -235,28 +232,6 @@ impl Credit {
             }
         }
         (read, grants)
-    }
-
-    /// Raises a stream's total send limit to `limit` bytes, as granted by the peer. Returns `true`
-    /// if the limit increased.
-    pub(crate) fn extend(
-        &mut self,
-        link: LinkKey,
-        window: &mut Window,
-        limit: u64,
-        io: &mut Io<'_>,
-    ) -> bool {
-        if limit <= window.limit {
-            return false;
-        }
-
-        let is_first = window.limit == STREAM_INITIAL_WINDOW;
-        window.limit = limit;
-        if is_first && let Some(share) = self.links.get_mut(&link) {
-            share.extended_streams += 1;
-            io.transport.flow_control(link).scale_send_window(share.extended_streams);
-        }
-        true
     }
 }
 

@@ -602,7 +602,7 @@ impl Messages {
         let (read, grants) = self.credit.read(key, budget, io);
         for (id, limit) in grants {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
-            let is_extended = self.credit.extend(key.link, &mut stream.window, limit, io);
+            let is_extended = stream.window.extend(limit);
             if is_extended && stream.blocked {
                 stream.blocked = false;
                 io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));

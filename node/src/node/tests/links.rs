@@ -329,7 +329,7 @@ fn copy_that_cannot_join_reports_its_duplicate_identity() {
 #[test]
 fn dial_for_the_former_owner_of_an_address_rejects_no_certificate() {
     let mut world = World::joined(2);
-    world.call(2, |node, now| node.stop(now));
+    world.call(2, |node, now| node.close(now));
     world.crash(2);
     world.shared.disks.remove(&2);
     world.start_as(identity(&world.authority, 3), 2, &[1]);

@@ -113,7 +113,7 @@ impl Host for NodeHost {
                 NodeOutput::Notify(NodeEvent::Broadcast(crate::Broadcast::Message {
                     sequence,
                     ..
-                })) if env.stop_at == Some(sequence) => self.node.stop(now),
+                })) if env.stop_at == Some(sequence) => self.node.close(now),
                 NodeOutput::Notify(event) => self.events.push(event),
                 NodeOutput::Wait { until, .. } => {
                     self.deadline = until;
@@ -403,7 +403,7 @@ fn stopped_node_cancels_requests_and_goes_idle() {
     let mut world = World::joined(2);
     let request = world.send_request(1, 2, b"?");
     let now = world.at();
-    world.end(1).stop(now);
+    world.end(1).close(now);
     world.settle();
     assert_eq!(world.reply(1, request), Some(Err(RequestError::Cancelled)));
     assert_eq!(world.ends[&1].deadline, None);
@@ -415,7 +415,7 @@ fn stopped_node_cancels_requests_and_goes_idle() {
 fn stopped_node_accepts_no_link() {
     let mut world = World::joined(2);
     world.run(LONG);
-    world.call(1, |node, now| node.stop(now));
+    world.call(1, |node, now| node.close(now));
     world.run(Duration::from_millis(50));
 
     world.send_request(2, 1, b"?");

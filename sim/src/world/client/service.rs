@@ -140,7 +140,7 @@ impl ClientProcess {
         let machine = Arc::clone(&self.machine);
         let bytes = bytes.to_vec();
         self.spawn(|client| async move {
-            let result = match client.send(to, bytes).await {
+            let result = match client.send(to, bytes).timeout(Duration::MAX).await {
                 Ok(()) => Ok(()),
                 Err(MessageError::Send(error)) => Err(error),
                 // Scenarios have no oversized messages.

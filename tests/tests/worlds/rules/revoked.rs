@@ -126,6 +126,8 @@ pub(crate) fn start_again(
     let pki = world.pki();
     let config = ifrit_core::Config {
         has_packets: true,
+        is_draining: false,
+        drains_when_lossy: true,
         root: pki.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),

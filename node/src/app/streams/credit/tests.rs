@@ -69,8 +69,9 @@ fn transfer(world: &mut World, (local, remote): (StreamId, StreamId), bytes: usi
 /// per-stream values.
 fn extra_credit(app: &mut App) -> u64 {
     let ids: Vec<_> = (0..10_000).map(StreamId).collect();
-    let windows =
-        ids.iter().filter_map(|id| app.parts.messages.window(*id).map(|window| window.usage().0));
+    let windows = ids.iter().filter_map(|id| {
+        app.parts.messages.window(*id).map(|window| window.size - STREAM_INITIAL_WINDOW)
+    });
     let total = windows.sum();
     assert_eq!(total, app.parts.messages.credit.extra);
     assert_eq!(
@@ -128,17 +129,6 @@ fn credit_per_peer_is_bounded_and_released() {
     }
     world.settle();
     assert_eq!(extra_credit(&mut world.end(2).app), 0);
-    let share = world
-        .end(1)
-        .app
-        .parts
-        .messages
-        .credit
-        .links
-        .values()
-        .map(|share| share.extended_streams)
-        .sum::<u64>();
-    assert_eq!(share, 0, "sender should have released its credit too");
 }
 
 #[test]

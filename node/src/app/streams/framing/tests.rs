@@ -176,7 +176,7 @@ fn lost_link_releases_reserved_memory() {
     let (mut world, mut reader) = saturated(2);
     start_messages(&mut world, 2, 4, LARGE);
     reader.until(&mut world, |_, framing| waiting(framing).len() == 4);
-    world.call(2, |node, now| node.stop(now));
+    world.call(2, |node, now| node.close(now));
     reader.until(&mut world, |_, framing| framing.incoming.is_empty());
     assert!(framing(&world).reserved.is_empty() && framing(&world).waiting.is_empty());
 }

@@ -1,0 +1,291 @@
+//! Finds out whether the local host loses packets on all of its paths, so that it can drain itself (R38).
+//!
+//! Missed pings only start a *check*, because a ping is also missed if its response is merely late. The check probes
+//! every monitored member once per round, and keeps a score for each path: an answer adds one, and a lost probe
+//! subtracts one. At 80 % loss, all scores fall to the limit within a few rounds. Without loss, one score rises to
+//! the limit, and that single good path is a veto.
+//!
+//! ```text
+//!  healthy ── 10 of 20 pings missed ─► checking ── all paths bad ─► lossy
+//!     ▲──────────── one good path ────────┘                           │
+//!     ▲────────────── a score of 14 on one path ──────────────────────┘
+//! ```
+//!
+//! A full link loses packets too, but its queue delays the answers that get through. A host is therefore lossy only
+//! if most answers were prompt. That also excludes a partition, which lets no answer through.
+
+use super::statistics::RecentPings;
+use crate::{MemberId, Mono, Rng, limits::TRAIN_ROUNDS, params::Params};
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
+
+/// Number of misses, among the latest pings to all monitored members, that starts a check.
+const CHECK_MISSES: u32 = RecentPings::LEN / 2;
+/// Score at which a path is good or, if negative, bad. A path that loses 75 % of its probes passes as good once in
+/// 6,000 checks. One with the tolerated loss of 20 % in each direction fails once in a hundred.
+const SCORE_MAX: i32 = 8;
+/// Number of rounds after which a check ends without a verdict, so that no peer can keep it open. At 80 % loss, all of 35
+/// paths are bad after about 30 rounds.
+const CHECK_ROUNDS_MAX: u32 = 64;
+/// Number of probes after which a check ends if most of them were answered, because some path must then be good.
+const EARLY_VETO_PROBES: u32 = 16;
+/// Delay beyond a path's shortest round trip that shows a queue.
+const QUEUE_DELAY: Duration = Duration::from_millis(15);
+/// Number of further paths that a lossy member tries in each round.
+const RECOVERY_PATHS: usize = 2;
+/// A member does not drain itself if one live member in this many is already draining.
+const DRAINING_SHARE: usize = 10;
+/// Number of rounds during which a lossy member yields to others that have begun to drain at the same time.
+const RACE_ROUNDS: u32 = 64;
+
+/// The judgement of the local host's paths.
+#[derive(Debug, Default)]
+pub(crate) struct LossDetector {
+    /// The latest pings to all monitored members together.
+    pings: RecentPings,
+    state: State,
+    /// The members whose probe of the current round is unanswered, and their scores before it.
+    probed: BTreeMap<MemberId, Probed>,
+    next_round: Mono,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Healthy,
+    Checking(Tally),
+    /// The member has been draining for this many rounds.
+    Lossy(u32),
+}
+
+/// The probes of one check.
+#[derive(Debug, Default)]
+struct Tally {
+    rounds: u32,
+    sent: u32,
+    prompt: u32,
+    delayed: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Probed {
+    /// The answers minus the losses.
+    score: i32,
+    is_answered: bool,
+}
+
+impl Probed {
+    fn end_round(&mut self) {
+        self.score += if core::mem::take(&mut self.is_answered) { 1 } else { -1 };
+    }
+}
+
+/// The other live members that are draining.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Drained {
+    pub(crate) total: usize,
+    /// Number of those whose id is lower than the local member's.
+    pub(crate) lower: usize,
+    /// Number of all members that have not left.
+    pub(crate) members: usize,
+}
+
+impl Drained {
+    fn limit(&self) -> usize {
+        (self.members / DRAINING_SHARE).max(1)
+    }
+}
+
+impl LossDetector {
+    pub(crate) fn on_ping(&mut self, is_missed: bool) {
+        self.pings.add(is_missed);
+    }
+
+    pub(crate) fn is_lossy(&self) -> bool {
+        matches!(self.state, State::Lossy(_))
+    }
+
+    /// Returns the time at which the next round is due.
+    pub(crate) fn next(&self) -> Option<Mono> {
+        let is_idle = matches!(self.state, State::Healthy) && self.pings.missed() < CHECK_MISSES;
+        (!is_idle).then_some(self.next_round)
+    }
+
+    /// Handles the answer to a probe. `delay` is the time by which it exceeded the path's shortest round trip.
+    pub(crate) fn on_answer(&mut self, from: &MemberId, delay: Duration) {
+        let Some(probed) = self.probed.get_mut(from) else { return };
+        probed.is_answered = true;
+
+        if let State::Checking(tally) = &mut self.state {
+            *if delay > QUEUE_DELAY { &mut tally.delayed } else { &mut tally.prompt } += 1;
+        }
+    }
+
+    /// Ends a round, and returns the members to probe in the next one.
+    pub(crate) fn poll(
+        &mut self,
+        mut monitored: Vec<MemberId>,
+        drained: Drained,
+        params: &Params,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> Vec<MemberId> {
+        // A round lasts long enough for an answer that has waited in the queues of a full link.
+        self.next_round = now + params.stretch(params.ping_period.max(params.max_round_trip * 2));
+
+        // A slow member cannot tell a lost answer from one that it has not read yet. With a single
+        // path, the fault may be at the other end.
+        let may_drain =
+            params.slowdown == 1 && monitored.len() > 1 && drained.total < drained.limit();
+
+        match &mut self.state {
+            State::Healthy | State::Checking(_) if !may_drain => self.reset(),
+            State::Healthy => {
+                self.state = State::Checking(Tally::default());
+                self.probed.extend(monitored.iter().map(|id| (*id, Probed::default())));
+            }
+            State::Checking(_) => self.score_check(),
+            State::Lossy(rounds) if *rounds < RACE_ROUNDS && drained.lower >= drained.limit() => {
+                self.reset()
+            }
+            State::Lossy(rounds) => {
+                *rounds = rounds.saturating_add(1);
+                rng.sample(&mut monitored, RECOVERY_PATHS);
+                self.score_recovery(monitored);
+            }
+        }
+
+        Vec::from_iter(self.probed.keys().copied())
+    }
+
+    fn score_check(&mut self) {
+        let State::Checking(tally) = &mut self.state else { return };
+        tally.rounds += 1;
+        for probed in self.probed.values_mut() {
+            probed.end_round();
+            tally.sent = tally.sent.saturating_add(1);
+        }
+
+        let answered = tally.prompt.saturating_add(tally.delayed);
+        let is_vetoed = self.probed.values().any(|probed| probed.score >= SCORE_MAX)
+            || (tally.sent >= EARLY_VETO_PROBES && answered > tally.sent / 2);
+        let are_all_bad = self.probed.values().all(|probed| probed.score <= -SCORE_MAX);
+
+        if !is_vetoed && are_all_bad && tally.prompt > tally.delayed {
+            self.state = State::Lossy(0);
+            self.probed.clear();
+        } else if is_vetoed || are_all_bad || tally.rounds >= CHECK_ROUNDS_MAX {
+            self.reset();
+        }
+    }
+
+    /// Keeps probing the paths that answer at least half of their probes, and tries `further` ones.
+    fn score_recovery(&mut self, further: Vec<MemberId>) {
+        self.probed.values_mut().for_each(Probed::end_round);
+        self.probed.retain(|_, probed| probed.score >= 0);
+
+        if self.probed.values().any(|probed| probed.score >= TRAIN_ROUNDS as i32) {
+            self.reset();
+            return;
+        }
+
+        for id in further {
+            self.probed.entry(id).or_default();
+        }
+    }
+
+    fn reset(&mut self) {
+        *self = Self { next_round: self.next_round, ..Self::default() };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        RngSeed,
+        membership::fixture::{RINGS, network},
+    };
+
+    const NOBODY: Drained = Drained { total: 0, lower: 0, members: 12 };
+
+    /// Runs 100 rounds among 11 monitored members, all of whose pings are missed. `answer` returns the delay of a
+    /// member's answer in a round, or `None` if it is lost.
+    fn run(detector: &mut LossDetector, drained: Drained, answer: impl Fn(u8, u8) -> Option<u64>) {
+        let params = Params::derive(&network(RINGS));
+        let mut rng = RngSeed([1; 32]).rng();
+        (0..CHECK_MISSES).for_each(|_| detector.on_ping(true));
+
+        for round in 0..100 {
+            let Some(now) = detector.next() else { return };
+            let monitored = Vec::from_iter((0..11).map(|n| MemberId([n; 32])));
+            for id in detector.poll(monitored, drained, &params, &mut rng, now) {
+                if let Some(delay) = answer(id.0[0], round) {
+                    detector.on_answer(&id, Duration::from_millis(delay));
+                }
+            }
+        }
+    }
+
+    fn one_in_five(member: u8, round: u8) -> Option<u64> {
+        (member + round).is_multiple_of(5).then_some(0)
+    }
+
+    fn is_lossy(drained: Drained, answer: impl Fn(u8, u8) -> Option<u64>) -> bool {
+        let mut detector = LossDetector::default();
+        run(&mut detector, drained, answer);
+        detector.is_lossy()
+    }
+
+    #[test]
+    fn r38_loss_on_all_paths_drains_until_it_ends() {
+        let mut detector = LossDetector::default();
+        for _ in 0..2 {
+            run(&mut detector, NOBODY, one_in_five);
+            assert!(detector.is_lossy());
+
+            run(&mut detector, NOBODY, |_, _| Some(0));
+            assert_eq!(detector.next(), None);
+        }
+    }
+
+    #[test]
+    fn r38_one_good_path_is_a_veto() {
+        assert!(!is_lossy(NOBODY, |member, round| one_in_five(member, round)
+            .or_else(|| (member == 3).then_some(0))));
+    }
+
+    #[test]
+    fn r38_attacker_cannot_outlast_the_paths_that_an_outage_has_hit() {
+        let attacker = |round: u8| round < 20 && round.is_multiple_of(2);
+        let mut detector = LossDetector::default();
+        run(&mut detector, NOBODY, |member, round| {
+            assert!(round < 30, "the recovered paths must end the check");
+            (if member == 3 { attacker(round) } else { round >= 10 }).then_some(0)
+        });
+        assert!(!detector.is_lossy());
+    }
+
+    #[test]
+    fn r38_draining_ends_at_the_tolerated_loss() {
+        let mut detector = LossDetector { state: State::Lossy(0), ..LossDetector::default() };
+        run(&mut detector, NOBODY, |_, round| (round % 3 != 2).then_some(0));
+        assert!(!detector.is_lossy());
+    }
+
+    #[test]
+    fn r38_full_link_or_partition_does_not_drain() {
+        assert!(!is_lossy(NOBODY, |member, round| one_in_five(member, round).map(|_| 50)));
+        assert!(!is_lossy(NOBODY, |_, _| None));
+    }
+
+    #[test]
+    fn r38_only_a_tenth_of_the_members_drain() {
+        let another = Drained { total: 1, lower: 1, ..NOBODY };
+        assert!(!is_lossy(another, one_in_five));
+
+        let mut detector = LossDetector { state: State::Lossy(0), ..LossDetector::default() };
+        run(&mut detector, another, one_in_five);
+        assert!(!detector.is_lossy(), "the member with the higher id must yield");
+    }
+}
