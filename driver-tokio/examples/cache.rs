@@ -7,67 +7,161 @@
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
 //! member's identity is in DIR.
 //!
-//! Each key is stored on the member that owns it, and migrates when a new member takes it over. The
-//! entries of a member that leaves or crashes are lost; use `owners(key, 2)` for replication.
+//! Each key is stored on the member that owns it, and moves when its owner changes. At the end of its
+//! input, a member hands its entries over and leaves, so a rolling restart loses none. The entries of a
+//! member that crashes are lost; use `owners(key, 2)` for replication.
 
-use ifrit_tokio::{Bytes, Client, Context, Failure, Handlers, builder};
+use ifrit_driver::Builder;
+use ifrit_tokio::{
+    Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot, error::RequestError,
+};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
-use tokio::io::{AsyncBufReadExt, BufReader, stdin};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader, stdin},
+    time::{sleep, timeout},
+};
 
-type Error = Box<dyn std::error::Error + Send + Sync>;
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum number of entries. A limit is needed because the data comes from untrusted peers.
 const ENTRIES_MAX: usize = 100_000;
-/// Marks a write that moves an entry to its new owner.
-const MIGRATION_PREFIX: char = '+';
+/// Size at which a request that moves entries is full.
+const BATCH_BYTES: usize = 64 * 1024;
+/// Delay before a request or a move is repeated. Members disagree about owners only while a change spreads.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const ATTEMPTS: usize = 50;
+
+const NOT_FOUND: u32 = 404;
+const WRONG_OWNER: u32 = 421;
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let dir = std::env::args().nth(1).ok_or("usage: cache DIR")?;
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
-    let shard = Shard::default();
-    let me = builder().data_dir(dir).invite(invite).handlers(shard.handlers()).start().await?;
-    me.joined().await?;
-    println!("{} is ready", me.id());
+    let cache = Cache::start(ifrit_tokio::builder().data_dir(dir).invite(invite)).await?;
+    println!("{} is ready", cache.me.id());
 
-    let mut watch = me.watch().await?;
     let mut lines = BufReader::new(stdin()).lines();
-    loop {
-        tokio::select! {
-            biased; // a random order would make simulated runs irreproducible
-            snapshot = watch.next() => match snapshot {
-                Some(_) => shard.rebalance(&me).await?,
-                None => return Err("the member has stopped".into()),
-            },
-            line = lines.next_line() => match line? {
-                Some(line) => on_input(&me, &line).await,
-                None => return Ok(me.leave().await?),
-            },
+    while let Some(line) = lines.next_line().await? {
+        match cache.request(&line).await {
+            Ok(reply) => println!("{reply}"),
+            Err(error) => println!("{}: {error}", key_of(&line)),
         }
     }
+
+    timeout(Duration::from_secs(60), cache.leave()).await.map_err(|_| "the hand-over timed out")?
 }
 
-/// Sends a line of input to the owner of its key, and prints the outcome.
-async fn on_input(me: &Client, line: &str) {
-    let key = key_of(line);
-    match request_owner(me, key, line.to_owned()).await {
-        Ok(reply) => println!("{reply}"),
-        Err(error) => println!("{key}: {error}"),
+/// One member of the cache.
+#[derive(Clone, Debug)]
+pub struct Cache {
+    pub me: Client,
+    shard: Shard,
+}
+
+impl Cache {
+    pub async fn start<R: Runtime>(builder: Builder<R>) -> Result<Self, Error> {
+        let shard = Shard::default();
+        let [commands, moves, peeks] = [(); 3].map(|()| shard.clone());
+        let me = builder
+            .handlers(
+                Handlers::new()
+                    .on_request(move |context, body| commands.clone().on_command(context, body)),
+            )
+            .handlers(
+                Handlers::for_topic("move")
+                    .on_request(move |context, body| moves.clone().on_move(context, body)),
+            )
+            .handlers(
+                Handlers::for_topic("peek").on_request(move |_, key| peeks.clone().on_peek(key)),
+            )
+            .start()
+            .await?;
+        me.joined().await?;
+
+        let cache = Self { me, shard };
+        tokio::spawn(cache.clone().keep_balanced());
+        Ok(cache)
     }
-}
 
-/// Sends a request to the owner of `key`, which may be the local member.
-async fn request_owner(me: &Client, key: &str, text: String) -> Result<String, Error> {
-    let owner = me.owner(key).await?.ok_or("no live members")?;
-    let reply = me.request(owner.id, text).await?;
+    /// Sends `KEY=VALUE` or `KEY` to the key's owner, which may be this member.
+    pub async fn request(&self, command: &str) -> Result<String, Error> {
+        for _ in 0..ATTEMPTS {
+            let owner = self.me.owner(key_of(command)).await?.ok_or("this member is not ready")?;
+            match self.me.request(owner.id, command.to_owned()).await {
+                // Replace control characters, so that peers cannot inject escape sequences.
+                Ok(reply) => {
+                    let reply = String::from_utf8_lossy(&reply).replace(char::is_control, "?");
+                    return Ok(format!("{reply} (from {})", owner.id.short()));
+                }
+                Err(RequestError::Remote(failure)) if failure.code == WRONG_OWNER => {}
+                Err(RequestError::Refused | RequestError::Unreachable(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+            sleep(RETRY_DELAY).await;
+        }
+        Err("the key's owner is not available".into())
+    }
 
-    // Replace control characters, so that peers cannot inject escape sequences.
-    let reply = String::from_utf8_lossy(&reply).replace(char::is_control, "?");
-    Ok(format!("{reply} (from {})", owner.id.short()))
+    /// Gives up all keys, waits until their entries have moved, and leaves.
+    pub async fn leave(&self) -> Result<(), Error> {
+        self.me.set_draining(true).await?;
+
+        while !self.shard.entries().is_empty() {
+            // The last member has nobody to hand its entries to.
+            let members = self.me.members().await?;
+            if !members.iter().any(|member| member.state.is_live() && member.id != self.me.id()) {
+                break;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+        Ok(self.me.leave().await?)
+    }
+
+    /// Moves entries to their owners after each change of membership, until the member stops.
+    async fn keep_balanced(self) -> Result<(), Error> {
+        let mut watch = self.me.watch().await?;
+        let mut latest = watch.next().await;
+
+        while let Some(snapshot) = &latest {
+            // Entries can also arrive just after a change, so look again from time to time.
+            let has_moved = self.rebalance(snapshot).await?;
+            let delay = if has_moved { Duration::ZERO } else { RETRY_DELAY * 5 };
+            if let Ok(next) = timeout(delay, watch.next()).await {
+                latest = next;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends each other owner one batch of its entries. Returns `true` if any has moved.
+    async fn rebalance(&self, snapshot: &Snapshot) -> Result<bool, Error> {
+        let mut batches = BTreeMap::<MemberId, String>::new();
+        for (key, entry) in self.shard.entries().iter() {
+            let Some(owner) = snapshot.owner(key).filter(|owner| owner.id != self.me.id()) else {
+                continue;
+            };
+            let batch = batches.entry(owner.id).or_default();
+            if batch.len() < BATCH_BYTES {
+                batch.push_str(&entry.encode(key));
+            }
+        }
+
+        let mut has_moved = false;
+        for (owner, batch) in batches {
+            // After a failure, the entries stay here for the next attempt.
+            if self.me.topic("move")?.request(owner, batch.clone()).await.is_ok() {
+                self.shard.remove(&batch);
+                has_moved = true;
+            }
+        }
+        Ok(has_moved)
+    }
 }
 
 /// Returns the key of `KEY=VALUE` or `KEY`.
@@ -75,72 +169,121 @@ fn key_of(text: &str) -> &str {
     text.split_once('=').map_or(text, |(key, _)| key)
 }
 
+/// Of two entries for one key, the greater one wins.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    /// The time of the write in milliseconds, by its owner's clock.
+    version: u64,
+    value: String,
+}
+
+impl Entry {
+    fn encode(&self, key: &str) -> String {
+        format!("{} {key}={}\n", self.version, self.value)
+    }
+
+    fn decode(line: &str) -> Option<(&str, Self)> {
+        let (version, rest) = line.split_once(' ')?;
+        let (key, value) = rest.split_once('=')?;
+        Some((key, Self { version: version.parse().ok()?, value: value.to_owned() }))
+    }
+}
+
 /// The entries that this member stores. Clones share them.
-#[derive(Clone, Default)]
-struct Shard(Arc<Mutex<BTreeMap<String, String>>>);
+#[derive(Clone, Debug, Default)]
+struct Shard(Arc<Mutex<BTreeMap<String, Entry>>>);
 
 impl Shard {
-    fn handlers(&self) -> Handlers {
-        let shard = self.clone();
-        Handlers::new().on_request(move |context, body| shard.clone().on_request(context, body))
-    }
-
-    /// Handles a read (`KEY`), a write (`KEY=VALUE`) or a migration (`+KEY=VALUE`).
-    async fn on_request(self, context: Context, body: Bytes) -> Result<String, Failure> {
-        let text = std::str::from_utf8(&body)?;
-        let is_migration = text.starts_with(MIGRATION_PREFIX);
-        let text = text.strip_prefix(MIGRATION_PREFIX).unwrap_or(text);
-
-        // Views differ briefly while a change spreads, so the caller may have the wrong owner.
+    /// Handles a write (`KEY=VALUE`) or a read (`KEY`).
+    async fn on_command(self, context: Context, body: Bytes) -> Result<String, Failure> {
         let me = context.client()?;
+        let text = std::str::from_utf8(&body)?;
+        let key = key_of(text);
+        if text.contains('\n') {
+            return Err(Failure::new(400, "a command is a single line"));
+        }
+
         me.joined().await?;
-        if !me.owns(key_of(text)).await? {
-            return Err(Failure::new(421, "another member owns this key: retry"));
+        if !me.owns(key).await? {
+            return Err(Failure::new(WRONG_OWNER, "another member owns this key: retry"));
         }
 
-        match text.split_once('=') {
-            Some((key, value)) => self.write(key, value, is_migration),
-            None => self.read(text),
-        }
-    }
-
-    fn read(&self, key: &str) -> Result<String, Failure> {
-        self.entries().get(key).cloned().ok_or_else(|| Failure::new(404, "not in the cache"))
-    }
-
-    fn write(&self, key: &str, value: &str, is_migration: bool) -> Result<String, Failure> {
-        let mut entries = self.entries();
-        let is_new = !entries.contains_key(key);
-        if is_new && entries.len() >= ENTRIES_MAX {
-            return Err(Failure::new(507, "this member's shard is full"));
-        }
-
-        // A migrated value never replaces an existing entry, which is newer.
-        if is_new || !is_migration {
-            entries.insert(key.to_owned(), value.to_owned());
-        }
+        let Some((_, value)) = text.split_once('=') else { return self.read(&me, key).await };
+        let previous = self.entries().get(key).map_or(0, |entry| entry.version);
+        let version = me.now().wall.0.max(previous.saturating_add(1));
+        self.insert(key, Entry { version, value: value.to_owned() })?;
         Ok("stored".to_owned())
     }
 
-    /// Migrates the entries that this member no longer owns to their new owners.
-    async fn rebalance(&self, me: &Client) -> Result<(), Error> {
-        // Work on a copy, because the lock must not be held across an `await`.
-        let entries = self.entries().clone();
-        for (key, value) in entries {
-            if me.owns(&key).await? {
-                continue;
+    /// Returns a key's value. If the key has just changed its owner, its entry may still be elsewhere.
+    async fn read(&self, me: &Client, key: &str) -> Result<String, Failure> {
+        let mut found = self.entries().get(key).cloned();
+        if found.is_none() {
+            // The previous owner is either draining, or the next in line.
+            let members = me.members().await?.into_iter();
+            let draining = members.filter(|member| member.is_draining && member.state.is_live());
+            for holder in draining.chain(me.owners(key, 2).await?.into_iter().skip(1)) {
+                let Ok(reply) = me.topic("peek")?.request(holder.id, key.to_owned()).await else {
+                    continue;
+                };
+                let entry = std::str::from_utf8(&reply)?.split('\n').find_map(Entry::decode);
+                found = found.max(entry.map(|(_, entry)| entry));
             }
+        }
 
-            // After a failure, the entry stays here until the next change of membership.
-            let result = request_owner(me, &key, format!("{MIGRATION_PREFIX}{key}={value}")).await;
-            if result.is_ok() {
-                self.entries().remove(&key);
-            }
+        // The entry may have arrived or moved on meanwhile.
+        let found = found.max(self.entries().get(key).cloned());
+        match found {
+            Some(entry) => Ok(entry.value),
+            None if me.owns(key).await? => Err(Failure::new(NOT_FOUND, "not in the cache")),
+            None => Err(Failure::new(WRONG_OWNER, "another member owns this key: retry")),
+        }
+    }
+
+    async fn on_peek(self, key: Bytes) -> Result<String, Failure> {
+        let key = std::str::from_utf8(&key)?;
+        Ok(self.entries().get(key).map(|entry| entry.encode(key)).unwrap_or_default())
+    }
+
+    /// Takes over a batch of entries. A draining member refuses them, because it may be about to leave.
+    async fn on_move(self, context: Context, body: Bytes) -> Result<&'static str, Failure> {
+        let me = context.client()?;
+        if me.member(me.id()).await?.is_none_or(|me| me.is_draining) {
+            return Err(Failure::new(WRONG_OWNER, "this member is draining"));
+        }
+
+        for (key, entry) in std::str::from_utf8(&body)?.split('\n').filter_map(Entry::decode) {
+            self.insert(key, entry)?;
+        }
+        Ok("moved")
+    }
+
+    fn insert(&self, key: &str, entry: Entry) -> Result<(), Failure> {
+        let mut entries = self.entries();
+        if entries.len() >= ENTRIES_MAX && !entries.contains_key(key) {
+            return Err(Failure::new(507, "this member's shard is full"));
+        }
+
+        match entries.get_mut(key) {
+            Some(stored) if *stored > entry => {}
+            // The entry has come back, and must survive the end of its own move.
+            Some(stored) if *stored == entry => stored.version = stored.version.saturating_add(1),
+            _ => drop(entries.insert(key.to_owned(), entry)),
         }
         Ok(())
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+    /// Removes the entries of a batch that has moved, unless they have been written since.
+    fn remove(&self, batch: &str) {
+        let mut entries = self.entries();
+        for (key, entry) in batch.split('\n').filter_map(Entry::decode) {
+            if entries.get(key) == Some(&entry) {
+                entries.remove(key);
+            }
+        }
+    }
+
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
