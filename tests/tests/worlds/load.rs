@@ -26,6 +26,15 @@ fn calls_are_isolated_under_generated_load() {
     }
 }
 
+#[test]
+fn calls_complete_under_generated_strain() {
+    for seed in (4..30).step_by(5) {
+        let name = generated_name(Some("load"), seed);
+        let outcome = run(&Scenario::read(name.as_ref(), None).unwrap(), seed).unwrap();
+        assert!(outcome.passed(), "{name}: {:#?}", outcome.violations);
+    }
+}
+
 /// Starts two members with a round trip of 20 ms.
 fn pair(handlers: fn() -> Handlers) -> (Network, Client, Client) {
     let mut net = crate::network(1);

@@ -7,11 +7,13 @@ mod conditions;
 mod current;
 mod deployments;
 mod diagnosis;
+mod draining;
 mod enumeration;
 mod full;
 mod gossip;
 mod hostile;
 mod load;
+mod overload;
 mod promises;
 #[path = "../../../sim/tests/recorded/mod.rs"]
 mod recorded;

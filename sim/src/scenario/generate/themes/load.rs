@@ -2,6 +2,8 @@
 //!
 //! Heartbeats run between all members, and requests to the owners of keys. A few random loads join them,
 //! most of them on one link, and some members then crash or leave.
+//!
+//! One scenario in five instead strains a deployment for a long time, and expects enough calls to succeed.
 
 use super::{Draft, ScenarioRng, line};
 use core::fmt::Write as _;
@@ -25,6 +27,9 @@ pub(super) fn clients(draft: &mut Draft) {
     draft.preset = Preset::Lan;
     draft.spec = NetworkSpec::default();
     line(&mut draft.keys, format_args!("stack = \"client\"\ncontacts = [0]"));
+    if draft.seed % 5 == 4 {
+        return strained(draft);
+    }
 
     let Draft { rng, tables, members, .. } = draft;
     let latency_ms = rng.pick(&[1, 3, 5, 10, 25]);
@@ -56,6 +61,58 @@ pub(super) fn clients(draft: &mut Draft) {
         line(tables, format_args!("\n[[at]]\n{entry}"));
     }
     draft.until_s = end_ms / 1_000 + TAIL_S;
+}
+
+/// Sustained overload of a narrow link, bulk requests on a long path, or a lossy host.
+fn strained(draft: &mut Draft) {
+    let Draft { rng, tables, members, until_s, .. } = draft;
+    let pair = "members = { ids = [0] }, to = { ids = [1] }";
+    let size = rng.pick(&["bytes", "response_bytes"]);
+
+    let (latency_ms, steps, expected) = match rng.below(3) {
+        0 => {
+            // The link carries ten calls a second. The first two timeouts pass before the overload is steady.
+            let bytes = rng.pick(&[4 * KIB, 64 * KIB]);
+            let rate = rng.pick(&[11, 15, 30, 100]);
+            let narrow = format!("bandwidth = {{ rate = {} }}", bytes * 11 + 5 * KIB);
+            let load = format!(
+                "load = {{ {pair}, {size} = {bytes}, rate = {rate}, timeout = \"2s\", for = \"34s\" }}"
+            );
+            (
+                rng.pick(&[1, 10, 40]),
+                vec![(5, narrow), (6, load)],
+                "calls.succeeded = 240".to_owned(),
+            )
+        }
+        1 => {
+            // This is half of what streams carry, after a second of slow start.
+            let load = format!(
+                "load = {{ {pair}, {size} = {}, concurrency = 12, for = \"4s\" }}",
+                256 * KIB
+            );
+            (50, vec![(5, load)], "calls.succeeded = 180\ncalls.failed = 0".to_owned())
+        }
+        _ => {
+            *members = rng.pick(&[4, 8, 12]);
+            let loss = "loss = { rate = 0.8, from = { ids = [1] } }".to_owned();
+            let load = "load = { members = { ids = [0, 2] }, response_bytes = 1000, timeout = \"1s\", for = \"10s\" }";
+            (
+                rng.pick(&[1, 10]),
+                vec![(10, loss), (70, load.to_owned())],
+                "calls.failed = 0".to_owned(),
+            )
+        }
+    };
+
+    line(
+        tables,
+        format_args!("\n[links]\nlatency = {{ kind = \"fixed\", value = \"{latency_ms}ms\" }}"),
+    );
+    for (at, action) in &steps {
+        line(tables, format_args!("\n[[at]]\nt = \"{at}s\"\ndo = {{ {action} }}"));
+    }
+    line(tables, format_args!("\n[expect]\n{expected}"));
+    *until_s = steps.iter().map(|(at, _)| *at).max().unwrap_or(0) + 40;
 }
 
 /// Returns the actions, with their times, by which some members exit and restart one after the other.

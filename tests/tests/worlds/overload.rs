@@ -1,0 +1,409 @@
+//! Too much load never becomes no throughput.
+
+use futures_util::future::{join, join_all, pending};
+use ifrit_driver::{
+    Bytes, Client, Code, Failure, Handlers, Limits, MemberId, Problem,
+    error::{MessageError, RequestError, SendError},
+};
+use ifrit_sim::app::Network;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+fn cluster(
+    count: usize,
+    round_trip_ms: u32,
+    handlers: impl Fn() -> Handlers + 'static,
+) -> (Network, Vec<Client>) {
+    let mut net = Network::new(1);
+    let delay = MILLISECOND * round_trip_ms / 2;
+    net.set_delay(delay, delay);
+
+    let members = net.start(count, move |builder| {
+        let echo = Handlers::for_topic("echo").on_request(|_, body| async { Ok(body) });
+        builder.handlers(handlers()).handlers(echo).start()
+    });
+    net.run_for(SECOND * 5);
+    (net, members)
+}
+
+/// Returns a handler that completes about 20 requests a second. Its queue is invisible to the library.
+fn slow_handler() -> Handlers {
+    let permits = Arc::new(Semaphore::new(2));
+    Handlers::new().on_request(move |_, _| {
+        let permits = permits.clone();
+        async move {
+            let _permit = permits.acquire().await?;
+            sleep(MILLISECOND * 98).await;
+            Ok("")
+        }
+    })
+}
+
+/// Offers `rate` requests a second for 20 s. Returns the results of the last 10 s.
+async fn offer(
+    from: &Client,
+    to: MemberId,
+    body: &Bytes,
+    rate: u32,
+) -> Vec<Result<Bytes, RequestError>> {
+    let mut calls = Vec::new();
+    let began = Instant::now();
+    for number in 0..20 * rate {
+        tokio::time::sleep_until(began + SECOND * number / rate).await;
+        calls.push(tokio::spawn(from.request(to, body.clone()).timeout(TIMEOUT)));
+    }
+
+    let results = join_all(calls).await.into_iter().map(Result::unwrap);
+    results.skip(10 * rate as usize).collect()
+}
+
+/// Checks that 80 % of `capacity` requests a second have succeeded, and that most others were not sent.
+fn assert_graceful(results: &[Result<Bytes, RequestError>], capacity: usize) {
+    let succeeded = results.iter().filter(|result| result.is_ok()).count();
+    let sent_in_vain = results
+        .iter()
+        .filter(|result| result.as_ref().is_err_and(RequestError::may_have_run))
+        .count();
+
+    assert!(succeeded >= 8 * capacity, "{succeeded} of {} succeeded", results.len());
+    assert!(2 * sent_in_vain <= results.len() - succeeded, "{sent_in_vain} were sent in vain");
+}
+
+#[test]
+fn overloaded_link_keeps_its_throughput() {
+    const SIZE: usize = 32 * 1024;
+
+    for is_download in [false, true] {
+        let response = Bytes::from(vec![0; if is_download { SIZE } else { 0 }]);
+        let (mut net, members) = cluster(2, 20, move || {
+            let response = response.clone();
+            Handlers::new().on_request(move |_, _| std::future::ready(Ok(response.clone())))
+        });
+        net.set_member_bandwidth(usize::from(is_download), Some(10 * SIZE as u64));
+
+        let body = Bytes::from(vec![0; if is_download { 0 } else { SIZE }]);
+        for rate in [12, 100] {
+            assert_graceful(&net.run(offer(&members[0], members[1].id(), &body, rate)), 10);
+            net.run_for(SECOND * 5);
+        }
+    }
+}
+
+#[test]
+fn overloaded_handler_keeps_its_throughput_and_recovers() {
+    let (mut net, members) = cluster(2, 20, slow_handler);
+    let me = &members[0];
+    let has_problem = |net: &mut Network| {
+        net.run(me.problems())
+            .unwrap()
+            .iter()
+            .any(|open| matches!(open.problem, Problem::RequestsShed { .. }))
+    };
+
+    for (to, rate) in [(members[1].id(), 25), (members[1].id(), 200), (me.id(), 200)] {
+        let other_flow = async {
+            sleep(SECOND * 10).await;
+            join_all((0..100).map(|_| me.topic("echo").unwrap().request(to, ""))).await
+        };
+        let (results, echoes) = net.run(join(offer(me, to, &Bytes::new(), rate), other_flow));
+        assert_graceful(&results, 20);
+        assert!(echoes.iter().all(Result::is_ok) && has_problem(&mut net));
+
+        // A burst that can finish in time is not shed.
+        net.run_for(SECOND * 5);
+        let burst = net.run(join_all((0..32).map(|_| me.request(to, "").timeout(TIMEOUT))));
+        assert!(burst.iter().all(Result::is_ok) && !has_problem(&mut net));
+    }
+}
+
+#[test]
+fn slight_overload_times_out_only_once() {
+    let (mut net, members) = cluster(2, 20, slow_handler);
+    let results = net.run(join_all((0..80 * 22).map(async |number| {
+        sleep(SECOND * number / 22).await;
+        members[0].request(members[1].id(), "").timeout(TIMEOUT).await
+    })));
+
+    assert!(results.contains(&Err(RequestError::Timeout)));
+    assert!(!results[40 * 22..].contains(&Err(RequestError::Timeout)));
+}
+
+#[test]
+fn senders_share_an_overloaded_handler() {
+    let (mut net, members) = cluster(6, 20, slow_handler);
+    let body = Bytes::new();
+    let results =
+        net.run(join_all(members[1..].iter().map(|from| offer(from, members[0].id(), &body, 20))));
+    assert_graceful(&results.concat(), 20);
+}
+
+#[test]
+fn hanging_requests_and_outages_shed_nothing() {
+    let (mut net, members) = cluster(2, 20, || {
+        let calls = Arc::new(AtomicUsize::new(0));
+        Handlers::new().on_request(move |_, body| {
+            let hangs = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(10) && body.is_empty();
+            async move { if hangs { pending().await } else { Ok("") } }
+        })
+    });
+    let (me, to) = (&members[0], members[1].id());
+
+    let results = net.run(offer(me, to, &Bytes::new(), 50));
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 450);
+    net.run_for(SECOND * 5);
+
+    net.pause(1, MILLISECOND * 1500);
+    let results = net.run(join_all((0..200).map(async |number| {
+        sleep(MILLISECOND * 10 * number).await;
+        me.request(to, "get").timeout(MILLISECOND * 500).await
+    })));
+    assert!(!results.contains(&Err(RequestError::Busy)));
+}
+
+#[test]
+fn timeout_on_a_quiet_flow_does_not_shed_the_next_burst() {
+    let (mut net, members) = cluster(2, 100, || {
+        Handlers::new().on_request(|_, body| async move {
+            if body == "hang" { pending().await } else { Ok("") }
+        })
+    });
+    let request = |body| members[0].request(members[1].id(), body).timeout(SECOND);
+
+    // Another flow shows that the link works.
+    let echo = async {
+        sleep(MILLISECOND * 700).await;
+        members[0].topic("echo").unwrap().request(members[1].id(), "").await
+    };
+    let (results, _) = net.run(join(join_all(["get", "hang"].map(request)), echo));
+    assert_eq!(results[1], Err(RequestError::Timeout));
+
+    assert!(net.run(join_all(["get"; 100].map(request))).iter().all(Result::is_ok));
+}
+
+#[test]
+fn short_timeouts_do_not_shed_patient_requests() {
+    let (mut net, members) = cluster(2, 20, || {
+        Handlers::new().on_request(|_, _| async {
+            sleep(MILLISECOND * 300).await;
+            Ok("")
+        })
+    });
+
+    net.run(join_all((0..1000).map(async |number| {
+        sleep(MILLISECOND * 10 * number).await;
+        let is_patient = number % 20 > 0;
+        let timeout = if is_patient { TIMEOUT } else { MILLISECOND * 200 };
+        let result = members[0].request(members[1].id(), "").timeout(timeout).await;
+        assert_eq!(result.is_ok(), is_patient, "{result:?}");
+    })));
+}
+
+#[test]
+fn periodic_batches_are_shed() {
+    // The handler completes 20 requests a second, and cannot cancel its work.
+    let (mut net, members) = cluster(2, 20, || {
+        let worker = Arc::new(Semaphore::new(1));
+        Handlers::new().on_request(move |_, _| {
+            let worker = worker.clone();
+            let work = tokio::spawn(async move {
+                let _permit = worker.acquire().await;
+                sleep(MILLISECOND * 49).await;
+            });
+            async { Ok(work.await.map(|()| "")?) }
+        })
+    });
+
+    let batches = net.run(join_all((0..20).map(async |number| {
+        sleep(TIMEOUT * number).await;
+        join_all((0..50).map(|_| members[0].request(members[1].id(), "").timeout(TIMEOUT))).await
+    })));
+    assert!(batches[10..].iter().all(|batch| batch.iter().any(Result::is_ok)));
+}
+
+#[test]
+fn backlog_is_refused_when_its_recipient_leaves() {
+    let (mut net, members) = cluster(3, 150, || {
+        Handlers::new().on_request(|_, _| async {
+            sleep(MILLISECOND * 200).await;
+            Ok("")
+        })
+    });
+
+    let began = net.now();
+    let backlog = join_all((0..8000).map(|_| members[0].request(members[1].id(), "")));
+    let (results, left) = net.run(join(backlog, members[1].leave()));
+
+    assert_eq!(left, Ok(()));
+    assert!(!results.iter().any(|result| result.as_ref().is_err_and(RequestError::may_have_run)));
+    assert!(net.now() - began < SECOND * 5, "no request may wait for its timeout");
+}
+
+#[test]
+fn handler_timeout_counts_as_overload() {
+    let mut net = Network::new(1);
+    let mut limits = Limits::default();
+    limits.handler_timeout = SECOND / 2;
+    let members =
+        net.start(2, move |builder| builder.handlers(slow_handler()).limits(limits).start());
+    net.run_for(SECOND * 5);
+
+    assert_graceful(&net.run(offer(&members[0], members[1].id(), &Bytes::new(), 60)), 20);
+}
+
+#[test]
+fn request_that_times_out_in_a_queue_was_not_sent() {
+    let (mut net, members) =
+        cluster(2, 20, || Handlers::new().on_request(|_, _| pending::<Result<Bytes, _>>()));
+    let request = |timeout| members[0].request(members[1].id(), "").timeout(timeout);
+
+    // One topic has at most 1,024 requests in flight.
+    let queued = async {
+        sleep(SECOND / 2).await;
+        request(SECOND).await
+    };
+    let (sent, queued) = net.run(join(join_all((0..1024).map(|_| request(TIMEOUT))), queued));
+
+    assert!(sent.iter().all(|result| *result == Err(RequestError::Timeout)));
+    assert_eq!(queued, Err(RequestError::NotSent));
+    assert_eq!(net.run(members[1].query(|node| node.counters().app.requests_in)), Ok(1024));
+}
+
+#[test]
+fn requests_and_responses_fill_a_long_path() {
+    const SIZE: usize = 256 * 1024;
+
+    for is_download in [false, true] {
+        let (mut net, members) = cluster(2, 100, || {
+            let response = Bytes::from(vec![0; SIZE]);
+            Handlers::new()
+                .on_request(move |_, body| std::future::ready(Ok(response.slice(body.len()..))))
+        });
+
+        let body = Bytes::from(vec![0; if is_download { 0 } else { SIZE }]);
+        let mut transfer = |requests| {
+            let began = net.now();
+            net.run(join_all((0..12).map(async |_| {
+                for _ in 0..requests {
+                    members[0].request(members[1].id(), body.clone()).await.unwrap();
+                }
+            })));
+            (12 * requests * SIZE) as f64 / (net.now() - began).as_secs_f64()
+        };
+
+        // Streams carry 32 MB/s on this path, once the congestion window has grown.
+        transfer(3);
+        let rate = transfer(6);
+        assert!(rate > 16e6, "{rate} B/s");
+    }
+}
+
+/// Returns handlers that take 10 ms for each message, and count it.
+fn counting(handled: &Arc<AtomicUsize>) -> impl Fn() -> Handlers + use<> {
+    let handled = handled.clone();
+    move || {
+        let handled = handled.clone();
+        Handlers::new().on_message(move |_, _| {
+            let handled = handled.clone();
+            async move {
+                sleep(MILLISECOND * 10).await;
+                handled.fetch_add(1, Ordering::Relaxed);
+            }
+        })
+    }
+}
+
+#[test]
+fn accepted_messages_survive_an_orderly_stop() {
+    for shut_down in [Client::leave, Client::stop] {
+        let handled = Arc::default();
+        let (mut net, members) = cluster(3, 2, counting(&handled));
+
+        let sends = join_all((0..2000).map(|_| members[0].send(members[1].id(), "job")));
+        let stop = async {
+            sleep(SECOND).await;
+            shut_down(&members[1]).await
+        };
+        let (results, stopped) = net.run(join(sends, stop));
+
+        assert_eq!(stopped, Ok(()));
+        assert_eq!(
+            results.iter().filter(|result| result.is_ok()).count(),
+            handled.load(Ordering::Relaxed)
+        );
+        assert!(results.contains(&Err(MessageError::Send(SendError::Refused))));
+    }
+}
+
+#[test]
+fn backlog_of_one_sender_delays_no_other_and_times_out() {
+    let (mut net, members) = cluster(3, 2, counting(&Arc::default()));
+    let to = members[1].id();
+
+    let backlog = join_all((0..2000).map(|_| members[0].send(to, "job").timeout(TIMEOUT)));
+    let urgent = async {
+        sleep(SECOND).await;
+        members[2].send(to, "urgent").timeout(MILLISECOND * 50).await
+    };
+    let (results, urgent) = net.run(join(backlog, urgent));
+
+    assert_eq!(urgent, Ok(()));
+    let outcomes = Vec::from_iter(results.chunk_by(|a, b| a == b).map(|run| run[0]));
+    assert_eq!(outcomes, [Ok(()), Err(MessageError::Timeout), Err(MessageError::NotSent)]);
+}
+
+#[test]
+fn handlers_that_reply_to_each_other_do_not_deadlock() {
+    let replies = Arc::new(AtomicUsize::new(0));
+    let counter = replies.clone();
+    let (mut net, members) = cluster(2, 20, move || {
+        let replies = counter.clone();
+        Handlers::new().on_message(move |context, body| {
+            let replies = replies.clone();
+            async move {
+                if body == "ping" {
+                    context.client().unwrap().send(context.from, "pong").await.unwrap();
+                    replies.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+        })
+    });
+
+    let pings = (0..10).map(|n| members[n % 2].send(members[1 - n % 2].id(), "ping"));
+    assert!(net.run(join_all(pings)).iter().all(Result::is_ok));
+    net.run_for(SECOND);
+    assert_eq!(replies.load(Ordering::Relaxed), 10);
+}
+
+#[test]
+fn forwarded_failure_keeps_its_code() {
+    let (mut net, members) = cluster(2, 2, || {
+        Handlers::new().on_request(|context, body| async move {
+            let me = context.client()?;
+            match &body[..] {
+                b"forward" => Ok(me.request(me.id(), "").await?),
+                b"nowhere" => Ok(me.topic("nowhere")?.request(me.id(), "").await?),
+                _ => Err(Failure::new(404, "missing")),
+            }
+        })
+    });
+    let mut request = |body| net.run(members[0].request(members[1].id(), body)).unwrap_err();
+
+    assert_eq!(request("forward"), RequestError::Remote(Failure::new(404, "missing")));
+    assert!(request("nowhere").may_have_run(), "the forwarding handler has run");
+
+    let boxed: Box<dyn std::error::Error + Send + Sync> = Failure::new(404, "missing").into();
+    assert_eq!(Failure::from(boxed).code, Code::from(404));
+}
