@@ -142,7 +142,7 @@ fn rule_table_references_existing_modules_and_tests() {
         .map(|line| line.split('|').collect())
         .collect();
     let rules: Vec<&str> = rows.iter().map(|row| row[1].trim()).collect();
-    let all: Vec<String> = (1..=36).map(|rule| format!("R{rule}")).collect();
+    let all: Vec<String> = (1..=38).map(|rule| format!("R{rule}")).collect();
     assert_eq!(rules, all, "one row per rule");
     for row in rows {
         let modules = row[3].split('`').skip(1).step_by(2);
