@@ -22,6 +22,7 @@ use rustls::{
 use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 /// First byte of a bulk stream. Requests start with a different byte.
@@ -105,18 +106,21 @@ async fn respond(mut out: SendStream, mut into: RecvStream) -> Result<()> {
         out.write_all(&total.to_be_bytes()).await?;
     } else {
         let body = into.read_to_end(BODY_MAX).await?;
-        out.write_chunk(workloads::respond(body.into())).await?;
+        out.write_chunk(workloads::respond(body.into()).await).await?;
     }
     Ok(out.finish()?)
 }
 
 impl Contender for Bare {
-    async fn request(&self, body: Bytes) -> Result<usize> {
-        let (mut out, mut into) = self.0.open_bi().await?;
-        out.write_all(&[0]).await?;
-        out.write_chunk(body).await?;
-        out.finish()?;
-        Ok(into.read_to_end(BODY_MAX).await?.len())
+    async fn request(&self, body: Bytes, timeout: Duration) -> Result<usize> {
+        let request = async {
+            let (mut out, mut into) = self.0.open_bi().await?;
+            out.write_all(&[0]).await?;
+            out.write_chunk(body).await?;
+            out.finish()?;
+            Ok(into.read_to_end(BODY_MAX).await?.len())
+        };
+        tokio::time::timeout(timeout, request).await?
     }
 
     async fn send(&self, total: usize) -> Result<()> {

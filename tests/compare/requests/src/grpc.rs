@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::Result;
 use bytes::{Buf, BufMut, Bytes};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{net::SocketAddr, time::Duration};
 use tokio::net::TcpListener;
 use tokio_stream::{StreamExt, wrappers::TcpListenerStream};
 use tonic::{
@@ -70,7 +70,7 @@ struct Echo;
 #[tonic::async_trait]
 impl peer_server::Peer for Echo {
     async fn ask(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Status> {
-        Ok(Response::new(workloads::respond(request.into_inner())))
+        Ok(Response::new(workloads::respond(request.into_inner()).await))
     }
 
     async fn send(&self, request: Request<Streaming<Bytes>>) -> Result<Response<Bytes>, Status> {
@@ -89,9 +89,9 @@ fn tls(certs: &Certs) -> (Certificate, Identity) {
     (Certificate::from_pem(&certs.root), Identity::from_pem(&certs.certificate, &certs.key))
 }
 
-pub async fn serve(certs: &Certs) -> Result<SocketAddr> {
+pub async fn serve(bind: SocketAddr, certs: &Certs) -> Result<SocketAddr> {
     let (root, identity) = tls(certs);
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let listener = TcpListener::bind(bind).await?;
     let addr = listener.local_addr()?;
     let server = ServerTlsConfig::new().identity(identity).client_ca_root(root);
     let server =
@@ -116,8 +116,11 @@ pub async fn connect(addr: SocketAddr, certs: &Certs) -> Result<Grpc> {
 }
 
 impl Contender for Grpc {
-    async fn request(&self, body: Bytes) -> Result<usize> {
-        let reply = self.0.clone().ask(Request::new(body)).await?;
+    async fn request(&self, body: Bytes, timeout: Duration) -> Result<usize> {
+        let mut request = Request::new(body);
+        request.set_timeout(timeout);
+
+        let reply = tokio::time::timeout(timeout, self.0.clone().ask(request)).await??;
         Ok(reply.into_inner().len())
     }
 

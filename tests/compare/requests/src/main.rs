@@ -5,32 +5,41 @@
 //! ```sh
 //! cargo run --release --manifest-path tests/compare/Cargo.toml --bin requests -- [ROUNDS [STACK]...]
 //! ```
+//!
+//! With the argument `overload` or `throughput`, it runs a comparison of [`wan`] instead, which needs root.
 
 mod bare;
 mod certs;
+mod chart;
 mod grpc;
 mod ours;
+mod path;
+mod wan;
 mod workloads;
 
 use anyhow::{Context, Result, bail};
+use bytes::Bytes;
 use certs::Certs;
 use comfy_table::Table;
 use nix::unistd::Pid;
 use std::{
     env,
     io::{self, BufRead, BufReader, Read},
-    net::SocketAddr,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     process::{Child, Command, Stdio},
+    time::Duration,
 };
-use workloads::{ROWS, round};
+use workloads::{Contender, ROWS, round};
 
 const STACKS: [&str; 4] = ["ifrit", "single-runtime", "quinn", "tonic"];
 /// Default number of rounds, after one that warms up.
 const ROUNDS: usize = 7;
-/// The first argument of a server process. The second is its stack.
+/// The first argument of a server process. Its stack and its address follow.
 const SERVE: &str = "--serve";
+const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The client of a stack under test.
+#[derive(Clone)]
 enum Stack {
     Ours(ours::Ours),
     Bare(bare::Bare),
@@ -38,44 +47,65 @@ enum Stack {
 }
 
 impl Stack {
-    async fn connect(name: &str, server: SocketAddr, certs: &Certs) -> Result<Self> {
+    async fn connect(
+        name: &str,
+        bind: SocketAddr,
+        server: SocketAddr,
+        certs: &Certs,
+    ) -> Result<Self> {
         Ok(match name {
-            "ifrit" | "single-runtime" => Self::Ours(ours::connect(server, name == "ifrit").await?),
+            "ifrit" | "single-runtime" => {
+                Self::Ours(ours::connect(bind, server, name == "ifrit").await?)
+            }
             "quinn" => Self::Bare(bare::connect(server, certs).await?),
             _ => Self::Grpc(grpc::connect(server, certs).await?),
         })
     }
 
     async fn round(&self, server: &Child) -> Result<[f64; ROWS.len()]> {
-        let server = Pid::from_raw(server.id().try_into()?);
+        round(self, Pid::from_raw(server.id().try_into()?)).await
+    }
+}
+
+impl Contender for Stack {
+    async fn request(&self, body: Bytes, timeout: Duration) -> Result<usize> {
         match self {
-            Self::Ours(client) => round(client, server).await,
-            Self::Bare(client) => round(client, server).await,
-            Self::Grpc(client) => round(client, server).await,
+            Self::Ours(client) => client.request(body, timeout).await,
+            Self::Bare(client) => client.request(body, timeout).await,
+            Self::Grpc(client) => client.request(body, timeout).await,
+        }
+    }
+
+    async fn send(&self, total: usize) -> Result<()> {
+        match self {
+            Self::Ours(client) => client.send(total).await,
+            Self::Bare(client) => client.send(total).await,
+            Self::Grpc(client) => client.send(total).await,
         }
     }
 }
 
 /// Prints the address of a new server, and runs it until the parent process closes standard input.
-async fn serve(name: &str) -> Result<()> {
+async fn serve(name: &str, bind: SocketAddr) -> Result<()> {
     let certs = Certs::from_env()?;
     let (addr, _member) = match name {
         "ifrit" | "single-runtime" => {
-            let member = ours::serve(name == "ifrit").await?;
+            let member = ours::serve(bind, name == "ifrit").await?;
             (member.local_addr(), Some(member))
         }
         "quinn" => (bare::serve(&certs)?, None),
-        _ => (grpc::serve(&certs).await?, None),
+        _ => (grpc::serve(bind, &certs).await?, None),
     };
-    println!("{addr}");
+    println!("{}", path::mirror(addr));
 
     tokio::task::spawn_blocking(|| io::stdin().read_to_end(&mut Vec::new())).await??;
     Ok(())
 }
 
-fn spawn_server(name: &str, certs: &Certs) -> Result<(Child, SocketAddr)> {
+fn spawn_server(name: &str, bind: SocketAddr, certs: &Certs) -> Result<(Child, SocketAddr)> {
     let mut command = Command::new(env::current_exe()?);
-    command.args([SERVE, name]).envs(certs.to_env()).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.args([SERVE, name, &bind.to_string()]).envs(certs.to_env());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut server = command.spawn()?;
 
     let mut line = String::new();
@@ -100,7 +130,9 @@ async fn main() -> Result<()> {
     let args = Vec::from_iter(env::args().skip(1));
     let args = Vec::from_iter(args.iter().map(String::as_str));
     let (rounds, names) = match args[..] {
-        [SERVE, name] => return serve(name).await,
+        [SERVE, name, bind] => return serve(name, bind.parse()?).await,
+        ["overload"] => return wan::overload(&certs::make()?).await,
+        ["throughput"] => return wan::throughput(&certs::make()?).await,
         [] => (ROUNDS, &STACKS[..]),
         [rounds] => (rounds.parse()?, &STACKS[..]),
         [rounds, ref names @ ..] => (rounds.parse()?, names),
@@ -113,8 +145,8 @@ async fn main() -> Result<()> {
     let mut servers = Vec::new();
     let mut stacks = Vec::new();
     for name in names {
-        let (server, addr) = spawn_server(name, &certs)?;
-        let stack = Stack::connect(name, addr, &certs).await?;
+        let (server, addr) = spawn_server(name, LOOPBACK, &certs)?;
+        let stack = Stack::connect(name, LOOPBACK, addr, &certs).await?;
         stack.round(&server).await?;
 
         servers.push(server);

@@ -1,6 +1,9 @@
 //! Two Ifrit members, started as an application would start them.
 
-use crate::workloads::{self, Contender, MESSAGE};
+use crate::{
+    path,
+    workloads::{self, Contender, MESSAGE},
+};
 use anyhow::Result;
 use bytes::Bytes;
 use ifrit_tokio::{
@@ -25,7 +28,7 @@ const SERVER: MemberId = MemberId([1; 32]);
 pub struct Ours(Client);
 
 /// Configures a member. With `is_isolated`, the default, its event loop has its own thread.
-fn member(id: MemberId, is_isolated: bool) -> Result<Builder> {
+fn member(id: MemberId, bind: SocketAddr, is_isolated: bool) -> Result<Builder> {
     // Both processes derive the same CA.
     let key = P256Signer::from_scalar(&[1; 32]).expect("the scalar is in range");
     let spec =
@@ -37,18 +40,20 @@ fn member(id: MemberId, is_isolated: bool) -> Result<Builder> {
     let certificate =
         ca.issue(&key.public_key(), id, begin, begin + VALIDITY, u64::from(id.0[0]) + 1);
     let identity = Identity::new(ca.root().der(), &certificate, key)?;
-    Ok(builder().identity(identity).bind("127.0.0.1:0".parse()?).single_runtime(!is_isolated))
+
+    let member = builder().identity(identity).bind(bind).single_runtime(!is_isolated);
+    Ok(if bind.ip().is_loopback() { member } else { member.advertise(path::mirror(bind)) })
 }
 
-pub async fn serve(is_isolated: bool) -> Result<Client> {
+pub async fn serve(bind: SocketAddr, is_isolated: bool) -> Result<Client> {
     let handlers = Handlers::new()
-        .on_request(|_, body| async { Ok(workloads::respond(body)) })
+        .on_request(|_, body| async { Ok(workloads::respond(body).await) })
         .on_stream(count_bytes);
-    Ok(member(SERVER, is_isolated)?.handlers(handlers).start().await?)
+    Ok(member(SERVER, bind, is_isolated)?.handlers(handlers).start().await?)
 }
 
-pub async fn connect(server: SocketAddr, is_isolated: bool) -> Result<Ours> {
-    let client = member(MemberId([2; 32]), is_isolated)?.seed_addr(server).start().await?;
+pub async fn connect(bind: SocketAddr, server: SocketAddr, is_isolated: bool) -> Result<Ours> {
+    let client = member(MemberId([2; 32]), bind, is_isolated)?.seed_addr(server).start().await?;
     client.joined().await?;
     Ok(Ours(client))
 }
@@ -65,8 +70,8 @@ async fn count_bytes(_: Context, mut stream: MessageStream) -> Result<(), Failur
 }
 
 impl Contender for Ours {
-    async fn request(&self, body: Bytes) -> Result<usize> {
-        Ok(self.0.request(SERVER, body).await?.len())
+    async fn request(&self, body: Bytes, timeout: Duration) -> Result<usize> {
+        Ok(self.0.request(SERVER, body).timeout(timeout).await?.len())
     }
 
     async fn send(&self, total: usize) -> Result<()> {

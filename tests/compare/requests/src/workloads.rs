@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use nix::{time::clock_getcpuclockid, unistd::Pid};
 use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
+use tokio::{sync::Semaphore, task::JoinSet};
 
 /// The results of [`round`].
 pub const ROWS: [&str; 8] = [
@@ -24,6 +24,12 @@ const SPAN: Duration = Duration::from_millis(1000);
 const SMALL: Bytes = Bytes::from_static(&[7; 64]);
 /// The request for a download.
 const DOWNLOAD: Bytes = Bytes::from_static(b"download");
+/// A request that occupies one of [`WORKERS`] for [`WORK_TIME`].
+pub const WORK: Bytes = Bytes::from_static(b"work");
+pub const WORKERS: usize = 5;
+pub const WORK_TIME: Duration = Duration::from_millis(50);
+/// The timeout of requests that must not time out.
+const PATIENT: Duration = Duration::from_secs(120);
 /// The largest request or response, and the size of a download.
 pub const BODY_MAX: usize = 1024 * 1024;
 /// Number of bytes streamed per round.
@@ -34,23 +40,40 @@ pub const MESSAGE: usize = 64 * 1024;
 /// The client of a stack, which has authenticated its server and is authenticated by it.
 pub trait Contender: Clone + Send + Sync + 'static {
     /// Sends a request, and returns the length of the response.
-    fn request(&self, body: Bytes) -> impl Future<Output = Result<usize>> + Send;
+    fn request(&self, body: Bytes, timeout: Duration)
+    -> impl Future<Output = Result<usize>> + Send;
     /// Sends `total` bytes in messages of [`MESSAGE`] bytes, and waits for the peer to confirm
     /// receipt.
     fn send(&self, total: usize) -> impl Future<Output = Result<()>> + Send;
 }
 
+static FILE: [u8; BODY_MAX] = [7; BODY_MAX];
+
+/// Returns a large request, whose response is empty.
+pub fn upload() -> Bytes {
+    Bytes::from_static(&FILE[..MESSAGE])
+}
+
 /// Returns the response to a request.
-pub fn respond(body: Bytes) -> Bytes {
-    static FILE: [u8; BODY_MAX] = [7; BODY_MAX];
-    if body == DOWNLOAD { Bytes::from_static(&FILE) } else { body }
+pub async fn respond(body: Bytes) -> Bytes {
+    static IDLE_WORKERS: Semaphore = Semaphore::const_new(WORKERS);
+    if body == WORK {
+        let _worker = IDLE_WORKERS.acquire().await;
+        tokio::time::sleep(WORK_TIME).await;
+    }
+
+    match body.len() {
+        MESSAGE => Bytes::new(),
+        _ if body == DOWNLOAD => Bytes::from_static(&FILE),
+        _ => body,
+    }
 }
 
 /// Runs each workload once.
 pub async fn round(client: &impl Contender, server: Pid) -> Result<[f64; ROWS.len()]> {
-    let one = requests(client, SMALL, 1).await?;
-    let some = requests(client, SMALL, 16).await?;
-    let many = requests(client, SMALL, 64).await?;
+    let one = requests(client, SMALL, 1, SPAN).await?;
+    let some = requests(client, SMALL, 16, SPAN).await?;
+    let many = requests(client, SMALL, 64, SPAN).await?;
 
     let cpu_before = cpu_time(server)?;
     let began = Instant::now();
@@ -59,7 +82,7 @@ pub async fn round(client: &impl Contender, server: Pid) -> Result<[f64; ROWS.le
     let stream_cpu = (cpu_time(server)? - cpu_before).as_micros() as f64 / (BULK as f64 / 1e6);
 
     let (downloads, mut latencies) =
-        tokio::try_join!(requests(client, DOWNLOAD, 8), latencies(client))?;
+        tokio::try_join!(requests(client, DOWNLOAD, 8, SPAN), latencies(client))?;
     latencies.sort();
     let percentile = |n: usize| latencies[latencies.len() * n / 100].as_secs_f64() * 1e6;
 
@@ -84,9 +107,14 @@ fn cpu_time(server: Pid) -> Result<Duration> {
 }
 
 /// Measures round trips per second.
-async fn requests(client: &impl Contender, body: Bytes, concurrency: usize) -> Result<f64> {
+pub async fn requests(
+    client: &impl Contender,
+    body: Bytes,
+    concurrency: usize,
+    span: Duration,
+) -> Result<f64> {
     let began = Instant::now();
-    let expected = respond(body.clone()).len();
+    let expected = respond(body.clone()).await.len();
 
     let mut loops = JoinSet::new();
     for _ in 0..concurrency {
@@ -94,8 +122,9 @@ async fn requests(client: &impl Contender, body: Bytes, concurrency: usize) -> R
         let body = body.clone();
         loops.spawn(async move {
             let mut count = 0_u32;
-            while began.elapsed() < SPAN {
-                ensure!(client.request(body.clone()).await? == expected, "wrong response length");
+            while began.elapsed() < span {
+                let len = client.request(body.clone(), PATIENT).await?;
+                ensure!(len == expected, "wrong response length");
                 count += 1;
             }
             Ok(count)
@@ -116,7 +145,7 @@ async fn latencies(client: &impl Contender) -> Result<Vec<Duration>> {
         ticks.tick().await;
         let client = client.clone();
         let sent = Instant::now();
-        calls.spawn(async move { client.request(SMALL).await.map(|_| sent.elapsed()) });
+        calls.spawn(async move { client.request(SMALL, PATIENT).await.map(|_| sent.elapsed()) });
     }
     calls.join_all().await.into_iter().collect()
 }
