@@ -10,8 +10,8 @@ use serde_json::Value;
 use std::{
     collections::BTreeSet,
     fs::File,
-    io::Read,
-    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
+    io::{ErrorKind, Read},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     ops::Range,
     os::unix::net::UnixStream,
     path::{Path, PathBuf},
@@ -486,12 +486,8 @@ const BLOCK: u16 = 100;
 pub(crate) fn free_port() -> u16 {
     static BLOCKS: Mutex<(Vec<TcpListener>, Range<u16>)> = Mutex::new((Vec::new(), 0..0));
     let (reservations, unused) = &mut *BLOCKS.lock().unwrap();
-    let is_free = |port: &u16| {
-        let addr = (Ipv4Addr::LOCALHOST, *port);
-        TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok()
-    };
     loop {
-        if let Some(port) = unused.find(is_free) {
+        if let Some(port) = unused.find(|port| is_unused(*port)) {
             return port;
         }
         let reservation = PORTS
@@ -502,6 +498,37 @@ pub(crate) fn free_port() -> u16 {
         *unused = first + 1..first + BLOCK;
         reservations.push(reservation);
     }
+}
+
+/// Returns `true` if both TCP and UDP refuse traffic to `port`.
+///
+/// This must not bind the port. A child process that another test spawns meanwhile would inherit the socket, and
+/// keep the port in use until its `exec`.
+fn is_unused(port: u16) -> bool {
+    let addr = (Ipv4Addr::LOCALHOST, port);
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    socket.connect(addr).unwrap();
+
+    let response = socket.send(&[0]).and_then(|_| socket.recv(&mut [0]));
+    response.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        && TcpStream::connect(addr).is_err()
+}
+
+#[test]
+fn free_port_can_be_bound_while_other_tests_spawn_processes() {
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                for _ in 0..50 {
+                    let addr = (Ipv4Addr::LOCALHOST, free_port());
+                    TcpListener::bind(addr).unwrap();
+                    UdpSocket::bind(addr).unwrap();
+                    Command::new("true").status().unwrap();
+                }
+            });
+        }
+    });
 }
 
 #[test]
