@@ -38,6 +38,9 @@ pub(crate) const SHED_HOLD_SHARE: u32 = 8;
 /// Number of timeouts for which a flow's limit outlasts its last use. Batches that are sent once per timeout would
 /// otherwise never meet it.
 pub(crate) const SHED_LIMIT_TIMEOUTS: u32 = 2;
+/// Number of timeouts for which a starved flow shares a limit with others. If the overload lasts, it takes about three
+/// timeouts to find that out again, which costs less than a tenth of the throughput.
+pub(crate) const SHED_POOL_TIMEOUTS: u32 = 32;
 /// Time for which a flow must shed requests before that is reported as a problem.
 pub(crate) const SHED_PROBLEM_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are

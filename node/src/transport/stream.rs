@@ -154,6 +154,13 @@ impl<'a> Stream<'a> {
         link.is_none_or(|link| !link.send_queue().0.contains(self.key.id))
     }
 
+    /// Returns `true` if the peer has yet to acknowledge the end of the sending half.
+    pub(crate) fn is_sending(&mut self) -> bool {
+        // Quinn forgets a sending half once it is finished and acknowledged.
+        let link = self.connections.by_key(self.key.link);
+        link.is_some_and(|link| link.quic().send_stream(self.key.id).stopped() == Ok(None))
+    }
+
     /// Writes as much as flow control allows, ahead of the queue, like a peer with another implementation.
     #[cfg(test)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Reset> {

@@ -70,7 +70,7 @@ async fn offer(
     results.skip(10 * rate as usize).collect()
 }
 
-/// Checks that 80 % of `capacity` requests a second have succeeded, and that most others were not sent.
+/// Checks that 80 % of `capacity` requests have succeeded, and that most others were not sent.
 fn assert_graceful(results: &[Result<Bytes, RequestError>], capacity: usize) {
     let succeeded = results.iter().filter(|result| result.is_ok()).count();
     let sent_in_vain = results
@@ -78,7 +78,7 @@ fn assert_graceful(results: &[Result<Bytes, RequestError>], capacity: usize) {
         .filter(|result| result.as_ref().is_err_and(RequestError::may_have_run))
         .count();
 
-    assert!(succeeded >= 8 * capacity, "{succeeded} of {} succeeded", results.len());
+    assert!(10 * succeeded >= 8 * capacity, "{succeeded} of {} succeeded", results.len());
     assert!(2 * sent_in_vain <= results.len() - succeeded, "{sent_in_vain} were sent in vain");
 }
 
@@ -96,9 +96,58 @@ fn overloaded_link_keeps_its_throughput() {
 
         let body = Bytes::from(vec![0; if is_download { 0 } else { SIZE }]);
         for rate in [12, 100] {
-            assert_graceful(&net.run(offer(&members[0], members[1].id(), &body, rate)), 10);
+            assert_graceful(&net.run(offer(&members[0], members[1].id(), &body, rate)), 10 * 10);
             net.run_for(SECOND * 5);
         }
+    }
+}
+
+/// Offers `rate` requests a second for 80 s, to each of `shards` in turn. Returns the results of the last minute.
+async fn offer_to_all(
+    from: &Client,
+    shards: &[Client],
+    body: &Bytes,
+    rate: u32,
+) -> Vec<Result<Bytes, RequestError>> {
+    let calls = (0..80 * rate).zip(shards.iter().cycle()).map(async |(number, shard)| {
+        sleep(SECOND * number / rate).await;
+        from.request(shard.id(), body.clone()).timeout(TIMEOUT).await
+    });
+    join_all(calls).await.split_off(20 * rate as usize)
+}
+
+#[test]
+fn uplink_to_many_members_keeps_its_throughput() {
+    const SIZE: usize = 64 * 1024;
+
+    let (mut net, members) =
+        cluster(13, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
+    net.set_member_bandwidth(0, Some(4 * SIZE as u64));
+
+    let body = Bytes::from(vec![0; SIZE]);
+    for rate in [5, 40] {
+        let results = net.run(offer_to_all(&members[0], &members[1..], &body, rate));
+        assert_graceful(&results, 4 * 60);
+        net.run_for(SECOND * 10);
+
+        let request = |to: &Client| members[0].request(to.id(), body.clone()).timeout(TIMEOUT);
+        assert!(net.run(join_all(members[1..6].iter().map(request))).iter().all(Result::is_ok));
+    }
+}
+
+#[test]
+fn members_on_narrow_links_shed_no_requests_to_others() {
+    const SIZE: usize = 64 * 1024;
+
+    let (mut net, members) =
+        cluster(4, 20, || Handlers::new().on_request(|_, _| async { Ok(vec![0; SIZE]) }));
+    for narrow in [2, 3] {
+        net.set_member_bandwidth(narrow, Some(SIZE as u64 / 3));
+    }
+
+    let results = net.run(offer_to_all(&members[0], &members[1..], &Bytes::new(), 6));
+    for round in results.chunks(3) {
+        assert!(matches!(round, [Ok(_), Err(_), Err(_)]));
     }
 }
 
@@ -119,7 +168,7 @@ fn overloaded_handler_keeps_its_throughput_and_recovers() {
             join_all((0..100).map(|_| me.topic("echo").unwrap().request(to, ""))).await
         };
         let (results, echoes) = net.run(join(offer(me, to, &Bytes::new(), rate), other_flow));
-        assert_graceful(&results, 20);
+        assert_graceful(&results, 20 * 10);
         assert!(echoes.iter().all(Result::is_ok) && has_problem(&mut net));
 
         // A burst that can finish in time is not shed.
@@ -147,7 +196,7 @@ fn senders_share_an_overloaded_handler() {
     let body = Bytes::new();
     let results =
         net.run(join_all(members[1..].iter().map(|from| offer(from, members[0].id(), &body, 20))));
-    assert_graceful(&results.concat(), 20);
+    assert_graceful(&results.concat(), 20 * 10);
 }
 
 #[test]
@@ -260,7 +309,7 @@ fn handler_timeout_counts_as_overload() {
         net.start(2, move |builder| builder.handlers(slow_handler()).limits(limits).start());
     net.run_for(SECOND * 5);
 
-    assert_graceful(&net.run(offer(&members[0], members[1].id(), &Bytes::new(), 60)), 20);
+    assert_graceful(&net.run(offer(&members[0], members[1].id(), &Bytes::new(), 60)), 20 * 10);
 }
 
 #[test]

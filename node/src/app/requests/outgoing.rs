@@ -167,6 +167,8 @@ struct OutgoingRequest {
     /// Time at which the request fails, which is before its deadline while it is held.
     fails_at: Mono,
     stage: Stage,
+    /// Whether the request counts against the limit of its flow's pool.
+    is_pooled: bool,
     body: Bytes,
     stream: Option<StreamKey>,
     /// Number of streams that have been opened for the request, or 1 while the local handler has it.
@@ -199,7 +201,15 @@ impl OutgoingRequest {
     }
 
     fn flow_key(&self, to: MemberId) -> FlowKey {
-        FlowKey::new(to, self.flow.clone(), self.size(), self.timeout)
+        let key = FlowKey::new(to, self.flow.clone(), self.size(), self.timeout);
+        if self.is_pooled { key.pool() } else { key }
+    }
+
+    /// Returns `true` if a large body or a response is on its way.
+    fn is_in_transfer(&self, io: &mut Io<'_>) -> bool {
+        let is_upload = self.size() == Size::Large && !self.waits;
+        let is_sending = |stream| io.transport.stream(stream).is_sending();
+        !self.response.is_empty() || (is_upload && self.stream.is_some_and(is_sending))
     }
 
     /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have run its handler.
@@ -220,24 +230,24 @@ impl OutgoingRequest {
         }
     }
 
-    /// Returns what the request's result says about the load on its way to `to`.
-    fn verdict(
-        &self,
-        to: MemberId,
-        admitted: Admitted,
-        result: &Result<Bytes, RequestError>,
-        io: &Io<'_>,
-    ) -> Verdict {
+    /// Returns what the request's result says about the load. Its stream must still be open.
+    fn verdict(&self, result: &Result<Bytes, RequestError>, io: &mut Io<'_>) -> Verdict {
+        let (Some(to), Stage::Admitted(admitted)) = (self.to.member(), self.stage) else {
+            return Verdict::Nothing;
+        };
+
         // An outage or a pause is no overload, so the peer must have acknowledged a packet late in the request's life.
         let halfway = Now { mono: admitted.at + io.now.mono.since(admitted.at) / 2, ..io.now };
         let is_link_working =
             || to == io.transport.me() || io.transport.is_acked_since(&to, halfway);
 
         match result {
-            Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => Verdict::TimedOut,
+            Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => {
+                Verdict::TimedOut { is_in_transfer: false }
+            }
             Ok(_) | Err(RequestError::Remote(_)) => Verdict::Served(self.deadline),
             Err(RequestError::Timeout | RequestError::NotSent) if is_link_working() => {
-                Verdict::TimedOut
+                Verdict::TimedOut { is_in_transfer: self.is_in_transfer(io) }
             }
             Err(_) => Verdict::Nothing,
         }
@@ -345,6 +355,7 @@ impl OutgoingRequests {
             deadline,
             fails_at: deadline,
             stage: Stage::Resolving,
+            is_pooled: false,
             body,
             stream: None,
             attempts: 0,
@@ -389,8 +400,9 @@ impl OutgoingRequests {
         let Some(request) = self.requests.get_mut(&id) else { return };
         let now = io.now.mono;
 
+        request.is_pooled = self.shedder.is_pooled(&request.flow_key(to));
         match self.shedder.admit(request.flow_key(to), id, request.cost(), request.deadline, now) {
-            Some(admitted) => self.start(id, to, admitted, io),
+            Some(admitted) => self.start(id, admitted, io),
             None => {
                 request.stage = Stage::Held;
                 let fails_at = now + request.deadline.since(now) / SHED_HOLD_SHARE;
@@ -409,8 +421,9 @@ impl OutgoingRequests {
     }
 
     /// Queues an admitted request for its share of the link, or passes it to the local handler.
-    fn start(&mut self, id: RequestId, to: MemberId, admitted: Admitted, io: &mut Io<'_>) {
+    fn start(&mut self, id: RequestId, admitted: Admitted, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
+        let Some(to) = request.to.member() else { return };
         request.stage = Stage::Admitted(admitted);
 
         if to == io.transport.me() {
@@ -652,6 +665,7 @@ impl OutgoingRequests {
             self.responses.set(from, id, request.charged, 0);
         }
 
+        let verdict = request.verdict(&result, io);
         match (request.stream, request.to) {
             (Some(_), _) => request.close(result.is_ok(), io),
             (None, Target::Member(to) | Target::Echo(to)) => {
@@ -661,7 +675,7 @@ impl OutgoingRequests {
         }
 
         if let Some(to) = from {
-            self.update_load(id, &request, to, &result, io);
+            self.update_load(id, &request, to, verdict, io);
         }
 
         match (Purpose::of(&request.flow), from, result) {
@@ -681,7 +695,7 @@ impl OutgoingRequests {
         id: RequestId,
         request: &OutgoingRequest,
         to: MemberId,
-        result: &Result<Bytes, RequestError>,
+        verdict: Verdict,
         io: &mut Io<'_>,
     ) {
         let key = request.flow_key(to);
@@ -689,16 +703,12 @@ impl OutgoingRequests {
 
         match request.stage {
             Stage::Resolving => {}
-            Stage::Held => {
-                self.shedder.remove_held(&key, id, *result == Err(RequestError::Busy), now)
-            }
-            Stage::Admitted(admitted) => {
-                self.shedder.on_end(&key, admitted, request.verdict(to, admitted, result, io), now)
-            }
+            Stage::Held => self.shedder.remove_held(&key, id, request.fails_at <= now, now),
+            Stage::Admitted(admitted) => self.shedder.on_end(&key, admitted, verdict, now),
         }
 
         while let Some((id, admitted)) = self.shedder.release(&key, now) {
-            self.start(id, to, admitted, io);
+            self.start(id, admitted, io);
         }
     }
 }

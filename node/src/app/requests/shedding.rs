@@ -14,10 +14,18 @@
 //!
 //! For example, a link completes 9 uploads a second, and 90 are offered with a timeout of 2 s. The first upload to
 //! time out has seen 18 others complete. The limit becomes 9 uploads, which take 1 s and keep the link full.
+//!
+//! Flows to many members can also share one bottleneck, such as the sender's uplink. Even one request per flow may
+//! then be too much. A flow is *starved* if a request times out in mid-transfer, and no other has completed meanwhile.
+//! For a while, the starved flows of a topic form a *pool*, to which the rules above apply as to a single flow.
+//! A flow joins only by its own timeout, so a slow or hostile recipient cannot draw others in.
 
 use crate::{
     app::api::RequestId,
-    limits::{SHED_LIMIT_TIMEOUTS, SHED_PROBLEM_DELAY, SHED_QUEUE_SHARE, SHED_SPARE_TIME_SHARE},
+    limits::{
+        SHED_LIMIT_TIMEOUTS, SHED_POOL_TIMEOUTS, SHED_PROBLEM_DELAY, SHED_QUEUE_SHARE,
+        SHED_SPARE_TIME_SHARE,
+    },
     types::{
         flow::{Flow, Size},
         topic::Topic,
@@ -26,10 +34,11 @@ use crate::{
 use ifrit_core::{MemberId, Mono};
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
-/// The requests to one member that share a limit.
+/// The requests that share a limit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FlowKey {
-    to: MemberId,
+    /// The recipient, or `None` for a pool.
+    to: Option<MemberId>,
     flow: Flow,
     size: Size,
     /// Timeouts in one class differ by less than a factor of two. That a much shorter timeout has expired says nothing
@@ -39,12 +48,21 @@ pub(super) struct FlowKey {
 
 impl FlowKey {
     pub(super) fn new(to: MemberId, flow: Flow, size: Size, timeout: Duration) -> Self {
-        Self { to, flow, size, timeout_class: timeout.as_millis().max(1).ilog2() }
+        Self { to: Some(to), flow, size, timeout_class: timeout.as_millis().max(1).ilog2() }
+    }
+
+    /// Returns the key of the pool that this flow joins if it is starved.
+    pub(super) fn pool(&self) -> Self {
+        Self { to: None, ..self.clone() }
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Shedder(BTreeMap<FlowKey, FlowLoad>);
+pub(super) struct Shedder {
+    flows: BTreeMap<FlowKey, FlowLoad>,
+    /// The recipients of each pool's starved flows, and the times at which they leave it.
+    pools: BTreeMap<FlowKey, BTreeMap<MemberId, Mono>>,
+}
 
 #[derive(Debug, Default)]
 struct FlowLoad {
@@ -92,7 +110,10 @@ pub(super) enum Verdict {
     /// The response has arrived before this deadline.
     Served(Mono),
     /// The request has timed out, although the link was working.
-    TimedOut,
+    TimedOut {
+        /// Whether the request or its response was still being transferred.
+        is_in_transfer: bool,
+    },
     Nothing,
 }
 
@@ -146,8 +167,10 @@ impl FlowLoad {
         // If only a few requests hang, many others have been served meanwhile. The limit then holds none.
         let served = usize::try_from(self.served - request.served).unwrap_or(usize::MAX);
         let bytes = request.in_flight.max(served) / 2;
+        self.lower_limit(bytes, now.since(request.at), now);
+    }
 
-        let timeout = now.since(request.at);
+    fn lower_limit(&mut self, bytes: usize, timeout: Duration, now: Mono) {
         let new = Limit {
             bytes,
             lowered: now,
@@ -172,6 +195,11 @@ impl FlowLoad {
         });
     }
 
+    fn is_overloaded(&self) -> bool {
+        let shedding = self.limit.as_ref().and_then(|limit| limit.shedding.as_ref());
+        shedding.is_some_and(|times| times.end().since(*times.start()) >= SHED_PROBLEM_DELAY)
+    }
+
     fn is_idle(&self) -> bool {
         let is_limited = self.limit.as_ref().is_some_and(|limit| limit.is_confirmed);
         self.in_flight == 0 && self.held.is_empty() && !is_limited
@@ -179,6 +207,23 @@ impl FlowLoad {
 }
 
 impl Shedder {
+    /// Returns `true` if the flow's new requests belong to its [pool](FlowKey::pool).
+    pub(super) fn is_pooled(&self, key: &FlowKey) -> bool {
+        let pool = self.pools.get(&key.pool()).filter(|pool| pool.len() > 1);
+        pool.zip(key.to).is_some_and(|(pool, to)| pool.contains_key(&to))
+    }
+
+    /// Adds a starved flow to its pool, whose limit starts at a single request.
+    fn join_pool(&mut self, key: &FlowKey, timeout: Duration, now: Mono) {
+        let Some(to) = key.to else { return };
+        self.pools.entry(key.pool()).or_default().insert(to, now + timeout * SHED_POOL_TIMEOUTS);
+
+        let pool = self.flows.entry(key.pool()).or_default();
+        if pool.limit.is_none() {
+            pool.lower_limit(0, timeout, now);
+        }
+    }
+
     /// Admits a new request of `cost` bytes, or holds it and returns `None`.
     pub(super) fn admit(
         &mut self,
@@ -188,7 +233,7 @@ impl Shedder {
         deadline: Mono,
         now: Mono,
     ) -> Option<Admitted> {
-        let flow = self.0.entry(key).or_default();
+        let flow = self.flows.entry(key).or_default();
         flow.expire(now);
 
         let admitted = flow.admit(cost, now);
@@ -201,7 +246,7 @@ impl Shedder {
 
     /// Admits the newest held request, if it fits now.
     pub(super) fn release(&mut self, key: &FlowKey, now: Mono) -> Option<(RequestId, Admitted)> {
-        let flow = self.0.get_mut(key)?;
+        let flow = self.flows.get_mut(key)?;
         let (&id, &cost) = flow.held.last_key_value()?;
         let admitted = flow.admit(cost, now)?;
 
@@ -211,7 +256,7 @@ impl Shedder {
 
     /// Removes a held request that has been shed or cancelled.
     pub(super) fn remove_held(&mut self, key: &FlowKey, id: RequestId, is_shed: bool, now: Mono) {
-        let Some(flow) = self.0.get_mut(key) else { return };
+        let Some(flow) = self.flows.get_mut(key) else { return };
         flow.held.remove(&id);
 
         if let Some(limit) = flow.limit.as_mut().filter(|_| is_shed) {
@@ -223,33 +268,41 @@ impl Shedder {
 
     /// Handles the end of an admitted request. [`Shedder::release`] must follow.
     pub(super) fn on_end(&mut self, key: &FlowKey, request: Admitted, verdict: Verdict, now: Mono) {
-        let Some(flow) = self.0.get_mut(key) else { return };
+        let Some(flow) = self.flows.get_mut(key) else { return };
         flow.in_flight -= request.cost;
 
+        let is_starved = matches!(verdict, Verdict::TimedOut { is_in_transfer: true })
+            && flow.served == request.served;
         match verdict {
             Verdict::Served(deadline) => flow.on_served(request, deadline, now),
-            Verdict::TimedOut => flow.on_timeout(request, now),
+            Verdict::TimedOut { .. } => flow.on_timeout(request, now),
             Verdict::Nothing => {}
         }
 
         if flow.is_idle() {
-            self.0.remove(key);
+            self.flows.remove(key);
+        }
+        if is_starved {
+            self.join_pool(key, now.since(request.at), now);
         }
     }
 
     /// Drops the limits that have expired. Returns the recipients with lasting overload, each with one such topic.
     pub(super) fn review(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
-        let mut overloaded = BTreeMap::new();
-        self.0.retain(|key, flow| {
+        self.pools.retain(|_, pool| {
+            pool.retain(|_, until| now < *until);
+            !pool.is_empty()
+        });
+        self.flows.retain(|_, flow| {
             flow.expire(now);
-
-            let shedding = flow.limit.as_ref().and_then(|limit| limit.shedding.as_ref());
-            if shedding.is_some_and(|times| times.end().since(*times.start()) >= SHED_PROBLEM_DELAY)
-            {
-                overloaded.insert(key.to, key.flow.topic.clone());
-            }
             !flow.is_idle()
         });
+
+        let mut overloaded = BTreeMap::new();
+        for (key, _) in self.flows.iter().filter(|(_, flow)| flow.is_overloaded()) {
+            let pooled = self.pools.get(key).into_iter().flat_map(BTreeMap::keys);
+            overloaded.extend(pooled.chain(&key.to).map(|to| (*to, key.flow.topic.clone())));
+        }
         overloaded
     }
 }
