@@ -450,7 +450,7 @@ impl HttpApi {
             contacts,
             source: Some(source),
             is_reached,
-            now_ms: Some(now.wall.0),
+            now_ms: Some(now.wall.as_unix_millis()),
         };
         Ok(json(200, &response))
     }
@@ -480,7 +480,7 @@ impl HttpApi {
             certificate: Bytes(enrolled.certificate),
             root: Bytes(self.ca.root().bundle()),
             contacts: enrolled.contacts,
-            now_ms: now.wall.0,
+            now_ms: now.wall.as_unix_millis(),
         };
         json(200, &response)
     }
@@ -585,7 +585,7 @@ fn refuse(refusal: Refusal, now: Wall) -> Response {
             | Refusal::NotRenewable
             | Refusal::Token(TokenError::Expired | TokenError::Early)
     );
-    let now_ms = depends_on_clock.then_some(now.0);
+    let now_ms = depends_on_clock.then_some(now.as_unix_millis());
     json(status, &ErrorResponse { error: code, message: refusal.to_string(), now_ms })
 }
 

@@ -36,7 +36,7 @@ pub(super) fn bind(
         None => issued,
     };
 
-    write.open_table(WORKLOADS)?.insert(tag(id), (id.0, key.0, latest.0))?;
+    write.open_table(WORKLOADS)?.insert(tag(id), (id.0, key.0, latest.as_unix_millis()))?;
     Ok(true)
 }
 
@@ -58,7 +58,7 @@ pub(super) fn binding(write: &WriteTransaction, tag: &[u8]) -> Result<Option<Bin
     Ok(stored.map(|(id, key, issued_ms)| Binding {
         id: MemberId(id),
         key: PublicKey(key),
-        issued: Wall(issued_ms),
+        issued: Wall::from_unix_millis(issued_ms),
     }))
 }
 

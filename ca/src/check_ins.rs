@@ -127,9 +127,10 @@ impl Ca {
 
         // Without the service, only the date of the check-in is known.
         let uptime = self.uptime();
-        let silence = uptime
-            .elapsed()
-            .map_or_else(|| now.since(Wall(check_in.at_ms)), |_| uptime.silence(id));
+        let silence = uptime.elapsed().map_or_else(
+            || now.since(Wall::from_unix_millis(check_in.at_ms)),
+            |_| uptime.silence(id),
+        );
         Ok(!check_in.has_left() && silence <= check_in.interval() + GRACE)
     }
 
@@ -144,7 +145,7 @@ impl Ca {
         now: Wall,
     ) -> Result<(), CaError> {
         let again_ms = interval.min(CHECK_IN_INTERVAL_MAX).as_millis() as u64;
-        let check_in = CheckInRecord { addr, at_ms: now.0, again_ms };
+        let check_in = CheckInRecord { addr, at_ms: now.as_unix_millis(), again_ms };
         write.open_table(CHECK_INS)?.insert(&id.0[..], &check_in.encode()[..])?;
 
         self.uptime().on_check_in(*id);

@@ -23,7 +23,7 @@ pub(super) fn forget_at(
     serial: u64,
     key: &PublicKey,
 ) -> Result<(), CaError> {
-    write.open_table(ENDS)?.insert((end.0, serial), &key.0[..])?;
+    write.open_table(ENDS)?.insert((end.as_unix_millis(), serial), &key.0[..])?;
     Ok(())
 }
 
@@ -32,7 +32,9 @@ pub(super) fn forget_due(write: &WriteTransaction, now: Wall) -> Result<(), CaEr
     let mut issued = write.open_table(ISSUED)?;
     let mut by_key = write.open_table(BY_KEY)?;
 
-    for entry in write.open_table(ENDS)?.extract_from_if(..(now.0, 0), |_, _| true)? {
+    for entry in
+        write.open_table(ENDS)?.extract_from_if(..(now.as_unix_millis(), 0), |_, _| true)?
+    {
         let (due, key) = entry?;
         let (_, serial) = due.value();
         issued.remove(serial)?;

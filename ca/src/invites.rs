@@ -119,8 +119,8 @@ impl Ca {
         let record = InviteRecord {
             uses,
             left: uses,
-            expires_ms: (now + expires).0,
-            created_ms: now.0,
+            expires_ms: (now + expires).as_unix_millis(),
+            created_ms: now.as_unix_millis(),
             withdrawn: false,
             grant: grant.clone(),
         };
@@ -277,7 +277,9 @@ fn row(invite_hash: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
     let state = match stored {
         InviteRecord { withdrawn: true, .. } => InviteState::Withdrawn,
         InviteRecord { left: 0, .. } => InviteState::UsedUp,
-        InviteRecord { expires_ms, .. } if *expires_ms < now.0 => InviteState::Expired,
+        InviteRecord { expires_ms, .. } if *expires_ms < now.as_unix_millis() => {
+            InviteState::Expired
+        }
         InviteRecord { .. } => InviteState::Open,
     };
 
@@ -342,7 +344,7 @@ pub(super) fn consume_invite(
 fn prune_invites(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
     let is_stale = |stored: &[u8]| {
         InviteRecord::decode(stored)
-            .is_ok_and(|invite| Wall(invite.expires_ms) + INVITE_RETENTION < now)
+            .is_ok_and(|invite| Wall::from_unix_millis(invite.expires_ms) + INVITE_RETENTION < now)
     };
     write.open_table(INVITES)?.retain(|_, stored| !is_stale(stored))?;
     Ok(())

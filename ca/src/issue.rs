@@ -373,7 +373,7 @@ impl Ca {
             None => (Some(UNKNOWN_INVITE.into()), grant),
         };
         let mut row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
-        row.postdated_ms = postdated.map(|start| start.0);
+        row.postdated_ms = postdated.map(|start| start.as_unix_millis());
 
         let serial = next_serial(write)?;
         self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;
@@ -432,19 +432,21 @@ impl Ca {
 
         // A member schedules its renewal by the lifetime of the certificate that it has. If the operator has since
         // configured a longer lifetime, that renewal must not count as too early.
-        let issued = Wall(last.at_ms);
+        let issued = Wall::from_unix_millis(last.at_ms);
         let lifetime = self.lifetime(&last.grant)?.min(last.not_after()?.since(issued));
 
         Ok(now.since(issued) < lifetime / RENEWALS_PER_LIFETIME
             && !self.is_postdated(last, now)
-            && last.postdated_ms.is_none_or(|start| !self.can_supersede(Wall(start), now))
+            && last
+                .postdated_ms
+                .is_none_or(|start| !self.can_supersede(Wall::from_unix_millis(start), now))
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
 
     /// Returns `true` if the certificate is *postdated*: its issue time is in the future, so it is not valid yet.
     /// Either the CA's clock was ahead at that time, or it is behind now.
     fn is_postdated(&self, issued: &CertificateRecord, now: Wall) -> bool {
-        self.is_in_future(Wall(issued.at_ms), now)
+        self.is_in_future(Wall::from_unix_millis(issued.at_ms), now)
     }
 
     /// Returns `true` if the CA can issue a certificate that supersedes one with this `start`, and that is valid at
@@ -534,7 +536,7 @@ impl Ca {
             .issue_with(key, id, (not_before, not_after), serial, &grant)
             .map_err(CaError::Grant)?;
         let mut row = CertificateRecord::new(id, now, invite, grant, &der);
-        row.postdated_ms = postdated.map(|start| start.0);
+        row.postdated_ms = postdated.map(|start| start.as_unix_millis());
         self.record(write, serial, key, &row, audit, now)?;
         Ok(der)
     }
@@ -603,7 +605,7 @@ fn postdated_start(
     let certificate = certificate.filter(|certificate| !certificate.is_issued_by_former())?;
 
     // Either the latest certificate is postdated itself, or its record remembers an earlier postdated certificate.
-    let recorded = last.and_then(|last| last.postdated_ms).map(Wall);
+    let recorded = last.and_then(|last| last.postdated_ms).map(Wall::from_unix_millis);
     let latest = Some(certificate.not_before).filter(|start| *start > now);
     recorded.max(latest)
 }

@@ -108,7 +108,7 @@ impl Ca {
                 id: id.to_string(),
                 serial: serial.value(),
                 issued_ms: row.at_ms,
-                not_after_ms: not_after.0,
+                not_after_ms: not_after.as_unix_millis(),
                 former,
                 invite: row.invite,
                 in_use: self.is_in_use(&id, now)?,

@@ -123,20 +123,27 @@ pub(super) fn name_claim(
 mod tests {
     use super::*;
 
-    const NOW: Wall = Wall(1_000);
+    const NOW: Wall = Wall::from_unix_millis(1_000);
     const ID: MemberId = MemberId([1; 32]);
     const KEY: PublicKey = PublicKey([1; 65]);
 
     fn workload() -> Workload {
         let mut grant = Grant::default().with_name("db-0").with_role("db");
         grant.scope = Some(1);
-        Workload { tag: [1; 16], issued: Wall(900), rule: "rule:db".into(), grant, withheld: None }
+        Workload {
+            tag: [1; 16],
+            issued: Wall::from_unix_millis(900),
+            rule: "rule:db".into(),
+            grant,
+            withheld: None,
+        }
     }
 
     /// Returns the workload's own valid certificate, after `change`.
     fn issued(change: impl FnOnce(&mut Issued)) -> Option<Issued> {
         let Workload { grant, rule, .. } = workload();
-        let mut issued = Issued { id: ID, grant, not_after: Wall(2_000), rule: Some(rule) };
+        let mut issued =
+            Issued { id: ID, grant, not_after: Wall::from_unix_millis(2_000), rule: Some(rule) };
         change(&mut issued);
         Some(issued)
     }
@@ -218,13 +225,13 @@ mod tests {
     fn only_a_new_workload_replaces_and_only_a_valid_certificate_reclaims() {
         use NameClaim::*;
         let own = || issued(|_| {});
-        let expired = || issued(|it| it.not_after = Wall(999));
+        let expired = || issued(|it| it.not_after = Wall::from_unix_millis(999));
         let renamed = || issued(|it| it.grant.name = None);
         let recovered = || issued(|it| it.rule = None);
         let moved = || issued(|it| (it.rule, it.grant.scope) = (None, Some(2)));
 
         for (case, history, expected) in [
-            ("new", history(None, None, false), Replaces(Wall(900))),
+            ("new", history(None, None, false), Replaces(Wall::from_unix_millis(900))),
             ("renewal", history(own(), own(), true), Held),
             ("after a restore", history(None, own(), false), Reclaims),
             ("recovered at a check-in", history(recovered(), own(), true), Reclaims),

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
     use std::net::SocketAddr;
 
-    const START: Mono = Mono(0);
+    const START: Mono = Mono::ORIGIN;
 
     fn member(index: u8) -> (MemberId, Contact) {
         (MemberId([index; 32]), SocketAddr::from(([10, 0, 0, index], 7946)).into())

@@ -69,7 +69,7 @@ impl Ca {
             if is_restored {
                 meta.insert(SINCE_RESTORE, &0u64.to_be_bytes()[..])?;
                 // The lost certificates are unknown, but none of them outlives the root.
-                meta.insert(LOST_UNTIL, &self.root().not_after.0.to_be_bytes()[..])?;
+                meta.insert(LOST_UNTIL, &self.root().not_after.as_unix_millis().to_be_bytes()[..])?;
             }
         }
         if is_restored {
@@ -144,7 +144,7 @@ impl Ca {
     /// Returns the time by which every certificate that a restore may have lost has expired. Only the root's expiry
     /// limits that time, because the clock may have been ahead when such a certificate was issued.
     pub(super) fn lost_until(&self) -> Result<Wall, CaError> {
-        Ok(Wall(self.read_number(LOST_UNTIL)?.unwrap_or(0)))
+        Ok(Wall::from_unix_millis(self.read_number(LOST_UNTIL)?.unwrap_or(0)))
     }
 
     fn read_number(&self, key: &'static str) -> Result<Option<u64>, CaError> {
@@ -188,7 +188,9 @@ pub(super) fn check_settled(write: &WriteTransaction) -> Result<(), CaError> {
 pub(super) fn on_rotation(write: &WriteTransaction, until: Wall) -> Result<(), CaError> {
     // The lost certificates are from the former root, so members stop accepting them when the overlap ends.
     if let Some(lost_until) = number(write, LOST_UNTIL)? {
-        write.open_table(META)?.insert(LOST_UNTIL, &lost_until.min(until.0).to_be_bytes()[..])?;
+        write
+            .open_table(META)?
+            .insert(LOST_UNTIL, &lost_until.min(until.as_unix_millis()).to_be_bytes()[..])?;
     }
 
     // During a recovery, some members may have only a lost certificate. The CA must recognise them by the former

@@ -204,7 +204,7 @@ impl Ca {
     /// clock ahead omit the entries that wrongly seemed to have ended.
     pub(super) fn restore_entries(&self, now: Wall) -> Result<(), CaError> {
         let signed_at = self.meta(SIGNED_AT)?.and_then(|ms| ms.try_into().ok());
-        let signed_at = Wall(signed_at.map_or(0, u64::from_be_bytes));
+        let signed_at = Wall::from_unix_millis(signed_at.map_or(0, u64::from_be_bytes));
         if !self.is_in_future(signed_at, now) {
             return Ok(());
         }
@@ -248,7 +248,7 @@ impl Ca {
         let mut ends = BTreeMap::new();
         for (_, row) in records(write, |_| true)? {
             let end = ends.entry(row.id()?.suffix()).or_insert(0);
-            *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
+            *end = (row.not_after()? + self.grace(&row.grant)?).as_unix_millis().max(*end);
         }
 
         let mut new_revisions = BTreeMap::new();
@@ -269,12 +269,16 @@ impl Ca {
                     log(write, now, "recover", &detail, from)?;
                     // Entries are sorted, so each member's highest revision comes last.
                     new_revisions.extend(change.map(|change| (change.member, change.revision)));
-                    RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
+                    RevocationRecord {
+                        at_ms: now.as_unix_millis(),
+                        until_ms: 0,
+                        reason: String::new(),
+                    }
                 }
             };
 
             let renewable_until_ms = ends.get(&suffix).copied().unwrap_or(0);
-            row.until_ms = row.until_ms.max(until.0).max(renewable_until_ms);
+            row.until_ms = row.until_ms.max(until.as_unix_millis()).max(renewable_until_ms);
             insert(write, &id, &row)?;
         }
 
@@ -308,7 +312,7 @@ impl Ca {
             let list = Revocations::parse(entry?.1.value(), &params);
             let list = list.map_err(|_| CaError::Damaged("lists"))?;
             // Redundant lists were dropped before the set was saved. At time 0, no entry has ended.
-            set.insert(Arc::new(list), Wall(0), params.max_clock_skew());
+            set.insert(Arc::new(list), Wall::UNIX_EPOCH, params.max_clock_skew());
         }
         Ok(set)
     }
@@ -420,7 +424,7 @@ impl Ca {
         let lifetime_min = if is_lasting { MEMBER_VALIDITY } else { Duration::ZERO };
         let lifetime = self.lifetime(&row.grant)?.max(lifetime_min);
 
-        let lost_until = if is_lasting { self.lost_until()? } else { Wall(0) };
+        let lost_until = if is_lasting { self.lost_until()? } else { Wall::UNIX_EPOCH };
         Ok(row.not_after()?.max(now + lifetime).max(lost_until) + self.grace(&row.grant)?)
     }
 
@@ -439,13 +443,13 @@ impl Ca {
         let mut set = self.load_lists(&table)?;
 
         // Using the time keeps sequence numbers increasing across a restore.
-        let first_sequence = now.0.max(set.sequence().saturating_add(1));
+        let first_sequence = now.as_unix_millis().max(set.sequence().saturating_add(1));
         // After a rotation, every entry must be signed with the new key, including those in full lists.
         if root.key != self.root().key {
             set = RevocationSet::default();
         }
         let entries = entries_to_sign(write, &set, skew, now)?;
-        write.open_table(META)?.insert(SIGNED_AT, &now.0.to_be_bytes()[..])?;
+        write.open_table(META)?.insert(SIGNED_AT, &now.as_unix_millis().to_be_bytes()[..])?;
 
         // The lists carry the new root to the members. A member that was offline for the whole overlap of a
         // rotation needs it too, or it would blame the peer that sends the list for an invalid signature.
@@ -498,7 +502,7 @@ fn entries_to_sign(
         let (id, row) = entry?;
         let id =
             MemberId(id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?);
-        let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
+        let until = Wall::from_unix_millis(RevocationRecord::decode(row.value())?.until_ms);
 
         // Keep the entry until it has ended for every member. A member's clock may be behind by the max clock skew,
         // and the member accepts a certificate for one more skew after its expiry.
@@ -521,7 +525,11 @@ fn record_revocation(
     let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
     let suffix = if reason.is_empty() { String::new() } else { format!(": {reason}") };
 
-    insert(write, id, &RevocationRecord { at_ms: now.0, until_ms: until.0, reason })?;
+    insert(
+        write,
+        id,
+        &RevocationRecord { at_ms: now.as_unix_millis(), until_ms: until.as_unix_millis(), reason },
+    )?;
     log(write, now, "revoke", &format!("{id}{suffix}"), from)?;
     Ok(())
 }
@@ -616,8 +624,9 @@ mod tests {
     fn pem_round_trip_ignores_surrounding_text() {
         let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default())
             .expect("default parameters are valid");
-        let entries =
-            (0..9).map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall(7) }).collect();
+        let entries = (0..9)
+            .map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall::from_unix_millis(7) })
+            .collect();
         let list = RevocationFields { sequence: 5, entries, succession: vec![] }
             .sign(&network, &mut generate_key())
             .expect("list is within the size limit");

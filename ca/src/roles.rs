@@ -125,7 +125,7 @@ impl Ca {
         let revoked = write.open_table(REVOKED)?;
         let last_revision = remove_withdrawn(&revoked, id, grant)?;
         // Using the time keeps revisions increasing across a restore, unless the clock is wrong.
-        grant.revision = now.0.max(last_revision.max(above).saturating_add(1));
+        grant.revision = now.as_unix_millis().max(last_revision.max(above).saturating_add(1));
         // Applying all withdrawals to the added roles leaves those that were never withdrawn.
         let mut never_withdrawn = add.iter().fold(Grant::default(), Grant::with_role);
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
@@ -159,7 +159,11 @@ impl Ca {
 
         // Like a revocation, each entry must outlast every certificate that may contain the role.
         for change in changes {
-            let entry = RevocationRecord { at_ms: now.0, until_ms: until.0, reason: String::new() };
+            let entry = RevocationRecord {
+                at_ms: now.as_unix_millis(),
+                until_ms: until.as_unix_millis(),
+                reason: String::new(),
+            };
             insert(write, &change.key(), &entry)?;
         }
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;

@@ -42,7 +42,9 @@ impl InviteRecord {
     pub(super) fn check(&self, now: Wall) -> Result<(), Refusal> {
         match self {
             Self { withdrawn: true, .. } => Err(Refusal::WithdrawnInvite),
-            Self { expires_ms, .. } if *expires_ms < now.0 => Err(Refusal::ExpiredInvite),
+            Self { expires_ms, .. } if *expires_ms < now.as_unix_millis() => {
+                Err(Refusal::ExpiredInvite)
+            }
             Self { left: 0, .. } => Err(Refusal::UsedUpInvite),
             Self { .. } => Ok(()),
         }
@@ -82,7 +84,14 @@ impl CertificateRecord {
         der: &[u8],
     ) -> Self {
         let der = BASE64.encode(der);
-        Self { id: id.to_string(), at_ms: at.0, invite, grant, postdated_ms: None, der }
+        Self {
+            id: id.to_string(),
+            at_ms: at.as_unix_millis(),
+            invite,
+            grant,
+            postdated_ms: None,
+            der,
+        }
     }
 
     pub(super) fn is_of(&self, member: &MemberId) -> bool {
@@ -154,7 +163,7 @@ impl Row for RevocationRecord {
 }
 
 pub(super) fn audit(at: Wall, action: &str, detail: &str, from: &str) -> Vec<u8> {
-    serde_json::json!({ "at_ms": at.0, "what": action, "detail": detail, "from": from })
+    serde_json::json!({ "at_ms": at.as_unix_millis(), "what": action, "detail": detail, "from": from })
         .to_string()
         .into_bytes()
 }

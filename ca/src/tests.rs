@@ -23,7 +23,8 @@ use std::{
 };
 
 /// Start time of the tests, truncated to whole seconds to match the resolution of certificates.
-static NOW: LazyLock<Wall> = LazyLock::new(|| Wall(wall().0 / 1000 * 1000));
+static NOW: LazyLock<Wall> =
+    LazyLock::new(|| Wall::from_unix_millis(wall().as_unix_millis() / 1000 * 1000));
 const HOUR: Duration = Duration::from_secs(3600);
 
 struct TestCa {
@@ -108,7 +109,7 @@ fn invalid_invites_fail_with_distinct_errors() {
     let expired = host
         .server
         .ca()
-        .invite(host.addr(), 1, Duration::ZERO, Wall(NOW.0 - 1))
+        .invite(host.addr(), 1, Duration::ZERO, Wall::from_unix_millis(NOW.as_unix_millis() - 1))
         .expect("failed to create invite");
     let wrong = Invite { secret: [1; 16], ..good.clone() };
     let foreign = Invite { fingerprint: [1; 32], ..good.clone() };
@@ -118,7 +119,10 @@ fn invalid_invites_fail_with_distinct_errors() {
     assert!(matches!(enrol(&expired.to_string(), *NOW), EnrolError::ExpiredInvite));
     assert!(matches!(enrol(&wrong.to_string(), *NOW), EnrolError::UnknownInvite));
     assert!(matches!(enrol(&foreign.to_string(), *NOW), EnrolError::WrongFingerprint { .. }));
-    let behind = enrol(&good.to_string(), Wall(NOW.0 - HOUR.as_millis() as u64));
+    let behind = enrol(
+        &good.to_string(),
+        Wall::from_unix_millis(NOW.as_unix_millis() - HOUR.as_millis() as u64),
+    );
     assert!(matches!(&behind, EnrolError::Clock(text) if text.contains("behind")), "{behind}");
     let ahead = enrol(&good.to_string(), *NOW + ROOT_VALIDITY * 2);
     assert!(matches!(&ahead, EnrolError::Clock(text) if text.contains("ahead")), "{ahead}");
@@ -140,7 +144,12 @@ fn impostor_presenting_genuine_root_is_rejected() {
         let key = generate_key();
         let authority = impostor.server.ca().authority();
         let public = ifrit_core::crypto::Signer::public_key(&key);
-        let leaf = authority.issue_service(&public, Wall(NOW.0 - 1000), *NOW + HOUR, 1);
+        let leaf = authority.issue_service(
+            &public,
+            Wall::from_unix_millis(NOW.as_unix_millis() - 1000),
+            *NOW + HOUR,
+            1,
+        );
         let chain = vec![leaf.into(), host.server.ca().root().der().to_vec().into()];
         let key = rustls_pki_types::PrivatePkcs8KeyDer::from(ifrit_node::internals::pkcs8(&key));
         (chain, key.into())
@@ -348,7 +357,8 @@ fn r18_old_invite_does_not_restore_trust_in_a_replaced_key() {
 
     // After two rotations, the member cannot tell that the invite's root is an earlier one.
     let ca = host.server.ca();
-    ca.rotate(HOUR, Wall(NOW.0 - 86_400_000)).expect("failed to rotate root");
+    ca.rotate(HOUR, Wall::from_unix_millis(NOW.as_unix_millis() - 86_400_000))
+        .expect("failed to rotate root");
     let current = ca.rotate(HOUR, *NOW).expect("failed to rotate root").root;
     let (dir, mut store) = empty_store();
     enrol(&invite.to_string(), &mut store, &[], *NOW).expect("failed to enrol");

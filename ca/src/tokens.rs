@@ -276,7 +276,7 @@ fn check_validity(claims: &Value, now: Wall) -> Result<Wall, TokenError> {
 /// Reads a claim that is given in seconds since the Unix epoch.
 fn time_claim(claims: &Value, name: &str) -> Result<Wall, TokenError> {
     let seconds = claims[name].as_f64().ok_or_else(|| TokenError::Claim(name.into()))?;
-    Ok(Wall((seconds * 1e3) as u64))
+    Ok(Wall::from_unix_millis((seconds * 1e3) as u64))
 }
 
 /// Replaces each `{POINTER}` in `template` with that claim.

@@ -133,7 +133,7 @@ impl Ca {
             let is_same_scope = row.grant.scope == grant.scope;
             is_same_name && if issued.is_some() { is_same_scope } else { !is_same_scope }
         };
-        let cutoff = issued.unwrap_or(Wall(u64::MAX));
+        let cutoff = issued.unwrap_or(Wall::from_unix_millis(u64::MAX));
 
         let mut superseded = BTreeSet::new();
         for (_, row) in records(write, is_rival)? {

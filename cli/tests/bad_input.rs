@@ -113,7 +113,7 @@ fn agent_waits_for_valid_certificate() {
         generate_key(),
         NetworkId([1; 32]),
         &NetworkSpec::default(),
-        Wall(0),
+        Wall::UNIX_EPOCH,
         now + DAY * 90,
     );
     let (ca, key) = (ca.unwrap(), generate_key());
@@ -121,9 +121,10 @@ fn agent_waits_for_valid_certificate() {
         let certificate = ca.issue(&key.public_key(), MemberId([2; 32]), begin, end, 2);
         Identity::new(ca.root().der(), &certificate, key.clone()).unwrap()
     };
-    for (begin, end, expected) in
-        [(now + DAY * 30, now + DAY * 60, "becomes valid in 29 d"), (Wall(0), Wall(1), "expired")]
-    {
+    for (begin, end, expected) in [
+        (now + DAY * 30, now + DAY * 60, "becomes valid in 29 d"),
+        (Wall::UNIX_EPOCH, Wall::from_unix_millis(1), "expired"),
+    ] {
         let world = World::new();
         save_identity(&identity(begin, end), &world.path("node")).unwrap();
         let agent = world.agent("node", &[]);
@@ -133,7 +134,7 @@ fn agent_waits_for_valid_certificate() {
             || agent.process.output().concat(),
         );
         // The test cannot change the system clock, so it replaces the certificate instead.
-        save_identity(&identity(Wall(0), now + DAY), &world.path("node")).unwrap();
+        save_identity(&identity(Wall::UNIX_EPOCH, now + DAY), &world.path("node")).unwrap();
         agent.started().wait_for_live(&world, 1);
     }
 }

@@ -30,7 +30,7 @@ type Received = Mutex<BTreeMap<Vec<u8>, String>>;
 
 fn wall() -> Wall {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    Wall(since.as_millis() as u64)
+    Wall::from_unix_millis(since.as_millis() as u64)
 }
 
 /// Enrols new members with the current invite until `stop` is set. Retries with the same key when a
@@ -136,7 +136,7 @@ fn killed_ca_never_loses_certificates_or_overuses_invites() {
             panic!("{} was issued but is missing from the database", certificate.id)
         });
         assert_eq!(row.invite.as_ref(), Some(invite));
-        assert_eq!(row.not_after_ms, certificate.not_after.0);
+        assert_eq!(row.not_after_ms, certificate.not_after.as_unix_millis());
         assert!(ids.insert(certificate.id), "duplicate member id");
     }
     assert_eq!(issued.len(), rows.len(), "each key should get exactly one certificate");

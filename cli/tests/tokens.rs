@@ -78,7 +78,7 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
 
     // The number is that of the pod and of the issuer's key.
     let start = |n: u8, dir: &str, fingerprint: &str| {
-        let (now, file) = (wall().0 / 1000, world.path("token"));
+        let (now, file) = (wall().as_unix_millis() / 1000, world.path("token"));
         let claims = json!({ "iss": issuer, "aud": "ifrit", "sub": "web", "uid": n.to_string(), "iat": now + u64::from(n), "exp": now + 3600 });
         let parts = [json!({ "alg": "ES256", "kid": n.to_string() }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
@@ -136,7 +136,7 @@ fn valid_certificate_is_enough_to_restart() {
     ca.start(&world, &["--trust", world.path("trust.toml").to_str().unwrap()]);
 
     let write_token = |uid: &str, age: u64| {
-        let issued = wall().0 / 1000 - age;
+        let issued = wall().as_unix_millis() / 1000 - age;
         let claims = json!({ "iss": "a", "aud": "ifrit", "sub": "web", "pod": { "uid": uid }, "uti": age.to_string(), "iat": issued, "exp": issued + 600 });
         let parts = [json!({ "alg": "ES256", "kid": "1" }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");

@@ -267,7 +267,7 @@ impl Network {
 
     /// Returns both clocks. A real event loop uses `Now::from_std`.
     fn now(&self) -> Now {
-        Now { mono: Mono(0) + self.elapsed, wall: Wall(0) + self.elapsed }
+        Now { mono: Mono::from_elapsed(self.elapsed), wall: Wall::from_unix(self.elapsed) }
     }
 
     fn sleep_until(&mut self, deadline: Mono) {

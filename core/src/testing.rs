@@ -19,7 +19,7 @@ use der::{Any, Encode, Tag, TagNumber, asn1::ObjectIdentifier};
 /// use ifrit_core::{Config, Mono, Now, Protocol, RngSeed, TestNetwork, Wall};
 ///
 /// let network = TestNetwork::new(&Default::default())?;
-/// let (config, now) = (Config::new(network.root()), Now { mono: Mono(0), wall: Wall(0) });
+/// let (config, now) = (Config::new(network.root()), Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH });
 /// let member = Protocol::new(config, network.identity(7), Default::default(), RngSeed([7; 32]), now)?;
 /// assert_eq!(member.view().me(), TestNetwork::id(7));
 /// # Ok::<(), Box<dyn std::error::Error>>(())

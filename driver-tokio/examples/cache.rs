@@ -210,7 +210,7 @@ impl Shard {
 
         let Some((_, value)) = text.split_once('=') else { return self.read(&me, key).await };
         let previous = self.entries().get(key).map_or(0, |entry| entry.version);
-        let version = me.now().wall.0.max(previous.saturating_add(1));
+        let version = me.now().wall.as_unix_millis().max(previous.saturating_add(1));
         self.insert(key, Entry { version, value: value.to_owned() })?;
         Ok("stored".to_owned())
     }

@@ -43,7 +43,7 @@ impl Clock {
         Self { origin, suspended, read: Arc::new(read) }
     }
 
-    /// Returns the instant that corresponds to [`Mono`]`(0)`.
+    /// Returns the instant that corresponds to [`Mono::ORIGIN`].
     pub fn origin(&self) -> Instant {
         self.origin
     }
@@ -63,7 +63,7 @@ impl Clock {
     #[cfg(feature = "driver")]
     pub(crate) fn instant(&self, at: Mono) -> Option<Instant> {
         let (.., suspended) = (self.read)();
-        let awake = (at - self.suspended_since_origin(suspended)).since(Mono(0));
+        let awake = (at - self.suspended_since_origin(suspended)).since(Mono::ORIGIN);
         self.origin.checked_add(awake)
     }
 
@@ -119,9 +119,9 @@ mod tests {
         let reading = suspended.clone();
         let read = move || (origin, SystemTime::UNIX_EPOCH, *reading.lock().expect("not poisoned"));
         let clock = Clock::new(read);
-        assert_eq!(clock.now().mono, Mono(0), "a suspend before the start does not count");
+        assert_eq!(clock.now().mono, Mono::ORIGIN, "a suspend before the start does not count");
         *suspended.lock().expect("not poisoned") += hour;
-        assert_eq!(clock.now().mono, Mono(0) + hour);
-        assert_eq!(clock.until(Mono(0) + 2 * hour), hour);
+        assert_eq!(clock.now().mono, Mono::ORIGIN + hour);
+        assert_eq!(clock.until(Mono::ORIGIN + 2 * hour), hour);
     }
 }

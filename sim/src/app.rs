@@ -477,7 +477,7 @@ impl Network {
 
     /// Returns the virtual time elapsed since the network was created.
     pub fn now(&self) -> Duration {
-        self.world.now().since(Mono(0))
+        self.world.now().since(Mono::ORIGIN)
     }
 
     /// Returns a hash of all packets sent so far. A test produces the same digest for the same seed,
@@ -593,7 +593,7 @@ impl NetworkBuilder {
 /// event, so it can jump to its own timers.
 struct TestRuntime {
     runtime: Runtime,
-    /// The instant that corresponds to `Mono(0)`.
+    /// The instant that corresponds to `Mono::ORIGIN`.
     origin: Instant,
     shared: Arc<Shared>,
 }
@@ -605,7 +605,7 @@ impl TestRuntime {
         let follow = {
             let origin = Arc::clone(&origin);
             let shared = Arc::clone(&shared);
-            move || shared.set_now(Mono(0) + origin.get_or_init(Instant::now).elapsed())
+            move || shared.set_now(Mono::ORIGIN + origin.get_or_init(Instant::now).elapsed())
         };
         // The runtime's clock must not jump while a member has work to do.
         let check = {
@@ -621,7 +621,7 @@ impl TestRuntime {
 
     fn now(&self) -> Mono {
         let _guard = self.runtime.enter();
-        Mono(0) + self.origin.elapsed()
+        Mono::ORIGIN + self.origin.elapsed()
     }
 
     fn has_tasks(&self) -> bool {
@@ -635,7 +635,7 @@ impl TestRuntime {
         let next_tick = || Instant::now() + Duration::from_nanos(1);
 
         self.runtime.block_on(async {
-            let deadline = next_tick().max(self.origin + next.since(Mono(0)));
+            let deadline = next_tick().max(self.origin + next.since(Mono::ORIGIN));
             let mut deadline = pin!(tokio::time::sleep_until(deadline));
 
             // tokio defers some wake-ups until it next parks, and drops them if `block_on` returns

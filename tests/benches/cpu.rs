@@ -21,7 +21,10 @@ use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 
 /// Returns the time `ms` after 2026-01-01, when simulated certificates become valid.
 fn now(ms: u64) -> Now {
-    Now { mono: Mono(ms * 1_000_000), wall: Wall(1_767_225_600_000 + ms) }
+    Now {
+        mono: Mono::from_nanos(ms * 1_000_000),
+        wall: Wall::from_unix_millis(1_767_225_600_000 + ms),
+    }
 }
 
 /// Runs `work` and prints the average time for each of its `count` iterations.

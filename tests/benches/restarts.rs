@@ -33,7 +33,8 @@ fn resource_usage() -> (usize, String, String) {
 }
 
 fn identities() -> [Identity; 2] {
-    let begin = Wall(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
+    let begin =
+        Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
     let spec =
         NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());

@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     fn sign_note(&mut self, n: usize) -> Duration {
-        let epoch = self.victim.at().wall.0;
+        let epoch = self.victim.at().wall.as_unix_millis();
         let note = self.victim.note(&mut self.peers[n], epoch);
         self.gossip(Bundle::of(self.ids[n]).note(&note))
     }
@@ -150,7 +150,8 @@ impl Cluster {
     fn expire_member(&mut self, n: u32) -> Duration {
         let lease = self.victim.member.view().params().lease.as_millis() as u64;
         let mut newcomer = self.victim.peer(n);
-        let note = self.victim.note(&mut newcomer, self.victim.at().wall.0 - lease + 5);
+        let note =
+            self.victim.note(&mut newcomer, self.victim.at().wall.as_unix_millis() - lease + 5);
         self.gossip(Bundle::of(newcomer.id).certificate(&newcomer.certificate).note(&note));
 
         let known = self.victim.member.view().known();
@@ -249,7 +250,7 @@ fn measure_member(members: u32) -> Times {
 }
 
 fn measure_catalog(members: u32) -> Times {
-    let now = Now { mono: Mono(0), wall: Wall(0) };
+    let now = Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH };
     let hour = Duration::from_secs(3600);
     let local = Local {
         has_complete_view: true,

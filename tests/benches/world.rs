@@ -50,7 +50,7 @@ fn main() {
     let mut world = measured(
         "start",
         || World::converged(Setup::new(members, 1)),
-        |world| (Duration::from_nanos(world.now().0), world.journal().events_handled()),
+        |world| (Duration::from_nanos(world.now().as_nanos()), world.journal().events_handled()),
     );
     let run_phase = |world: &mut World, label: &str, seconds: u64| {
         let (at, handled) = (world.now(), world.journal().events_handled());

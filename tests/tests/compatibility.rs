@@ -41,7 +41,7 @@ impl Release {
     fn load(dir: PathBuf) -> Self {
         let facts: Value = read(dir.join("release.json")).parse().expect("valid JSON");
         let id = |key: &str| serde_json::from_value(facts[key].clone()).expect("valid id");
-        let written = Wall(facts["written_ms"].as_u64().expect("valid time"));
+        let written = Wall::from_unix_millis(facts["written_ms"].as_u64().expect("valid time"));
         Self { dir, written, member: id("member"), peer: id("peer"), revoked: id("revoked") }
     }
 
@@ -67,13 +67,13 @@ fn member_directory_keeps_identity_view_and_revocations() {
         let saved = Store::open(dir.path()).expect("directory opens").load();
         assert_eq!(saved.warnings, []);
         assert_eq!(saved.ca.as_deref(), Some("127.0.0.1:8300"));
-        assert!(saved.stored.epoch_ceiling > release.written.0 - 60_000);
+        assert!(saved.stored.epoch_ceiling > release.written.as_unix_millis() - 60_000);
         assert!(!saved.contacts.addrs.is_empty());
 
         let mut store = Store::open(dir.path()).expect("directory opens");
         let mut config = store.node_config(release.written).expect("identity loads");
         config.addrs = vec![([127, 0, 0, 1], 8301).into()];
-        let now = Now { mono: Mono(0), wall: release.written };
+        let now = Now { mono: Mono::ORIGIN, wall: release.written };
         let node = Node::new(config, Instant::now(), now).expect("member starts");
 
         let view = node.view();

@@ -105,7 +105,7 @@ fn r4_rebuttal() {
     transcript.annotate(&world, &format!("{} falsely accuses D on ring 1", letter(attacker)));
     world.accuse_to_all(attacker, victim, 1);
     world.run_for(s(5));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     golden("r4-rebuttal", &transcript.finish(&world));
 }
 
@@ -127,7 +127,7 @@ fn r4_false_accusation_disables_ring() {
         world.accuse_to_all(attacker, victim, ring);
         world.run_for(s(3));
     }
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     golden("r4-rings", &transcript.finish(&world));
 }
 
@@ -360,7 +360,7 @@ fn r22_forged_rebuttal_does_not_block_genuine_one() {
     transcript.annotate(&world, "D's packets are delivered again");
     world.heal();
     world.run_for(s(5));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     golden("r22-garbage", &transcript.finish(&world));
 }
 

@@ -15,8 +15,8 @@ use ifrit_node::pki::Authority;
 use std::{fs, path::Path};
 
 /// Validity period: from 2026-01-01 to a date in the far future.
-const START: Wall = Wall(1_767_225_600_000);
-const END: Wall = Wall(32_503_680_000_000);
+const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
+const END: Wall = Wall::from_unix_millis(32_503_680_000_000);
 
 fn signer(byte: u8) -> P256Signer {
     P256Signer::from_scalar(&[byte; 32]).expect("scalar is in range")

@@ -10,7 +10,7 @@ use ifrit_node::{
 use proptest::prelude::*;
 use std::time::Duration;
 
-const NOW: Now = Now { mono: Mono(1), wall: Wall(1_767_225_600_000) };
+const NOW: Now = Now { mono: Mono::from_nanos(1), wall: Wall::from_unix_millis(1_767_225_600_000) };
 const SOURCE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
 fn service() -> (tempfile::TempDir, HttpApi) {
@@ -46,7 +46,7 @@ fn invite_is_exchanged_for_certificate() {
     assert_eq!(status, 200, "{response}");
     let (_, response) = post(&service, ENROL_PATH, &body(&invite(&service, 1), "10.0.0.2:1"));
     assert_eq!(response["contacts"], serde_json::json!([["10.0.0.1:1"]]));
-    assert_eq!(response["now_ms"], NOW.wall.0);
+    assert_eq!(response["now_ms"], NOW.wall.as_unix_millis());
 }
 
 /// Otherwise each request, even an unauthenticated one, would read and verify the whole file.
@@ -79,7 +79,7 @@ fn rejections_have_expected_status_and_code() {
     let unknown = Invite { secret: [1; 16], ..used_up.clone() };
     let expired = service
         .ca()
-        .invite("x:1", 1, Duration::ZERO, Wall(NOW.wall.0 - 1))
+        .invite("x:1", 1, Duration::ZERO, Wall::from_unix_millis(NOW.wall.as_unix_millis() - 1))
         .expect("invite is created");
     let good = invite(&service, 5);
     let with = |change: &dyn Fn(&mut serde_json::Value)| {

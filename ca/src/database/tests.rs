@@ -19,7 +19,7 @@ use ifrit_node::{
 };
 use std::{fs, net::SocketAddr};
 
-const NOW: Wall = Wall(1_767_225_600_000);
+const NOW: Wall = Wall::from_unix_millis(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn temp_ca() -> (tempfile::TempDir, Ca) {
@@ -45,7 +45,7 @@ fn parse(ca: &Ca, der: &[u8]) -> Certificate {
 /// Tells the CA that its service has run from [`NOW`] until `now`, without a step of the clock.
 fn run_until(ca: &Ca, now: Wall) {
     for wall in [NOW, now] {
-        ca.tick(Now { mono: Mono(0) + wall.since(NOW), wall });
+        ca.tick(Now { mono: Mono::ORIGIN + wall.since(NOW), wall });
     }
 }
 
@@ -505,7 +505,7 @@ fn overdue_members_are_excluded_from_contacts() {
 
     // The CA was down for a long time, so members were unable to check in.
     let (ca, much_later) = (Ca::open(dir.path()).expect("CA opens"), late + HOUR * 20);
-    let run_for = |span| ca.tick(Now { mono: Mono(0) + span, wall: much_later + span });
+    let run_for = |span| ca.tick(Now { mono: Mono::ORIGIN + span, wall: much_later + span });
     run_for(Duration::ZERO);
     let mut found = join(&ca, &invite, 60, much_later).1.contacts;
     found.addrs.sort_unstable();
@@ -670,7 +670,10 @@ fn r18_rotations_do_not_overlap_and_survive_restart() {
     assert_eq!(ca.log(None, 1).expect("read succeeds")[0].what, "rotate");
 
     let rows = ca.certificates(0, 9, NOW).expect("read succeeds");
-    assert!(rows.iter().all(|row| row.former && row.not_after_ms == (NOW + HOUR).0), "{rows:?}");
+    assert!(
+        rows.iter().all(|row| row.former && row.not_after_ms == (NOW + HOUR).as_unix_millis()),
+        "{rows:?}"
+    );
     let late = ca.certificates(0, 1, NOW + HOUR * 2).expect("read succeeds");
     assert_eq!(late[0].state, CertificateState::Expired, "certificate should expire with its root");
 

@@ -216,7 +216,7 @@ impl Site {
             &if self.is_issuer_down { String::new() } else { keys.to_string() },
         );
 
-        let issued = wall().0 / 1000 - if self.is_issuer_down { 3600 } else { 0 };
+        let issued = wall().as_unix_millis() / 1000 - if self.is_issuer_down { 3600 } else { 0 };
         for host in 0..WORKLOADS {
             let header = json!({ "alg": "ES256", "kid": "1" });
             let claims = json!({ "iss": "issuer", "aud": "ifrit", "sub": "web", "uid": host.to_string(), "iat": issued, "exp": issued + 600 });

@@ -90,7 +90,7 @@ impl App {
                 headers.extend([
                     ("ifrit-generation", generation.to_string()),
                     ("ifrit-sequence", sequence.to_string()),
-                    ("ifrit-timestamp", timestamp.0.to_string()),
+                    ("ifrit-timestamp", timestamp.as_unix_millis().to_string()),
                 ]);
                 (headers, body)
             }

@@ -3,18 +3,50 @@
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A time on the driver's monotonic clock, in nanoseconds since an arbitrary origin.
+/// A time on the event loop's monotonic clock, with a resolution of one nanosecond.
 ///
 /// Arithmetic saturates. Prefer a clock that keeps running during suspend, because it is used to
 /// measure leases (R20).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Mono(pub u64);
+pub struct Mono(pub(crate) u64);
 
 impl Mono {
+    /// The clock's origin, which the event loop chooses.
+    pub const ORIGIN: Self = Self(0);
     /// A time that is never reached.
     pub const NEVER: Self = Self(u64::MAX);
+
+    /// Returns the time at which `elapsed` has passed since the clock's origin.
+    ///
+    /// ```
+    /// # use {core::time::Duration, ifrit_core::{Mono, Now, Wall}};
+    /// # let (uptime_us, unix_s) = (1_500, 1_767_225_600);
+    /// let now = Now {
+    ///     mono: Mono::from_elapsed(Duration::from_micros(uptime_us)),
+    ///     wall: Wall::from_unix(Duration::from_secs(unix_s)),
+    /// };
+    /// ```
+    ///
+    /// A bare number has no unit, and does not compile:
+    ///
+    /// ```compile_fail,E0423
+    /// let now = ifrit_core::Mono(1_500);
+    /// ```
+    pub fn from_elapsed(elapsed: Duration) -> Self {
+        Self::ORIGIN + elapsed
+    }
+
+    /// The inverse of [`Mono::as_nanos`].
+    pub const fn from_nanos(nanos: u64) -> Self {
+        Self(nanos)
+    }
+
+    /// Returns the nanoseconds since the clock's origin.
+    pub const fn as_nanos(self) -> u64 {
+        self.0
+    }
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub fn since(self, earlier: Self) -> Duration {
@@ -38,14 +70,32 @@ impl core::ops::Sub<Duration> for Mono {
     }
 }
 
-/// Wall-clock time in milliseconds since the Unix epoch. Used for leases, certificates and monitor
+/// Wall-clock time, with a resolution of one millisecond. Used for leases, certificates and monitor
 /// scheduling (R1), but never to decide whether a member is down.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Wall(pub u64);
+pub struct Wall(pub(crate) u64);
 
 impl Wall {
+    /// The start of 1970, in UTC.
+    pub const UNIX_EPOCH: Self = Self(0);
+
+    /// Returns the time at which `elapsed` has passed since the Unix epoch.
+    pub fn from_unix(elapsed: Duration) -> Self {
+        Self::UNIX_EPOCH + elapsed
+    }
+
+    /// The inverse of [`Wall::as_unix_millis`].
+    pub const fn from_unix_millis(millis: u64) -> Self {
+        Self(millis)
+    }
+
+    /// Returns the milliseconds since the Unix epoch.
+    pub const fn as_unix_millis(self) -> u64 {
+        self.0
+    }
+
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))

@@ -10,7 +10,7 @@ use core::time::Duration;
 /// use core::time::Duration;
 /// use ifrit_core::{internals::{RateLimit, TokenBucket}, Mono};
 ///
-/// let (limit, start) = (RateLimit::every(2, Duration::from_secs(1)), Mono(0));
+/// let (limit, start) = (RateLimit::every(2, Duration::from_secs(1)), Mono::ORIGIN);
 /// let mut bucket = TokenBucket::default();
 /// assert!(bucket.try_take(limit, start) && bucket.try_take(limit, start));
 /// assert!(!bucket.try_take(limit, start));

@@ -20,7 +20,7 @@ pub(crate) struct Ca {
 
 impl Ca {
     pub(crate) fn new(addr: String, identity: Identity, advertised: SocketAddr) -> Self {
-        Self { addr, identity, advertised, next_exchange: Mono(0), exchange: None }
+        Self { addr, identity, advertised, next_exchange: Mono::ORIGIN, exchange: None }
     }
 
     /// Starts an exchange if one is due. Returns the commands of one that has finished.

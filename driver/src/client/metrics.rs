@@ -187,7 +187,8 @@ mod tests {
     fn sampling_stops_when_scrapes_stop() {
         let mut schedule = Schedule::default();
         let mut poll = |s: u64| {
-            schedule.poll(Mono(0) + Duration::from_secs(s), || s <= 300 && s.is_multiple_of(15))
+            schedule
+                .poll(Mono::ORIGIN + Duration::from_secs(s), || s <= 300 && s.is_multiple_of(15))
         };
         assert!((0..900).all(|s| poll(s) == Step::Sample));
         assert_eq!(poll(900), Step::End);

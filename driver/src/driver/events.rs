@@ -479,7 +479,7 @@ mod tests {
                 author,
                 generation: 1,
                 sequence,
-                timestamp: Wall(0),
+                timestamp: Wall::UNIX_EPOCH,
                 topic: Topic::default(),
                 body: body.clone(),
             });
@@ -517,7 +517,7 @@ mod tests {
             author: MemberId([author; 32]),
             generation: 1,
             sequence: 0,
-            timestamp: Wall(0),
+            timestamp: Wall::UNIX_EPOCH,
             topic: Topic::new(topic).expect("topic is valid"),
             body: vec![0; len].into(),
         }

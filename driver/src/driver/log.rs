@@ -236,7 +236,7 @@ mod tests {
     use ifrit_node::Member;
     use std::time::Duration;
 
-    const START: Mono = Mono(1_000_000_000_000);
+    const START: Mono = Mono::from_nanos(1_000_000_000_000);
 
     fn member(n: u8) -> Member {
         Member::placeholder(MemberId([n; 32]), State::Left)

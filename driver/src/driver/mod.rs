@@ -243,7 +243,7 @@ impl<R: Runtime> Driver<R> {
             mux,
             trace: config.trace,
             timer: LoopTimer::default(),
-            node_state: NodeState::Waiting(Some(Mono(0))),
+            node_state: NodeState::Waiting(Some(Mono::ORIGIN)),
             phase: if config.is_announced { Phase::Running } else { Phase::Unannounced },
             stopping: config.stopping,
             shutdown_waiters: Vec::new(),

@@ -220,7 +220,7 @@ mod tests {
         while let Ok(result) = done.try_recv() {
             assert!(done.is_empty(), "only one save should be in flight");
             let TaskResult::Saved(saved) = result else { panic!("expected a save result") };
-            confirmed.push(persister.on_saved(&tasks, Mono(0), saved));
+            confirmed.push(persister.on_saved(&tasks, Mono::ORIGIN, saved));
         }
         assert_eq!(confirmed, [vec![1], vec![2, 3, 4], vec![5]]);
         drop(persister);
@@ -242,7 +242,11 @@ mod tests {
         while let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() {
             order.push(saved.request.seqs[0]);
             // The contents are dummies, so force the save to succeed.
-            persister.on_saved(&tasks, Mono(0), Some(FinishedSave { result: Ok(()), ..saved }));
+            persister.on_saved(
+                &tasks,
+                Mono::ORIGIN,
+                Some(FinishedSave { result: Ok(()), ..saved }),
+            );
         }
 
         assert_eq!(order, [1, 3, 2], "a certificate is unusable without its root");
@@ -261,17 +265,17 @@ mod tests {
         let failed = Err(StoreError::Io { path: dir.path().into(), source: full });
         assert!(
             persister
-                .on_saved(&tasks, Mono(0), Some(FinishedSave { result: failed, ..saved }))
+                .on_saved(&tasks, Mono::ORIGIN, Some(FinishedSave { result: failed, ..saved }))
                 .is_empty()
         );
         assert_eq!(persister.save(&tasks, Some(2), Save::EpochCeiling(2_000)), None);
-        persister.retry(&tasks, Mono(0));
+        persister.retry(&tasks, Mono::ORIGIN);
         assert!(done.is_empty(), "retry should wait for its deadline");
         persister.retry(&tasks, persister.deadline().expect("retry is scheduled"));
         let Ok(TaskResult::Saved(saved)) = done.try_recv() else {
             panic!("expected a retried save")
         };
-        assert_eq!(persister.on_saved(&tasks, Mono(0), saved), [1, 2]);
+        assert_eq!(persister.on_saved(&tasks, Mono::ORIGIN, saved), [1, 2]);
         assert_eq!(persister.deadline(), None);
         drop(persister);
         assert_eq!(ceiling(&dir), 2_000);
@@ -287,7 +291,7 @@ mod tests {
         persister.save(&tasks, Some(3), Save::Records(vec![1]));
         let mut confirmed = Vec::new();
         while let Ok(TaskResult::Saved(saved)) = done.try_recv() {
-            confirmed.extend(persister.on_saved(&tasks, Mono(0), saved));
+            confirmed.extend(persister.on_saved(&tasks, Mono::ORIGIN, saved));
         }
         assert_eq!(confirmed, [3], "only the certificate should wait for the root");
     }

@@ -23,7 +23,7 @@ impl RunQueue {
     )]
     pub(super) fn of_this_thread() -> Option<Self> {
         let stats = File::open("/proc/thread-self/schedstat").ok()?;
-        Some(Self { stats, total: Duration::ZERO, read_at: Mono(0) })
+        Some(Self { stats, total: Duration::ZERO, read_at: Mono::ORIGIN })
     }
 
     /// Returns the delay since the previous reading, if it is significant.

@@ -60,7 +60,7 @@ mod tests {
         SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
     fn at(seconds: u64) -> Mono {
-        Mono(0) + Duration::from_secs(seconds)
+        Mono::ORIGIN + Duration::from_secs(seconds)
     }
 
     #[test]

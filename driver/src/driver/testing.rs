@@ -79,7 +79,7 @@ impl Socket for NoSocket {
 }
 
 /// 2026-01-01.
-pub(crate) const START: Wall = Wall(1_767_225_600_000);
+pub(crate) const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 /// Returns the identity of a network's only member.
 #[expect(clippy::disallowed_methods, reason = "no test depends on the keys")]

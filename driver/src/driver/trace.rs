@@ -246,7 +246,7 @@ mod tests {
     }
 
     fn now() -> Now {
-        Now { mono: Mono(1), wall: testing::START + std::time::Duration::from_secs(60) }
+        Now { mono: Mono::from_nanos(1), wall: testing::START + std::time::Duration::from_secs(60) }
     }
 
     fn recorded_member(waiting_max: usize) -> (Protocol, Recorder) {

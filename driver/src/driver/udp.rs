@@ -169,7 +169,7 @@ mod tests {
         assert!(udp.is_full());
         assert_eq!(udp.send_queue.len(), SEND_QUEUE_MAX);
         udp.socket.capacity = 1_000;
-        udp.flush(Mono(0));
+        udp.flush(Mono::ORIGIN);
         assert!(!udp.is_full());
         assert_eq!(receive(&mut peer, SEND_QUEUE_MAX + 1).concat(), bytes[..=SEND_QUEUE_MAX]);
     }
@@ -179,7 +179,7 @@ mod tests {
     fn probes_use_another_socket_only_while_congested() {
         let (mut udp, peer) = (bind("[::]:0", 1), UdpSocket::bind("127.0.0.1:0").unwrap());
         for is_congested in [false, true] {
-            udp.send_probe(peer.local_addr().unwrap(), b"probe", Mono(0));
+            udp.send_probe(peer.local_addr().unwrap(), b"probe", Mono::ORIGIN);
             assert!(!udp.is_full());
             let (_, from) = peer.recv_from(&mut [0; 9]).unwrap();
             assert_eq!(from.port() != udp.socket.local_addr().unwrap().port(), is_congested);
@@ -195,10 +195,10 @@ mod tests {
 
         for reply in [ifrit_node::Reply::ToUnknownPeer, ifrit_node::Reply::ToMember] {
             let queued = udp.send_queue.len();
-            udp.send_quic_reply(path, &[0; 1000], Some(1), reply, Mono(0));
+            udp.send_quic_reply(path, &[0; 1000], Some(1), reply, Mono::ORIGIN);
             assert!((1..SEND_QUEUE_MAX / 4).contains(&(udp.send_queue.len() - queued)));
 
-            udp.send_answer(path, b"answer", reply, Mono(0));
+            udp.send_answer(path, b"answer", reply, Mono::ORIGIN);
             assert_eq!(receive(&mut peer, 1), [b"answer"]);
         }
     }

@@ -230,13 +230,13 @@ impl Conditions {
         interval: Duration,
         met: oneshot::Sender<()>,
     ) {
-        self.waiting.push(Waiter { condition, interval, due: Mono(0), met });
+        self.waiting.push(Waiter { condition, interval, due: Mono::ORIGIN, met });
         self.schedule_check();
     }
 
     /// Schedules a check of all conditions for the next turn, because the view may have changed.
     pub(crate) fn schedule_check(&mut self) {
-        self.due = Mono(0);
+        self.due = Mono::ORIGIN;
     }
 
     /// Returns the time at which to call [`Conditions::check`].
@@ -250,7 +250,7 @@ impl Conditions {
             return;
         }
 
-        let check_all = self.due == Mono(0);
+        let check_all = self.due == Mono::ORIGIN;
         self.waiting.retain(|waiter| !waiter.met.is_canceled());
 
         let met = self.waiting.extract_if(.., |waiter| {

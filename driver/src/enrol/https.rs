@@ -116,7 +116,7 @@ fn client(
     fingerprint: &Hash,
     now: Wall,
 ) -> Result<ClientConnection, rustls::Error> {
-    let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
+    let now = UnixTime::since_unix_epoch(Duration::from_millis(now.as_unix_millis()));
     let verifier =
         Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });
 

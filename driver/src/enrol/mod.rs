@@ -214,7 +214,7 @@ fn post_check_in(
         source,
         is_reachable: is_reached,
     };
-    Ok((outcome, now_ms.map(Wall)))
+    Ok((outcome, now_ms.map(Wall::from_unix_millis)))
 }
 
 /// Returns the certificate and the proof of possession of its key.

@@ -180,7 +180,11 @@ fn request_certificate(
         return Err(EnrolError::WrongFingerprint { ca: ca.addr.to_owned() });
     }
     if let Err(error) = identity.check_dates(now) {
-        let skew = clock_skew(Wall(response.now_ms), now, identity.root.params.max_clock_skew());
+        let skew = clock_skew(
+            Wall::from_unix_millis(response.now_ms),
+            now,
+            identity.root.params.max_clock_skew(),
+        );
         return Err(skew.unwrap_or_else(|| EnrolError::Clock(error.to_string())));
     }
 
@@ -190,12 +194,15 @@ fn request_certificate(
 
 /// Returns the error for a CA whose clock differs from the local one by more than the network tolerates.
 fn clock_skew(ca_time: Wall, now: Wall, max_clock_skew: Duration) -> Option<EnrolError> {
-    let is_skewed = Duration::from_millis(ca_time.0.abs_diff(now.0)) > max_clock_skew;
+    let is_skewed = Duration::from_millis(ca_time.as_unix_millis().abs_diff(now.as_unix_millis()))
+        > max_clock_skew;
     is_skewed.then_some(EnrolError::ClockSkew { ca_time, local_time: now })
 }
 
 fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Duration) -> EnrolError {
-    if let Some(error) = response.now_ms.and_then(|ms| clock_skew(Wall(ms), now, max_clock_skew)) {
+    if let Some(error) =
+        response.now_ms.and_then(|ms| clock_skew(Wall::from_unix_millis(ms), now, max_clock_skew))
+    {
         return error;
     }
 

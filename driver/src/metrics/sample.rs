@@ -87,7 +87,7 @@ impl MetricsSample {
 
         Self {
             me,
-            uptime: now.since(Mono(0)),
+            uptime: now.since(Mono::ORIGIN),
             readiness: view.readiness(),
             unconfirmed: view.unconfirmed(),
             states: view.tally(),
@@ -97,7 +97,9 @@ impl MetricsSample {
             monitored: view.monitored().collect(),
             gossip_time: view.params().gossip_time,
             slowdown: view.params().slowdown,
-            certificate_expiry_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
+            certificate_expiry_s: view
+                .certificate_expiry(&me)
+                .map_or(0, |end| end.as_unix_millis() / 1000),
             core: node.core_counters(),
             events: events(node),
             node: node.counters(),
@@ -111,7 +113,7 @@ impl MetricsSample {
             dropped_log_lines: 0,
             down: latest_down(&view, now),
             problems: problems(node),
-            ca_heard_s: node.ca_heard().map(|at| at.0 / 1000),
+            ca_heard_s: node.ca_heard().map(|at| at.as_unix_millis() / 1000),
             services: ServiceStats::default(),
         }
     }

@@ -402,11 +402,11 @@ impl Store {
     /// epoch that may have been used. If the clock has passed them, it is enough to prevent epoch
     /// reuse, and [`Warning::NotWritable`] is added to [`SavedState::warnings`] instead.
     pub fn reserve(&mut self, now: Wall) -> Result<(), StoreError> {
-        let first = self.ceiling.max(now.0);
+        let first = self.ceiling.max(now.as_unix_millis());
         let ceiling = first.saturating_add(EPOCH_BLOCK);
 
         match self.save(&Save::EpochCeiling(ceiling)) {
-            Err(StoreError::Io { path, source }) if self.ceiling < now.0 => {
+            Err(StoreError::Io { path, source }) if self.ceiling < now.as_unix_millis() => {
                 let warning = Warning::NotWritable { path, reason: source.to_string() };
                 tracing::error!(%warning, "failed to reserve epochs");
                 self.loaded.warnings.push(warning);

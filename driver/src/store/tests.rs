@@ -201,13 +201,13 @@ fn failed_save_keeps_old_state() {
     );
 }
 
-const NOW: Wall = Wall(1_800_000_000_000);
+const NOW: Wall = Wall::from_unix_millis(1_800_000_000_000);
 
 /// Simulates a member that starts at `now`, and is killed before it saves anything else. Returns its first epoch.
 fn start_and_kill(dir: &Path, now: Wall) -> u64 {
     let mut store = open(dir);
     store.reserve(now).expect("failed to reserve epochs");
-    store.load().stored.epoch_ceiling.max(now.0)
+    store.load().stored.epoch_ceiling.max(now.as_unix_millis())
 }
 
 #[test]
@@ -215,14 +215,20 @@ fn r19_restart_after_immediate_kill_never_reuses_epoch() {
     let dir = temp_dir();
 
     // Restart within the same millisecond, after the clock has gone backwards, and a day later.
-    let walls = [NOW, NOW, Wall(NOW.0 - 5_000), Wall(NOW.0 + 86_400_000), NOW];
+    let walls = [
+        NOW,
+        NOW,
+        Wall::from_unix_millis(NOW.as_unix_millis() - 5_000),
+        Wall::from_unix_millis(NOW.as_unix_millis() + 86_400_000),
+        NOW,
+    ];
     let first_epochs: Vec<_> = walls.iter().map(|wall| start_and_kill(dir.path(), *wall)).collect();
 
     assert!(
         first_epochs.is_sorted_by(|previous, next| previous + EPOCH_BLOCK <= *next),
         "{first_epochs:?}"
     );
-    assert_eq!(first_epochs[0], NOW.0);
+    assert_eq!(first_epochs[0], NOW.as_unix_millis());
 }
 
 #[test]
@@ -315,10 +321,10 @@ fn full_disk_allows_start_only_if_clock_is_past_ceiling() {
     block_rename_to(&dir.path().join("epoch.old"));
     let mut store = open(dir.path());
     assert!(
-        matches!(store.reserve(Wall(19_999)), Err(StoreError::Io { .. })),
+        matches!(store.reserve(Wall::from_unix_millis(19_999)), Err(StoreError::Io { .. })),
         "epochs up to 20,000 may already have been used"
     );
-    store.reserve(Wall(20_001)).expect("clock is past the ceiling");
+    store.reserve(Wall::from_unix_millis(20_001)).expect("clock is past the ceiling");
     let loaded = store.load();
     assert_eq!(loaded.stored.epoch_ceiling, 20_000);
     assert!(matches!(&loaded.warnings[..], [Warning::NotWritable { .. }]), "{:?}", loaded.warnings);

@@ -148,7 +148,11 @@ mod tests {
             let mut history = History::new(capacity);
             let total = capacity as u64 + 10;
             for n in 0..total {
-                history.record(Now { mono: Mono(n), wall: Wall(n) }, &up((n % 7) as u8), None);
+                history.record(
+                    Now { mono: Mono::from_nanos(n), wall: Wall::from_unix_millis(n) },
+                    &up((n % 7) as u8),
+                    None,
+                );
             }
             assert_eq!(history.iter().len(), capacity);
             assert_eq!(history.evicted(), if capacity == 0 { 0 } else { 10 });

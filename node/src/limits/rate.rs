@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn bucket_is_exhausted_and_refills() {
         let mut limiter = KeyedRateLimiter::new(BURST, REFILL);
-        let start = Mono(5_000_000_000);
+        let start = Mono::from_nanos(5_000_000_000);
         for _ in 0..BURST {
             assert!(limiter.admits(&1, start));
             limiter.charge(1, start);
@@ -79,11 +79,14 @@ mod tests {
     fn memory_is_bounded_for_any_number_of_sources() {
         let mut limiter = KeyedRateLimiter::new(BURST, REFILL);
         for n in 0..2 * SOURCES_MAX as u32 {
-            limiter.charge(n, Mono(0));
+            limiter.charge(n, Mono::ORIGIN);
         }
         assert_eq!(limiter.buckets.len(), SOURCES_MAX);
-        assert!(!limiter.admits(&u32::MAX, Mono(0)), "untracked clients should share a bucket");
-        limiter.charge(u32::MAX, Mono(0) + REFILL * 2);
+        assert!(
+            !limiter.admits(&u32::MAX, Mono::ORIGIN),
+            "untracked clients should share a bucket"
+        );
+        limiter.charge(u32::MAX, Mono::ORIGIN + REFILL * 2);
         assert_eq!(limiter.buckets.len(), 1, "full buckets should be evicted");
     }
 }

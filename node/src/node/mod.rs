@@ -140,7 +140,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node. `origin` is the instant that corresponds to [`Mono`]`(0)`.
+    /// Creates a node. `origin` is the instant that corresponds to [`Mono::ORIGIN`].
     ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.
@@ -290,10 +290,10 @@ impl Node {
             wake_until: None,
             may_wake_links: false,
             is_blocked: false,
-            retry_at: Mono(0),
+            retry_at: Mono::ORIGIN,
             budget: TURN_WORK,
             retired: BTreeMap::new(),
-            review_at: Mono(0),
+            review_at: Mono::ORIGIN,
             has_new_seeds: false,
             unheard_since: None,
             shutdown: Shutdown::default(),

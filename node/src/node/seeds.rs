@@ -272,7 +272,7 @@ mod tests {
         let listed =
             Vec::from_iter((1..=40).map(|host| SocketAddr::from(([10, 0, 0, host], 7946))));
         let (first, second) = (listed[..CONTACTS_MAX].to_vec(), listed[CONTACTS_MAX..].to_vec());
-        let mut seeds = Seeds::new(vec!["all:7946".into()], None, false, Mono(0));
+        let mut seeds = Seeds::new(vec!["all:7946".into()], None, false, Mono::ORIGIN);
 
         assert!(seeds.set_sample(0, first, &listed));
         assert!(!seeds.set_sample(0, second.clone(), &listed));
@@ -285,14 +285,14 @@ mod tests {
     fn seeds_start_no_cluster_once_the_ca_has_named_a_member() {
         for (contacts, may_start) in [(Vec::new(), true), (alone_with(1).addrs, false)] {
             let contacts = Contacts { addrs: contacts, others: None };
-            let mut seeds = Seeds::new(vec!["a:7946".into()], Some(contacts), true, Mono(0));
+            let mut seeds = Seeds::new(vec!["a:7946".into()], Some(contacts), true, Mono::ORIGIN);
             assert_eq!(seeds.on_ca_unreachable(), may_start);
         }
     }
 
     #[test]
     fn former_contacts_accumulate_and_expire() {
-        let (first, second) = (Mono(0), Mono(0) + FORMER_CONTACT_TTL / 2);
+        let (first, second) = (Mono::ORIGIN, Mono::ORIGIN + FORMER_CONTACT_TTL / 2);
         let mut seeds = Seeds::new(Vec::new(), Some(alone_with(1)), true, first);
         seeds.set_contacts(alone_with(2), second);
         seeds.set_contacts(alone_with(1), second);

@@ -535,7 +535,7 @@ impl CaSchedule {
             || self.is_postdated(now)
             || self.is_overlap_unknown(now)
         {
-            return Wall(0); // at once
+            return Wall::UNIX_EPOCH; // at once
         }
 
         let is_rotated = self.identity.certificate.is_issued_by_former();

@@ -371,15 +371,17 @@ mod tests {
     #[test]
     fn spoofed_addresses_do_not_consume_host_budget() {
         let mut acceptor = Acceptor::default();
-        let taken = (0..10_000).filter(|_| !acceptor.must_validate(Mono(0))).count();
+        let taken = (0..10_000).filter(|_| !acceptor.must_validate(Mono::ORIGIN)).count();
         assert_eq!(taken, UNVALIDATED_BURST as usize, "remaining handshakes should get a Retry");
-        assert!(acceptor.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
+        assert!(acceptor.charge_host(IpAddr::from([10, 0, 0, 1]), Mono::ORIGIN));
     }
 
     /// Attempts 10,000 simultaneous handshakes and returns the number admitted.
     fn flood(acceptor: &mut Acceptor, from: impl Fn(u16) -> String) -> usize {
         let id = |n: u16| ConnectionId::new(&n.to_be_bytes());
-        (0..10_000).filter(|n| acceptor.admit(from(*n).parse().unwrap(), id(*n), Mono(0))).count()
+        (0..10_000)
+            .filter(|n| acceptor.admit(from(*n).parse().unwrap(), id(*n), Mono::ORIGIN))
+            .count()
     }
 
     #[test]
@@ -417,7 +419,7 @@ mod tests {
         let (mut acceptor, mut taken) = (Acceptor::default(), 0);
         let host = |n: u8| IpAddr::from([10, 0, 0, n]);
         for ms in (0..20_000).step_by(10) {
-            let now = Mono(0) + Duration::from_millis(ms);
+            let now = Mono::ORIGIN + Duration::from_millis(ms);
             taken += (1..=40).filter(|n| acceptor.charge_host(host(*n), now)).count();
             if ms % 1000 == 0 {
                 let newcomer = host(100 + (ms / 1000) as u8);

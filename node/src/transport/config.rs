@@ -181,6 +181,6 @@ impl ConnectionIdGenerator for CidGenerator {
 
 impl TimeSource for WallClock {
     fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(self.get().0)
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.get().as_unix_millis())
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct Endpoint {
     quic: quinn_proto::Endpoint,
     client: ClientConfig,
     setup: EndpointSetup,
-    /// The instant that corresponds to `Mono(0)`.
+    /// The instant that corresponds to `Mono::ORIGIN`.
     origin: Instant,
     /// The time of the last [`Endpoint::tick`].
     now: Instant,
@@ -78,11 +78,11 @@ impl Endpoint {
     }
 
     pub(super) fn instant(&self, at: Mono) -> Instant {
-        self.origin.checked_add(Duration::from_nanos(at.0)).unwrap_or(self.origin)
+        self.origin.checked_add(Duration::from_nanos(at.as_nanos())).unwrap_or(self.origin)
     }
 
     pub(super) fn mono(&self, at: Instant) -> Mono {
-        Mono(0) + at.saturating_duration_since(self.origin)
+        Mono::ORIGIN + at.saturating_duration_since(self.origin)
     }
 
     /// Routes a packet. Returns an error if quinn panics.

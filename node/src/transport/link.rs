@@ -276,7 +276,7 @@ impl Link {
     }
 
     fn age(&self, now: Instant) -> Mono {
-        Mono(0) + now.saturating_duration_since(self.started)
+        Mono::ORIGIN + now.saturating_duration_since(self.started)
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {

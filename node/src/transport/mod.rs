@@ -106,7 +106,7 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// Creates a transport without links. `origin` is the instant that corresponds to `Mono(0)`.
+    /// Creates a transport without links. `origin` is the instant that corresponds to `Mono::ORIGIN`.
     pub(crate) fn new(
         identity: &Identity,
         seed: RngSeed,

@@ -56,11 +56,11 @@ pub(super) struct WallClock(AtomicU64);
 
 impl WallClock {
     pub(super) fn set(&self, now: Wall) {
-        self.0.store(now.0, Ordering::Relaxed);
+        self.0.store(now.as_unix_millis(), Ordering::Relaxed);
     }
 
     pub(super) fn get(&self) -> Wall {
-        Wall(self.0.load(Ordering::Relaxed))
+        Wall::from_unix_millis(self.0.load(Ordering::Relaxed))
     }
 }
 
@@ -422,7 +422,7 @@ fn invalid_certificate(reason: impl fmt::Display) -> Error {
 }
 
 fn unix(wall: Wall) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_millis(wall.0))
+    UnixTime::since_unix_epoch(Duration::from_millis(wall.as_unix_millis()))
 }
 
 impl ServerCertVerifier for CertificateChecker {

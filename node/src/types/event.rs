@@ -7,7 +7,7 @@ use super::{
     problem::{Problem, ProblemKind},
 };
 use ifrit_core::{
-    MemberId, Notification, Wall,
+    MemberId, Notification,
     records::{Accusation, Cause},
     view::{State, View},
 };
@@ -245,8 +245,8 @@ impl Event {
             Notification::ValuesChanged { member: id } => {
                 Self::ValuesChanged { member: member(id, State::Expired) }
             }
-            Notification::RootRotated { until: Wall(until_ms) } => {
-                Self::Notice(Notice::RootRotated { until_ms: *until_ms })
+            Notification::RootRotated { until } => {
+                Self::Notice(Notice::RootRotated { until_ms: until.as_unix_millis() })
             }
             Notification::TimingChanged => {
                 let params = &view.root().params;

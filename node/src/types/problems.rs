@@ -302,9 +302,11 @@ mod tests {
         let mut problems = Problems::default();
         let failure = |reason: &str| Problem::SaveFailed { reason: reason.into() };
 
-        for start in [Mono(1), Mono(5)] {
+        for start in [Mono::from_nanos(1), Mono::from_nanos(5)] {
             assert!(problems.record(&failure("full"), start));
-            assert!(!problems.record(&failure("read-only"), Mono(start.0 + 1)));
+            assert!(
+                !problems.record(&failure("read-only"), Mono::from_nanos(start.as_nanos() + 1))
+            );
             let open: Vec<_> = problems.iter().map(|open| (open.since, &open.problem)).collect();
             assert_eq!(open, [(start, &failure("read-only"))]);
 

@@ -62,7 +62,8 @@ impl Invariant for AuditBound {
         let is_answered = observation.at.since(can_learn_from)
             <= snapshot.params.check_duration() * snapshot.truth.slowdown;
 
-        let generation = Wall(view.member(member).map_or(0, |member| member.generation));
+        let generation =
+            Wall::from_unix_millis(view.member(member).map_or(0, |member| member.generation));
         let age = snapshot.world.clocks(observation.observer).wall.since(generation);
         if !is_answered && age > JUST_STARTED * snapshot.truth.slowdown {
             let detail = format!(

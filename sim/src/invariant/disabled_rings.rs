@@ -196,9 +196,9 @@ impl DisabledRings {
         // second late.
         let window = (snapshot.params.rebuttal_timeout * 2).max(snapshot.params.note_spread)
             + Duration::from_secs(1);
-        let changed_at = self.changed_at.get(&member).copied().unwrap_or(Mono(0));
+        let changed_at = self.changed_at.get(&member).copied().unwrap_or(Mono::ORIGIN);
 
-        is_new || is_accused() || (changed_at != Mono(0) && now.since(changed_at) <= window)
+        is_new || is_accused() || (changed_at != Mono::ORIGIN && now.since(changed_at) <= window)
     }
 }
 

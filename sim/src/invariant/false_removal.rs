@@ -82,7 +82,7 @@ mod tests {
     /// Byzantine predecessors of member 2 by ring and distance.
     fn findings(attackers: &[(u8, isize)], change: impl FnOnce(&mut Period)) -> Findings {
         let mut world = World::converged(Setup::new(16, 1).rings(7));
-        let mut truth = GroundTruth::new(16, 16, Mono(0), &world.params(), Mono(0));
+        let mut truth = GroundTruth::new(16, 16, Mono::ORIGIN, &world.params(), Mono::ORIGIN);
         for (ring, steps) in attackers {
             truth.facts[world.along(*ring, 2, -steps)].correct = false;
         }
@@ -91,7 +91,7 @@ mod tests {
         let mut period =
             Period { network: Impairment::default(), members, path_faults: Vec::new() };
         change(&mut period);
-        truth.history.record(Mono(0), period);
+        truth.history.record(Mono::ORIGIN, period);
         let accusation = Arc::new(world.accuse(world.along(0, 2, -2), 2, 0));
         let (views, params) = (Views::full(16, world.now()), world.params());
         let snapshot =

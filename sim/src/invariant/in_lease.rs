@@ -29,7 +29,7 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         return None;
     }
 
-    let issued = note.issued().0 as i64 - true_time.0 as i64;
+    let issued = note.issued().as_unix_millis() as i64 - true_time.as_unix_millis() as i64;
     let detail = format!("member {observer} stores a note from {owner} dated {issued} ms from now");
     Some(Finding::new(snapshot.world.find(&owner), detail))
 }

@@ -179,7 +179,7 @@ fn has_crashed(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
 /// Returns `true` if `member` has paused since `at`, or so shortly before that it may not have caught up.
 fn has_paused(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
     let until = snapshot.truth.facts[member].paused_until;
-    until != Mono(0) && at <= until + recovery::BOUND
+    until != Mono::ORIGIN && at <= until + recovery::BOUND
 }
 
 fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings: &mut Findings) {

@@ -253,8 +253,8 @@ impl WorldSnapshot<'_> {
     /// Returns `true` if the run has neither faults nor packet loss.
     fn is_fault_free(&self) -> bool {
         // A fault that lasts from the start to the end has no time, but disturbs its members.
-        self.truth.last_disturbance == Mono(0)
-            && self.truth.facts.iter().all(|fact| fact.disturbed_until == Mono(0))
+        self.truth.last_disturbance == Mono::ORIGIN
+            && self.truth.facts.iter().all(|fact| fact.disturbed_until == Mono::ORIGIN)
             && self.world.net.conditions.loss_ppm == 0
     }
 
@@ -270,7 +270,7 @@ impl WorldSnapshot<'_> {
     /// Returns the `count` members to check in the current second, round-robin.
     fn round_robin(&self, count: usize) -> impl Iterator<Item = usize> + use<> {
         let len = self.world.len();
-        let second = self.now().0 / 1_000_000_000;
+        let second = self.now().as_nanos() / 1_000_000_000;
         let first = usize::try_from(second).expect("seconds fit in usize") * count;
         (0..count.min(len)).map(move |offset| (first + offset) % len)
     }
@@ -288,7 +288,7 @@ mod tests {
     fn invariants_can_inspect_core_and_full_stack_members() {
         for setup in [Setup::new(3, 1).rings(3), Setup::new(3, 1).rings(3).quic()] {
             let world = World::bootstrapped(setup);
-            let truth = GroundTruth::new(3, 3, Mono(0), &world.params(), Mono(0));
+            let truth = GroundTruth::new(3, 3, Mono::ORIGIN, &world.params(), Mono::ORIGIN);
             let (views, params) = (Views::full(3, world.now()), world.params());
             let snapshot =
                 WorldSnapshot { world: &world, truth: &truth, views: &views, params: &params };

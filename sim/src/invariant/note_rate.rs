@@ -48,7 +48,7 @@ impl Invariant for NoteRate {
             }
             *current = Generation { started, rebuttals: counters.rebuttals };
 
-            let uptime = snapshot.now().since(started.unwrap_or(Mono(0)));
+            let uptime = snapshot.now().since(started.unwrap_or(Mono::ORIGIN));
             let allowed = uptime.as_nanos() / (snapshot.params.gossip_time / 2).as_nanos()
                 + u128::from(NOTE_BUCKET)
                 + 1;
@@ -68,7 +68,7 @@ impl Invariant for NoteRate {
         }
 
         let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
-        let periods = snapshot.now().0 / RING_DISABLE_MIN.as_nanos() as u64 + 1;
+        let periods = snapshot.now().as_nanos() / RING_DISABLE_MIN.as_nanos() as u64 + 1;
         let correct = snapshot.truth.facts.len() - attackers;
         let allowed = 2 * correct as u64 * u64::from(snapshot.params.rings) * periods;
 

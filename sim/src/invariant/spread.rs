@@ -175,7 +175,8 @@ fn steady_view<'a>(
 /// Returns `true` if `id` is no longer a member in `view`, or its certificate or lease is about to
 /// expire. Each member then removes it according to its own clock (R20).
 fn is_ending(snapshot: &WorldSnapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
-    let lease_end = view.member(id).map(|member| Wall(member.epoch) + snapshot.params.lease);
+    let lease_end =
+        view.member(id).map(|member| Wall::from_unix_millis(member.epoch) + snapshot.params.lease);
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew * 2;
     [lease_end, view.certificate_expiry(id)].iter().any(|end| end.is_none_or(|end| end <= soon))
 }

@@ -116,7 +116,7 @@ impl Disturbances {
             round_trip_max: params.max_round_trip,
             active: BTreeMap::new(),
             begun: 0,
-            ended: vec![Ended { disturbance: Mono(0), partition: Mono(0) }; members],
+            ended: vec![Ended { disturbance: Mono::ORIGIN, partition: Mono::ORIGIN }; members],
             partition: None,
             skewed: BTreeSet::new(),
             impaired: BTreeSet::new(),

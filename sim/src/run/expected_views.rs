@@ -48,7 +48,7 @@ impl Expected {
             observes: vec![false; members],
             wrong: vec![0; members],
             wrong_views: 0,
-            last_wrong: Mono(0),
+            last_wrong: Mono::ORIGIN,
         }
     }
 
@@ -116,7 +116,7 @@ impl Expected {
         }
     }
 
-    /// Returns the last time at which any view was wrong: `Mono(0)` if none ever was, or `None` if
+    /// Returns the last time at which any view was wrong: `Mono::ORIGIN` if none ever was, or `None` if
     /// a view is still wrong.
     pub(super) fn converged_at(&self) -> Option<Mono> {
         (self.wrong_views == 0).then_some(self.last_wrong)

@@ -83,7 +83,7 @@ impl Stats {
             disturbed_max: 0,
             crashes: BTreeMap::new(),
             history: Vec::new(),
-            origin: Mono(0),
+            origin: Mono::ORIGIN,
             detected: Vec::new(),
             undetected: Vec::new(),
             unnoticed_at_restart: Duration::ZERO,
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn detection_time_starts_at_later_of_crash_and_join() {
-        let at = |seconds| Mono(0) + Duration::from_secs(seconds);
+        let at = |seconds| Mono::ORIGIN + Duration::from_secs(seconds);
         let mut truth = GroundTruth::new(
             3,
             3,

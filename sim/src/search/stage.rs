@@ -57,7 +57,8 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
     let roles = Roles::of(plan, &world, scenario.members, &newcomers);
 
     // Certificates end on whole seconds, so start just before one.
-    let to_second = Duration::from_millis((1900 - (world.wall() + LEAD).0 % 1000) % 1000);
+    let to_second =
+        Duration::from_millis((1900 - (world.wall() + LEAD).as_unix_millis() % 1000) % 1000);
     let start = if plan.has(Kind::Expire) { LEAD + to_second } else { LEAD };
     let time_unit = world.params().rebuttal_timeout / 2;
 
@@ -314,7 +315,7 @@ impl Writer<'_> {
             };
         }
 
-        let wall = (self.world.wall() + t).0;
+        let wall = (self.world.wall() + t).as_unix_millis();
         let dropped = (wall + lead_ms as u64 + 100).next_multiple_of(1000) - wall;
         let valid_ms = dropped as i64 - self.world.params().max_clock_skew.as_millis() as i64;
         self.attack(step, correct, Act::Certificate { valid_ms })

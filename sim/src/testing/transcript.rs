@@ -172,7 +172,7 @@ impl Transcript {
         }
 
         // Events at the current instant have been included, so the next call starts just after it.
-        self.reported = Mono(world.now().0 + 1);
+        self.reported = Mono::from_nanos(world.now().as_nanos() + 1);
     }
 
     /// Appends the final view of each running member and returns the transcript text.
@@ -311,7 +311,10 @@ impl Transcript {
             Notification::Revoked { member } => format!("{} is revoked", name(member)),
             Notification::TimingChanged => "the timing has changed".to_owned(),
             Notification::RootRotated { until } => {
-                format!("root rotated; the previous root is trusted until {}", until.0)
+                format!(
+                    "root rotated; the previous root is trusted until {}",
+                    until.as_unix_millis()
+                )
             }
             Notification::Updated { member, epoch } => {
                 format!("{} has changed ({})", name(member), self.note(member, *epoch))

@@ -119,7 +119,8 @@ fn excuses(snapshot: &WorldSnapshot<'_>, (observer, member): (usize, usize)) -> 
     let mut excuses = Vec::from_iter(excuse.map(|excuse| excuse.describe().to_owned()));
 
     for member in BTreeSet::from([observer, member]) {
-        let skew_ms = world.clocks(member).wall.0.abs_diff(world.wall().0);
+        let skew_ms =
+            world.clocks(member).wall.as_unix_millis().abs_diff(world.wall().as_unix_millis());
         if u128::from(skew_ms) > snapshot.params.max_clock_skew.as_millis() {
             excuses
                 .push(format!("the clock of member {member} is off by more than the maximum skew"));

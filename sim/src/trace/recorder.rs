@@ -59,8 +59,8 @@ impl TraceRecorder {
         };
         Self {
             header,
-            origin: Mono(0),
-            last_sampled: Mono(0),
+            origin: Mono::ORIGIN,
+            last_sampled: Mono::ORIGIN,
             samples: Bins::new(samples::SAMPLES_MAX),
             bands: BandLog::default(),
             explanations: Explanations::default(),

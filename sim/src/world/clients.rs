@@ -196,7 +196,7 @@ impl World {
     /// Panics if a task of `owner` has, unless that is allowed.
     pub(crate) fn check_panics(&self, owner: impl fmt::Display, panics: &[String]) {
         if let Some(first) = panics.first().filter(|_| !self.clients.allows_panics) {
-            let at = self.now().since(Mono(0));
+            let at = self.now().since(Mono::ORIGIN);
             panic!("seed {}, at {at:?}: a task of {owner} {first}", self.setup.seed);
         }
     }

@@ -126,7 +126,7 @@ impl World {
 
         let now = self.clocks(0);
         let records = records.iter().map(|(der, note)| (*der, &note[..]));
-        let since = Mono(now.mono.0 - KNOWN.as_nanos() as u64);
+        let since = Mono::from_nanos(now.mono.as_nanos() - KNOWN.as_nanos() as u64);
         self.empty_view.with(self.pki.root(), &*self.pki.verifier(), records, now, since)
     }
 }

@@ -176,7 +176,7 @@ impl Processors {
     /// Creates the processors. Without `cpu`, a member's work takes no time until it is given a share.
     pub(super) fn new(cpu: Option<Cpu>, members: usize, answer_time_max: Duration) -> Self {
         let (cores, share) = match cpu {
-            Some(Cpu::Cores(cores)) => (vec![Mono(0); cores.max(1)], None),
+            Some(Cpu::Cores(cores)) => (vec![Mono::ORIGIN; cores.max(1)], None),
             Some(Cpu::Share(share)) => (Vec::new(), Some(share)),
             None => (Vec::new(), None),
         };
@@ -243,7 +243,7 @@ impl Processors {
     /// Returns the start time and `ready` entry of the next member to run. Up to one busy member
     /// per core may precede it in `ready`.
     fn next(&self) -> Option<(Mono, Ready)> {
-        let core_free_at = self.cores.iter().min().copied().unwrap_or(Mono(0));
+        let core_free_at = self.cores.iter().min().copied().unwrap_or(Mono::ORIGIN);
         let start_time =
             |(since, node): Ready| core_free_at.max(since).max(self.processes[node].busy_until);
 
@@ -331,7 +331,8 @@ impl Processors {
 
             // The quota is refilled once per period.
             let period = QUOTA_PERIOD.as_nanos() as u64;
-            let refill = Mono(process.paid.0.saturating_sub(1) / period * period);
+            let refill =
+                Mono::from_nanos(process.paid.as_nanos().saturating_sub(1) / period * period);
             let throttled = refill.since(working.began);
             process.delay += throttled.saturating_sub(Duration::from_nanos(working.spent));
             working.spent = working.spent.max(throttled.as_nanos() as u64);
@@ -378,10 +379,10 @@ mod tests {
     fn serve(processors: &mut Processors, ms: u64) -> Vec<(u64, usize, usize)> {
         let mut served = Vec::new();
         for now in (0..ms * 1_000_000).step_by(100_000) {
-            while let Some(event) = processors.begin(Mono(now)) {
+            while let Some(event) = processors.begin(Mono::from_nanos(now)) {
                 processors.working.as_mut().expect("an event is in progress").spent = 0;
                 processors.charge(1_000_000);
-                processors.end(Mono(now));
+                processors.end(Mono::from_nanos(now));
                 let peer = event.kind.frame().map_or(99, |(_, peer)| peer);
                 served.push((now / 1_000_000, event.node, peer));
             }
@@ -400,9 +401,9 @@ mod tests {
             (8, Lane::Urgent),
         ];
         for (peer, lane) in frames {
-            processors.enqueue(event(0, frame(peer, lane)), Mono(0));
+            processors.enqueue(event(0, frame(peer, lane)), Mono::ORIGIN);
         }
-        processors.enqueue(event(0, EventKind::Wake), Mono(0));
+        processors.enqueue(event(0, EventKind::Wake), Mono::ORIGIN);
         let served: Vec<_> =
             serve(&mut processors, 10).into_iter().map(|(ms, _, peer)| (ms, peer)).collect();
         assert_eq!(served, [(0, 99), (1, 8), (2, 6), (3, 7), (4, 6), (5, 5)]);
@@ -417,20 +418,20 @@ mod tests {
                 let from = ([127, 0, 0, 1], 1).into();
                 let packet =
                     EventKind::Udp { from, port: 1, ecn: None, bytes: [0].as_slice().into() };
-                processors.enqueue(event(0, packet), Mono(0));
+                processors.enqueue(event(0, packet), Mono::ORIGIN);
             }
             serve(&mut processors, 10);
-            processors.late_at(0, Mono(10_000_000))
+            processors.late_at(0, Mono::from_nanos(10_000_000))
         };
         assert_eq!(overloaded_at(5), None);
-        assert_eq!(overloaded_at(6), Some(Mono(6_000_000)));
+        assert_eq!(overloaded_at(6), Some(Mono::from_nanos(6_000_000)));
     }
 
     #[test]
     fn members_with_their_own_cores_do_not_wait_for_each_other() {
         let mut processors = Processors::new(Some(Cpu::Share(1.0)), 2, Duration::MAX);
         for node in [0, 0, 1, 1] {
-            processors.enqueue(event(node, EventKind::Wake), Mono(0));
+            processors.enqueue(event(node, EventKind::Wake), Mono::ORIGIN);
         }
         let starts = Vec::from_iter(serve(&mut processors, 10).into_iter().map(|(ms, ..)| ms));
         assert_eq!(starts, [0, 0, 1, 1]);
@@ -441,10 +442,10 @@ mod tests {
         let at = |cpu| {
             let mut processors = Processors::new(Some(cpu), 3, Duration::MAX);
             for node in 0..3 {
-                processors.enqueue(event(node, EventKind::Wake), Mono(0));
+                processors.enqueue(event(node, EventKind::Wake), Mono::ORIGIN);
             }
             for node in 0..3 {
-                processors.enqueue(event(node, EventKind::Wake), Mono(0));
+                processors.enqueue(event(node, EventKind::Wake), Mono::ORIGIN);
             }
             serve(&mut processors, 40)
                 .into_iter()
@@ -453,7 +454,7 @@ mod tests {
         };
         let mut processors = Processors::new(Some(Cpu::Share(0.1)), 1, Duration::MAX);
         for _ in 0..13 {
-            processors.enqueue(event(0, EventKind::Wake), Mono(0));
+            processors.enqueue(event(0, EventKind::Wake), Mono::ORIGIN);
         }
         let starts: Vec<_> = serve(&mut processors, 40).into_iter().map(|(ms, ..)| ms).collect();
         assert_eq!(starts[9..], [9, 10], "10 ms of quota, then nothing until the next period");

@@ -262,7 +262,7 @@ pub struct World {
     twins: BTreeMap<usize, usize>,
     /// The empty view from which members start. All views share its record store.
     empty_view: SharedView,
-    /// The instant that corresponds to `Mono(0)` for full nodes.
+    /// The instant that corresponds to `Mono::ORIGIN` for full nodes.
     quic_origin: Instant,
     observations: Vec<Observation>,
     /// Adversaries that crashed their own processes, with the crash times.
@@ -361,10 +361,10 @@ impl World {
             }
         }
 
-        world.schedule.enqueue(0, Mono(0), EventKind::Start);
+        world.schedule.enqueue(0, Mono::ORIGIN, EventKind::Start);
         for node in 1..world.setup.members {
             let bits = world.rng.bits(Decision::Start, node, 0, 0);
-            let at = Mono(0) + Latency::Uniform(Duration::ZERO, START_SPREAD).sample(bits);
+            let at = Mono::ORIGIN + Latency::Uniform(Duration::ZERO, START_SPREAD).sample(bits);
             world.schedule.enqueue(node, at, EventKind::Start);
         }
         world
@@ -397,7 +397,7 @@ impl World {
             idle_wakeups: IdleWakeups::default(),
             uptime: Uptime::default(),
             past: Activity::default(),
-            paused_until: Mono(0),
+            paused_until: Mono::ORIGIN,
             packets_sent: 0,
         });
 

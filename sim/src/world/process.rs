@@ -223,7 +223,7 @@ impl Clock {
 
     /// Makes the member count from the world time `at`.
     pub(super) fn boot(&mut self, at: Mono) {
-        self.zero = at.since(Mono(0)) + self.origin;
+        self.zero = at.since(Mono::ORIGIN) + self.origin;
     }
 
     /// Returns the clock readings that the member uses at the given world time.
@@ -234,8 +234,11 @@ impl Clock {
 
     /// Returns both clock readings at the given world time.
     pub(super) fn at(&self, world: Mono) -> Now {
-        let wall = (WALL_START + self.slept).0 + world.0 / 1_000_000;
-        Now { mono: world + self.origin, wall: Wall(wall.saturating_add_signed(self.ahead_ms)) }
+        let wall = (WALL_START + self.slept).as_unix_millis() + world.as_nanos() / 1_000_000;
+        Now {
+            mono: world + self.origin,
+            wall: Wall::from_unix_millis(wall.saturating_add_signed(self.ahead_ms)),
+        }
     }
 
     /// Converts a reading of the monotonic clock to world time.

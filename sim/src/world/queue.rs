@@ -29,7 +29,7 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     pub(crate) fn push(&mut self, at: Mono, event: T) {
-        let slot = at.0 / SLOT;
+        let slot = at.as_nanos() / SLOT;
         if slot > self.slot {
             self.later.entry(slot).or_default().push((at, event));
         } else {
@@ -41,7 +41,8 @@ impl<T> Queue<T> {
     /// Removes and returns the next event if it is scheduled at or before `limit`.
     pub(crate) fn pop(&mut self, limit: Mono) -> Option<(Mono, T)> {
         if self.soon.is_empty() {
-            let next = self.later.first_entry().filter(|next| *next.key() <= limit.0 / SLOT)?;
+            let next =
+                self.later.first_entry().filter(|next| *next.key() <= limit.as_nanos() / SLOT)?;
             let (slot, mut events) = next.remove_entry();
             // The sort is stable, which preserves the insertion order within an instant.
             events.sort_by_cached_key(|(at, _)| *at);
@@ -67,14 +68,15 @@ mod tests {
     fn events_are_ordered_by_time_then_insertion() {
         let mut queue = Queue::default();
         for (at, name) in [(5, "c"), (1, "a"), (5, "d"), (1, "b"), (9, "e")] {
-            queue.push(Mono(at * SLOT / 4), name);
+            queue.push(Mono::from_nanos(at * SLOT / 4), name);
         }
-        let until_five: Vec<_> =
-            std::iter::from_fn(|| queue.pop(Mono(5 * SLOT / 4))).map(|(_, name)| name).collect();
+        let until_five: Vec<_> = std::iter::from_fn(|| queue.pop(Mono::from_nanos(5 * SLOT / 4)))
+            .map(|(_, name)| name)
+            .collect();
         assert_eq!(until_five, ["a", "b", "c", "d"]);
-        queue.push(Mono(9 * SLOT / 4), "f");
-        assert_eq!(queue.pop(Mono::NEVER), Some((Mono(9 * SLOT / 4), "e")));
-        assert_eq!(queue.pop(Mono::NEVER), Some((Mono(9 * SLOT / 4), "f")));
+        queue.push(Mono::from_nanos(9 * SLOT / 4), "f");
+        assert_eq!(queue.pop(Mono::NEVER), Some((Mono::from_nanos(9 * SLOT / 4), "e")));
+        assert_eq!(queue.pop(Mono::NEVER), Some((Mono::from_nanos(9 * SLOT / 4), "f")));
         assert_eq!(queue.next_at(), None);
     }
 }

@@ -465,7 +465,7 @@ impl World {
         bytes: &[u8],
         number: u64,
     ) {
-        self.journal.on_action(&[self.now().0, 10, node as u64], bytes);
+        self.journal.on_action(&[self.now().as_nanos(), 10, node as u64], bytes);
 
         let count = (u64::from(self.schedule.generation(node)) << 40) | number;
         let is_quic = !self.network.is_packet(bytes);
@@ -480,7 +480,7 @@ impl World {
 
     /// Sends a packet that needs no link (R10) on behalf of `node`.
     pub fn send_packet(&mut self, node: usize, to: SocketAddr, bytes: &[u8]) {
-        self.journal.on_action(&[self.now().0, 11, node as u64], bytes);
+        self.journal.on_action(&[self.now().as_nanos(), 11, node as u64], bytes);
         let count = self.processes[node].packets_sent;
         self.processes[node].packets_sent += 1;
         self.journal.on_packet(to, bytes.len());
@@ -579,7 +579,7 @@ impl World {
         let subject = subject.map_or(u64::MAX, |id| {
             u64::from_le_bytes(id.0[..8].try_into().expect("slice is 8 bytes long"))
         });
-        self.journal.on_action(&[self.now().0, kind, node as u64, subject], bytes);
+        self.journal.on_action(&[self.now().as_nanos(), kind, node as u64, subject], bytes);
     }
 
     fn record_message(&mut self, from: usize, to: usize, frame: bool, bytes: &[u8]) {

@@ -66,7 +66,13 @@ impl Schedule {
             overrun_at: None,
         };
         let generations = (0..members).map(stopped).collect();
-        Self { now: Mono(0), queue: Queue::default(), generations, cpu: None, receive_buffer: None }
+        Self {
+            now: Mono::ORIGIN,
+            queue: Queue::default(),
+            generations,
+            cpu: None,
+            receive_buffer: None,
+        }
     }
 
     pub(super) fn now(&self) -> Mono {

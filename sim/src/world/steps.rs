@@ -47,12 +47,12 @@ impl StepLog {
     }
 
     pub(super) fn set_now(&self, now: Mono) {
-        self.now.store(now.0, Relaxed);
+        self.now.store(now.as_nanos(), Relaxed);
     }
 
     /// Returns the current time, if it is in the requested period.
     pub(super) fn collecting_at(&self) -> Option<Mono> {
-        let now = Mono(self.now.load(Relaxed));
+        let now = Mono::from_nanos(self.now.load(Relaxed));
         self.period.get()?.contains(&now).then_some(now)
     }
 

@@ -108,5 +108,5 @@ fn broken_pair() -> Result<(), String> {
     raise_alarm(&mut world, observer);
 
     world.run_for(s(10));
-    check(world.removals(Mono(0)).is_empty(), "a reachable member was reported down")
+    check(world.removals(Mono::ORIGIN).is_empty(), "a reachable member was reported down")
 }

@@ -195,7 +195,7 @@ fn non_neighbour_accuses() -> Result<(), String> {
     world.run_for(s(5));
     let is_accused = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
     let is_notified = world
-        .observations_since(Mono(0))
+        .observations_since(Mono::ORIGIN)
         .iter()
         .any(|seen| seen.observer == 3 && is_accused(&seen.notice));
     check(is_notified, "accused member was not notified")

@@ -616,5 +616,5 @@ fn foreign_note() -> Result<(), String> {
         world.run_until_condition(s(10), above).is_some(),
         "member did not supersede the foreign note",
     )?;
-    check(world.removals(Mono(0)).is_empty(), "a correct member was removed")
+    check(world.removals(Mono::ORIGIN).is_empty(), "a correct member was removed")
 }

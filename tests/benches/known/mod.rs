@@ -14,17 +14,20 @@ use ifrit_sim::{
 use std::sync::Arc;
 
 /// A time at which the network's certificates are valid: 2026-01-01.
-const WALL_START: Wall = Wall(1_767_225_600_000);
+const WALL_START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 pub(crate) fn now(ms: u64) -> Now {
-    Now { mono: Mono(ms * 1_000_000), wall: Wall(WALL_START.0 + ms) }
+    Now {
+        mono: Mono::from_nanos(ms * 1_000_000),
+        wall: Wall::from_unix_millis(WALL_START.as_unix_millis() + ms),
+    }
 }
 
 /// Returns the fields of a note without tags.
 pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
     NoteFields {
         id,
-        epoch: WALL_START.0,
+        epoch: WALL_START.as_unix_millis(),
         leaving: false,
         draining: false,
         rebuttal: false,

@@ -22,7 +22,7 @@ const OUTPUTS_MAX: usize = 100_000;
 /// the effects of the mutations.
 const STEPS_MAX: usize = 300;
 
-/// The instant that corresponds to `Mono(0)`. This is the only use of the real clock.
+/// The instant that corresponds to `Mono::ORIGIN`. This is the only use of the real clock.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 const VICTIM: usize = 0;
@@ -55,13 +55,13 @@ fn endpoint(n: usize) -> Endpoint {
     config.seeds = (0..n).map(|seed| addr(seed).to_string()).collect();
     config.seed = RngSeed([n as u8; 32]);
     let provider = Arc::new(open_quic::provider());
-    let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider)
+    let node = Node::with_provider(config, *ORIGIN, at(Mono::ORIGIN), provider)
         .expect("configuration is valid");
-    Endpoint { node, until: Some(Mono(0)), addr: addr(n) }
+    Endpoint { node, until: Some(Mono::ORIGIN), addr: addr(n) }
 }
 
 fn at(mono: Mono) -> Now {
-    Now { mono, wall: START + Duration::from_secs(60) + mono.since(Mono(0)) }
+    Now { mono, wall: START + Duration::from_secs(60) + mono.since(Mono::ORIGIN) }
 }
 
 impl Net {
@@ -100,7 +100,7 @@ impl Net {
     /// Advances time to the earliest deadline and wakes that endpoint.
     fn sleep(&mut self) {
         let first = (0..self.endpoints.len())
-            .min_by_key(|n| self.endpoints[*n].until.unwrap_or(Mono(u64::MAX)));
+            .min_by_key(|n| self.endpoints[*n].until.unwrap_or(Mono::from_nanos(u64::MAX)));
         let first = first.expect("there are two endpoints");
         self.now = self.endpoints[first].until.map_or(self.now, |until| until.max(self.now));
         self.handle(first, NodeInput::Wake);
@@ -140,8 +140,11 @@ pub(crate) fn run(bytes: &[u8]) {
 }
 
 fn run_session(choices: &mut Choices<'_>) {
-    let mut net =
-        Net { endpoints: [endpoint(VICTIM), endpoint(PEER)], now: Mono(0), wire: VecDeque::new() };
+    let mut net = Net {
+        endpoints: [endpoint(VICTIM), endpoint(PEER)],
+        now: Mono::ORIGIN,
+        wire: VecDeque::new(),
+    };
     // Number of packets to deliver unchanged before the next mutation.
     let mut pass = choices.byte() % 64;
     for _ in 0..STEPS_MAX {

@@ -126,7 +126,7 @@ fn start(
 impl Run {
     fn new(seeds: u16, recorded: bool) -> Self {
         let (notes, stored) = (Signed::default(), PersistedState::default());
-        let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
+        let now = Now { mono: Mono::ORIGIN, wall: START + Duration::from_secs(60) };
         let (member, recorder) = start(seeds, &stored, &notes, now, recorded);
         let mut run = Self {
             member,
@@ -136,7 +136,7 @@ impl Run {
             skew: 0,
             until: None,
             stored,
-            epochs: vec![START.0; WORLD.members.len()],
+            epochs: vec![START.as_unix_millis(); WORLD.members.len()],
             sent: Vec::new(),
             dials: Vec::new(),
             packets: Vec::new(),
@@ -147,8 +147,11 @@ impl Run {
     }
 
     fn at(&self) -> Now {
-        let wall = START + Duration::from_secs(60) + self.now.since(Mono(0));
-        Now { mono: self.now, wall: Wall(wall.0.saturating_add_signed(self.skew)) }
+        let wall = START + Duration::from_secs(60) + self.now.since(Mono::ORIGIN);
+        Now {
+            mono: self.now,
+            wall: Wall::from_unix_millis(wall.as_unix_millis().saturating_add_signed(self.skew)),
+        }
     }
 
     fn handle(&mut self, input: Input<'_>) {
@@ -263,7 +266,7 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
     run.epochs[of] = match step {
         255 => u64::MAX,
         240..255 => run.epochs[of].saturating_sub(u64::from(step - 240) * 1000),
-        200..240 => run.at().wall.0.saturating_add(u64::from(step - 200) * 60_000),
+        200..240 => run.at().wall.as_unix_millis().saturating_add(u64::from(step - 200) * 60_000),
         _ => run.epochs[of].saturating_add(u64::from(step)),
     };
     let mut mask = Mask::all(params.rings);
@@ -375,7 +378,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let frame = match number % 4 {
                 0 => wire::hello(number),
                 1 => wire::hello(run.member.view().epoch()),
-                2 => wire::clock(START.0 + (number << 10)),
+                2 => wire::clock(START.as_unix_millis() + (number << 10)),
                 _ => wire::holds(number, [number as u8; 8]),
             };
             run.frame(from, lane, &frame);
@@ -418,7 +421,10 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
                 (u64::from(choices.byte()) + 1, choices.number(), pick_member(choices).id);
             let revoked = WORLD.members.iter().enumerate().filter(|(n, _)| out >> n & 1 == 1);
             let entries = revoked
-                .map(|(_, peer)| records::RevocationEntry { id: peer.id, until: Wall(u64::MAX) })
+                .map(|(_, peer)| records::RevocationEntry {
+                    id: peer.id,
+                    until: Wall::from_unix_millis(u64::MAX),
+                })
                 .collect();
             let succession =
                 if sequence % 4 == 0 { WORLD.next.root().bundle() } else { Vec::new() };

@@ -122,7 +122,7 @@ fn check_saved_view(bytes: &[u8]) {
             signer: Box::new(FakeSigner(me.public)),
         };
         let stored = PersistedState { epoch_ceiling: 0, records: records.to_vec() };
-        let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
+        let now = Now { mono: Mono::ORIGIN, wall: START + Duration::from_secs(60) };
         Protocol::new(config, identity, stored, RngSeed([5; 32]), now)
     };
     // Startup can fail, because the input may revoke this member.

@@ -131,7 +131,7 @@ fn admit(bytes: &[u8]) -> [usize; 2] {
         fs::write(dir.path().join(name), bytes).expect("CA file is written");
     }
     let service = HttpApi::new(Arc::new(Ca::open(dir.path()).expect("CA files are valid")));
-    let mut now = Now { mono: Mono(0), wall: START + Duration::from_secs(5) };
+    let mut now = Now { mono: Mono::ORIGIN, wall: START + Duration::from_secs(5) };
     let mut newcomers = [BTreeSet::new(), BTreeSet::new()];
     service.set_trust(trust());
     for line in bytes.split(|byte| *byte == b'\n').take(REQUESTS_MAX) {

@@ -75,7 +75,7 @@ fn members(signer: P256Signer) -> Proof {
     let certificate = Certificate::parse(MEMBER, &root).map_err(|_| 22)?;
     check(certificate.verify(&root, &P256Verifier), 23)?;
     check(certificate.key() == signer.public_key(), 24)?;
-    let now = Now { mono: Mono(0), wall: certificate.not_before + Duration::from_secs(3600) };
+    let now = Now { mono: Mono::ORIGIN, wall: certificate.not_before + Duration::from_secs(3600) };
     let config = Config {
         root,
         addrs: vec![],

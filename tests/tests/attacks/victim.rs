@@ -17,11 +17,11 @@ use std::{
 };
 
 /// 2026-01-01, in milliseconds since the Unix epoch.
-const START: Wall = Wall(1_767_225_600_000);
+const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 /// Epoch of a member's first note. It is the victim's start time, so the member becomes live
 /// without a liveness check (R13).
-pub(crate) const FIRST_EPOCH: u64 = START.0;
-const END: Wall = Wall(START.0 + 365 * 24 * 3600 * 1000);
+pub(crate) const FIRST_EPOCH: u64 = START.as_unix_millis();
+const END: Wall = Wall::from_unix_millis(START.as_unix_millis() + 365 * 24 * 3600 * 1000);
 
 /// A test-controlled member, with its key and certificate.
 #[derive(Clone)]
@@ -88,7 +88,7 @@ impl Victim {
             verifier: Arc::new(RingVerifier),
         };
         let identity = LocalIdentity { certificate: me.certificate, signer: Box::new(me.signer) };
-        let now = Now { mono: Mono(0), wall: START };
+        let now = Now { mono: Mono::ORIGIN, wall: START };
         let member =
             Protocol::new(config, identity, PersistedState::default(), RngSeed([5; 32]), now)
                 .expect("identity is valid");
@@ -96,7 +96,7 @@ impl Victim {
             dials: DialOutcome::Fail,
             dialed: Vec::new(),
             member,
-            now: Mono(0),
+            now: Mono::ORIGIN,
             ca,
             notices: Vec::new(),
             sent: BTreeMap::new(),
@@ -118,7 +118,7 @@ impl Victim {
     }
 
     pub(crate) fn at(&self) -> Now {
-        Now { mono: self.now, wall: START + self.now.since(Mono(0)) }
+        Now { mono: self.now, wall: START + self.now.since(Mono::ORIGIN) }
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>) -> Result<(), Refused> {

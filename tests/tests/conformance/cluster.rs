@@ -39,7 +39,10 @@ impl Cluster {
     }
 
     pub(crate) fn with_spec(spec: &NetworkSpec) -> Self {
-        let (begin, end) = (Wall(wall().0 - HOUR.as_millis() as u64), wall() + 24 * HOUR);
+        let (begin, end) = (
+            Wall::from_unix_millis(wall().as_unix_millis() - HOUR.as_millis() as u64),
+            wall() + 24 * HOUR,
+        );
         let network = NetworkId(generate_key().scalar());
         let ca =
             Authority::create(generate_key(), network, spec, begin, end).expect("CA is created");
@@ -62,7 +65,7 @@ impl Cluster {
     }
 
     pub(crate) fn issue(&self, id: MemberId, key: P256Signer, span: Duration) -> Identity {
-        let begin = Wall(wall().0 - HOUR.as_millis() as u64);
+        let begin = Wall::from_unix_millis(wall().as_unix_millis() - HOUR.as_millis() as u64);
         let certificate = self.ca.issue(&key.public_key(), id, begin, begin + span, 2);
         Identity::new(self.ca.root().der(), &certificate, key)
             .expect("certificate was issued by this CA")

@@ -503,7 +503,7 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
             let clock = client.clone();
             let sleeper = tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_millis(777)).await;
-                clock.now().mono.since(Mono(0))
+                clock.now().mono.since(Mono::ORIGIN)
             });
             Ok::<_, StartError>((client, sleeper))
         })
@@ -511,7 +511,7 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
 
     let own = net.run(async {
         tokio::time::sleep(Duration::from_millis(333)).await;
-        member.now().mono.since(Mono(0))
+        member.now().mono.since(Mono::ORIGIN)
     });
     assert_eq!(own, Duration::from_millis(333));
 

@@ -69,12 +69,15 @@ impl Site {
         ca.invite("x:1", 1, Duration::ZERO, self.now.wall)?;
 
         let rows = ca.certificates(0, 99, self.now.wall)?;
-        assert!(rows.iter().all(|row| row.not_after_ms >= self.now.wall.0), "{rows:?}");
+        assert!(
+            rows.iter().all(|row| row.not_after_ms >= self.now.wall.as_unix_millis()),
+            "{rows:?}"
+        );
         Ok(())
     }
 
     fn claims(&self, uid: &str) -> Value {
-        let now = self.now.wall.0 / 1000;
+        let now = self.now.wall.as_unix_millis() / 1000;
         json!({
             "iss": "https://a", "aud": ["ifrit"], "sub": "web", "role": "web",
             "iat": now, "nbf": now, "exp": now + 600,
@@ -205,7 +208,7 @@ fn rule_does_not_restore_a_withdrawn_role() -> TestResult {
 
 #[test]
 fn invalid_tokens_get_a_clear_error_and_change_nothing() -> TestResult {
-    let (site, key, now) = (Site::new(), generate_key(), NOW.wall.0 / 1000);
+    let (site, key, now) = (Site::new(), generate_key(), NOW.wall.as_unix_millis() / 1000);
     for (pointer, value, reason) in [
         ("/exp", json!(now - 61), "expired"),
         ("/iat", json!(now - 100_000), "a day old"),

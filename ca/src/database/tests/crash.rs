@@ -9,7 +9,7 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-const NOW: Wall = Wall(1_767_225_600_000);
+const NOW: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 /// A simulated disk. A crash preserves synced data and loses a random subset of the unsynced
 /// writes.
@@ -192,7 +192,7 @@ fn backup_that_replaces_an_open_database_is_noticed() {
 
     let is_settled = |minutes: u32| {
         let elapsed = Duration::from_secs(60) * minutes;
-        ca.tick(Now { mono: Mono(0) + elapsed, wall: NOW + elapsed });
+        ca.tick(Now { mono: Mono::ORIGIN + elapsed, wall: NOW + elapsed });
         !ca.is_restored().expect("the database is open")
     };
     assert!(!ca.is_healthy(), "the operator must learn that the file was replaced");
@@ -277,10 +277,10 @@ fn database_with_another_key_is_refused_until_the_right_one_returns() {
 fn reopening_is_paced_if_the_database_fails_again_each_time() {
     let (_dir, ca) = temp_ca();
     ca.abandon_storage();
-    assert!(ca.may_serve(Mono(0)));
+    assert!(ca.may_serve(Mono::ORIGIN));
     ca.issued().expect("the database is opened again");
 
     ca.abandon_storage();
-    assert!(!ca.may_serve(Mono(0)));
-    assert!(ca.may_serve(Mono(0) + REOPEN_INTERVAL));
+    assert!(!ca.may_serve(Mono::ORIGIN));
+    assert!(ca.may_serve(Mono::ORIGIN + REOPEN_INTERVAL));
 }

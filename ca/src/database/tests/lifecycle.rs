@@ -463,7 +463,7 @@ fn root_does_not_expire_earlier_after_a_rotation_with_the_clock_behind() {
     let (_dir, ca) = temp_ca();
     let not_after = ca.root().not_after;
 
-    let rotated = ca.rotate(DAY, Wall(60_000_000)).expect("rotation succeeds");
+    let rotated = ca.rotate(DAY, Wall::from_unix_millis(60_000_000)).expect("rotation succeeds");
     assert_eq!(rotated.root.not_after, not_after);
 }
 
@@ -472,7 +472,7 @@ fn enrolment_with_the_clock_behind_can_be_repeated_while_the_invite_is_open() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
     let invite = ca.invite_with("ca:1", 1, HOUR, &Grant::default(), NOW).expect("grant is valid");
-    let behind = Wall(NOW.0 - (DAY * 400).as_millis() as u64);
+    let behind = Wall::from_unix_millis(NOW.as_unix_millis() - (DAY * 400).as_millis() as u64);
     enrol(&ca, &invite, &key, behind).expect("enrolment succeeds");
 
     assert!(matches!(enrol(&ca, &invite, &key, NOW + DAY), Err(Refusal::ExpiredInvite)));
@@ -510,15 +510,15 @@ fn r18_certificate_from_the_future_does_not_limit_those_from_the_next_root() {
 
 #[test]
 fn restore_settles_after_a_minute_whatever_the_clock_says() {
-    for step in [Wall(NOW.0 - 7_200_000), NOW + HOUR * 2] {
+    for step in [Wall::from_unix_millis(NOW.as_unix_millis() - 7_200_000), NOW + HOUR * 2] {
         let (dir, _ca) = temp_ca();
         let (_copy, restored) = backup(&dir);
 
-        restored.tick(Now { mono: Mono(0), wall: step });
-        restored.tick(Now { mono: Mono(1000), wall: NOW });
+        restored.tick(Now { mono: Mono::ORIGIN, wall: step });
+        restored.tick(Now { mono: Mono::from_nanos(1000), wall: NOW });
         assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
 
-        restored.tick(Now { mono: Mono(0) + MINUTE, wall: NOW + MINUTE });
+        restored.tick(Now { mono: Mono::ORIGIN + MINUTE, wall: NOW + MINUTE });
         restored.rotate(HOUR, NOW + MINUTE).expect("a minute has passed");
     }
 }
@@ -565,7 +565,8 @@ fn timing_that_is_set_after_a_restore_supersedes_a_root_with_a_later_date() -> R
 fn root_that_has_expired_can_be_replaced() -> Result<(), Refusal> {
     let (_dir, ca) = temp_ca();
     let end = ca.root().not_after;
-    let holder = member(&ca, &Grant::default(), Wall(end.0 - 86_400_000));
+    let holder =
+        member(&ca, &Grant::default(), Wall::from_unix_millis(end.as_unix_millis() - 86_400_000));
 
     let later = end + DAY;
     assert!(matches!(ca.change_params(ParamsChange::default(), later), Err(CaError::RootExpired)));
@@ -770,7 +771,7 @@ fn name_that_a_restore_has_duplicated_is_reported_and_selects_no_member() -> Res
 
     assert!(matches!(restored.find("db-1", now), Err(CaError::Ambiguous(_))));
     assert_eq!(restored.name_warnings(now)?.len(), 1);
-    assert_eq!(restored.health().next_review, Mono(0) + HOUR + REVIEW_DELAY);
+    assert_eq!(restored.health().next_review, Mono::ORIGIN + HOUR + REVIEW_DELAY);
 
     restored.revoke(&lost.1.id, "", now)?;
     assert_eq!(restored.find("db-1", now)?, replacement.id);

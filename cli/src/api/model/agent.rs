@@ -116,7 +116,7 @@ impl RevocationsRow {
     pub(crate) fn new(sequence: u64, entries: Vec<RevocationEntry>) -> Self {
         let row = |entry: RevocationEntry| RevokedRow {
             id: entry.id.to_string(),
-            until_ms: entry.until.0,
+            until_ms: entry.until.as_unix_millis(),
         };
         Self { sequence, members: entries.into_iter().map(row).collect() }
     }

@@ -48,7 +48,8 @@ pub(crate) struct PastRow {
 
 impl PastRow {
     pub(crate) fn new(seen: &PastEvent, now: Mono) -> Self {
-        let event = EventRow { at_ms: Some(seen.wall.0), ..EventRow::from(&seen.event) };
+        let event =
+            EventRow { at_ms: Some(seen.wall.as_unix_millis()), ..EventRow::from(&seen.event) };
         Self { ago_ms: ms(now, seen.at), event }
     }
 }

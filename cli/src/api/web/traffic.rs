@@ -139,7 +139,7 @@ pub(super) mod tests {
     /// Creates a log with one sample every five seconds.
     pub(in crate::api::web) fn log(count: usize) -> Log {
         let sample = |n: usize| Sample {
-            at: Mono(0) + SAMPLE_INTERVAL * n as u32,
+            at: Mono::ORIGIN + SAMPLE_INTERVAL * n as u32,
             sent: (n * n * 100) as u64,
             received: (n * 5_000) as u64,
         };

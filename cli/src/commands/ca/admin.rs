@@ -398,7 +398,7 @@ fn revocations(ca: &Ca) -> Result<Response, CaError> {
 
 fn rotate(ca: &Ca, overlap: Option<Duration>, change: ParamsChange) -> Result<Response, CaError> {
     let until_ms = match overlap {
-        Some(overlap) => Some(ca.rotate_with(overlap, change, wall())?.until.0),
+        Some(overlap) => Some(ca.rotate_with(overlap, change, wall())?.until.as_unix_millis()),
         None => {
             ca.change_params(change, wall())?;
             None

@@ -68,7 +68,7 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     let id = identity.id();
     let dir = args.out.display();
     out.print(
-        &json!({ "id": id.to_string(), "dir": args.out, "not_after_ms": identity.certificate.not_after.0 }),
+        &json!({ "id": id.to_string(), "dir": args.out, "not_after_ms": identity.certificate.not_after.as_unix_millis() }),
         format!(
             "Created member {} in {dir}.\n{}",
             paint(BOLD, id),

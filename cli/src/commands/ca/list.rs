@@ -135,7 +135,7 @@ fn table_row(row: &IssuedRow, now: Wall) -> ([String; 7], Style) {
 }
 
 pub(super) fn format_validity(ms: u64, now: Wall) -> String {
-    match ms.checked_sub(now.0) {
+    match ms.checked_sub(now.as_unix_millis()) {
         Some(left) => format!("for {}", format_ms(left)),
         None => format!("until {}", timestamp(ms)),
     }

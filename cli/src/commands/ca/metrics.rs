@@ -95,7 +95,11 @@ async fn metrics(State(sources): State<Sources>) -> Response {
     );
     register(&mut registry, REQUESTS, requests);
     if let Some(server) = sources.server.upgrade() {
-        register(&mut registry, ROOT_EXPIRY, gauge(server.ca().root().not_after.0 / 1000));
+        register(
+            &mut registry,
+            ROOT_EXPIRY,
+            gauge(server.ca().root().not_after.as_unix_millis() / 1000),
+        );
     }
 
     let mut body = String::new();

@@ -132,7 +132,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
 /// Explains what happens to the certificates from the old key.
 fn describe_overlap(until_ms: u64) -> String {
     let until = paint(BOLD, timestamp(until_ms));
-    if until_ms > ifrit_ca::wall().0 {
+    if until_ms > ifrit_ca::wall().as_unix_millis() {
         return format!(
             "Existing certificates are valid until {until}; agents renew them in time."
         );

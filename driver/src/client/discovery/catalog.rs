@@ -291,7 +291,11 @@ pub(super) struct Local {
 
 impl Indexer {
     pub(super) fn new(me: MemberId, now: Now) -> Self {
-        let catalog = Catalog { version: now.wall.0, removed: now.wall.0, ..Catalog::default() };
+        let catalog = Catalog {
+            version: now.wall.as_unix_millis(),
+            removed: now.wall.as_unix_millis(),
+            ..Catalog::default()
+        };
         Self {
             me,
             catalog,
@@ -458,7 +462,7 @@ impl Indexer {
         self.update_cut_off(local, now.mono);
         self.hide_down_providers(now.mono);
 
-        let version = (self.catalog.version + 1).max(now.wall.0);
+        let version = (self.catalog.version + 1).max(now.wall.as_unix_millis());
         for name in std::mem::take(&mut self.changed) {
             self.rebuild(name, version);
         }
@@ -643,7 +647,7 @@ mod tests {
     use super::*;
     use ifrit_core::Wall;
 
-    const NOW: Now = Now { mono: Mono(0), wall: Wall(1_000) };
+    const NOW: Now = Now { mono: Mono::ORIGIN, wall: Wall::from_unix_millis(1_000) };
     const LOCAL: Local = Local {
         has_complete_view: true,
         has_link: true,
@@ -732,7 +736,7 @@ mod tests {
     #[test]
     fn rebutted_accusations_do_not_cut_a_member_off() {
         for (overdue_at, expected) in
-            [(Mono(1), Completeness::Complete), (NOW.mono, Completeness::CutOff)]
+            [(Mono::from_nanos(1), Completeness::Complete), (NOW.mono, Completeness::CutOff)]
         {
             let mut indexer = Indexer::new(id(0), NOW);
             (1..=4).for_each(|n| _ = offer(&mut indexer, n, &[]));

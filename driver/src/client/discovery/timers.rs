@@ -59,11 +59,11 @@ mod tests {
     fn member_is_due_only_at_its_latest_time() {
         let mut timers = Timers::default();
         let [first, second] = [1, 2].map(|n| MemberId([n; 32]));
-        timers.insert(first, Mono(1));
-        timers.insert(second, Mono(2));
-        timers.insert(first, Mono(3));
+        timers.insert(first, Mono::from_nanos(1));
+        timers.insert(second, Mono::from_nanos(2));
+        timers.insert(first, Mono::from_nanos(3));
 
-        let mut pop = |now| timers.pop_if(|at| at <= Mono(now));
+        let mut pop = |now| timers.pop_if(|at| at <= Mono::from_nanos(now));
         assert_eq!([pop(1), pop(2), pop(2), pop(3)], [None, Some(second), None, Some(first)]);
         assert!(timers.is_empty());
     }

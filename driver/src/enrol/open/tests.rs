@@ -7,7 +7,7 @@ use std::time::Duration;
 
 type Change<'a> = &'a dyn Fn(&mut CertificateParams);
 
-const NOW: Wall = Wall(1_767_225_600_000);
+const NOW: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 fn network() -> (Root, String) {
     create_open_network(&NetworkSpec::default(), NOW).expect("default spec is valid")
@@ -141,7 +141,7 @@ fn r18_open_network_rejects_revocations() {
         seeds: Seeds::named(0),
         verifier: std::sync::Arc::new(RingVerifier),
     };
-    let now = Now { mono: Mono(0), wall: NOW };
+    let now = Now { mono: Mono::ORIGIN, wall: NOW };
     let member =
         Protocol::new(config, me.local(), PersistedState::default(), RngSeed([1; 32]), now);
 

@@ -5,7 +5,7 @@ use ifrit_core::{
 use ifrit_node::pki::{Authority, generate_key};
 use std::{fs, time::Duration};
 
-const START: Wall = Wall(1_767_225_600_000);
+const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn authority(seed: u8) -> Authority {
@@ -82,7 +82,8 @@ fn mismatched_key_or_root_is_rejected() {
 fn validity_check_allows_for_clock_skew() {
     let identity = identity(&authority(1), &generate_key());
     let max_clock_skew = identity.root.params.max_clock_skew();
-    let before = |span: Duration| Wall(START.0 - span.as_millis() as u64);
+    let before =
+        |span: Duration| Wall::from_unix_millis(START.as_unix_millis() - span.as_millis() as u64);
     let second = Duration::from_secs(1);
     identity.check_dates(START).expect("certificate should be valid");
     identity.check_dates(before(max_clock_skew)).expect("slow clock should be tolerated");

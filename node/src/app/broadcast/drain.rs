@@ -167,7 +167,7 @@ impl BroadcastState {
     /// Encodes the time of the member's first start, and the position up to which each series has
     /// been delivered.
     pub(crate) fn positions(&self) -> Vec<u8> {
-        let mut out = self.first_start.0.to_be_bytes().to_vec();
+        let mut out = self.first_start.as_unix_millis().to_be_bytes().to_vec();
         out.extend(self.store.positions().flat_map(encode));
         out
     }
@@ -197,13 +197,19 @@ impl BroadcastState {
     /// first start.
     pub(crate) fn restore(&mut self, now: Now, saved: &[u8], wants_history: bool) {
         let (first_start, positions) = match saved.split_first_chunk() {
-            Some((time, positions)) => (Wall(u64::from_be_bytes(*time)), positions),
+            Some((time, positions)) => {
+                (Wall::from_unix_millis(u64::from_be_bytes(*time)), positions)
+            }
             None => (now.wall, &[][..]),
         };
 
         // If the clock has been set back, the member's age is only known to within the clock skew.
         let first_start = if first_start > now.wall {
-            Wall(now.wall.0.saturating_sub(self.network.max_clock_skew().as_millis() as u64))
+            Wall::from_unix_millis(
+                now.wall
+                    .as_unix_millis()
+                    .saturating_sub(self.network.max_clock_skew().as_millis() as u64),
+            )
         } else {
             first_start
         };

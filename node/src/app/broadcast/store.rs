@@ -22,7 +22,7 @@ impl Stamp {
     pub(super) const MIN: Self = Self(i64::MIN);
 
     pub(super) fn at(now: Mono) -> Self {
-        Self(now.since(Mono(0)).as_millis() as i64)
+        Self(now.since(Mono::ORIGIN).as_millis() as i64)
     }
 
     pub(super) fn earlier_by(self, millis: u64) -> Self {

@@ -221,7 +221,7 @@ fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
     let series_id = SeriesId { author: id(7), generation: 1, topic: [0; 8] };
     let signed_message = |text: &[u8]| {
-        BroadcastMessage::new(&network(), series_id, 0, Wall(0), ("", text), |body| {
+        BroadcastMessage::new(&network(), series_id, 0, Wall::UNIX_EPOCH, ("", text), |body| {
             sign(id(7), body)
         })
     };
@@ -256,17 +256,17 @@ fn store_respects_configured_capacity() {
         let mut state = BroadcastState::new(network(), id(0), capacity);
         for author in 10..60u8 {
             let series_id = SeriesId { author: id(author), generation: 1, topic: [0; 8] };
-            state.open(Mono(0), series_id);
+            state.open(Mono::ORIGIN, series_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
                 state.store.append(
-                    Mono(0),
-                    Stamp::at(Mono(0)),
+                    Mono::ORIGIN,
+                    Stamp::at(Mono::ORIGIN),
                     BroadcastMessage::new(
                         &network(),
                         series_id,
                         n,
-                        Wall(0),
+                        Wall::UNIX_EPOCH,
                         ("", &[7; 1000]),
                         body,
                     ),
@@ -287,10 +287,14 @@ fn offer_overflow_triggers_resync() {
         for generation in 1..=BROADCAST_GENERATIONS_MAX as u64 {
             let series_id = SeriesId { author: id(author), generation, topic: [0; 8] };
             state.open(net.now, series_id);
-            let message =
-                BroadcastMessage::new(&network(), series_id, 0, Wall(0), ("", b"x"), |body| {
-                    sign(id(author), body)
-                });
+            let message = BroadcastMessage::new(
+                &network(),
+                series_id,
+                0,
+                Wall::UNIX_EPOCH,
+                ("", b"x"),
+                |body| sign(id(author), body),
+            );
             state.store.append(net.now, Stamp::at(net.now), message);
         }
     }
@@ -372,7 +376,7 @@ fn positions_survive_restarts() {
 
     for _ in 0..2 {
         let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
-        state.restore(clocks(Mono(MS)), &saved, false);
+        state.restore(clocks(Mono::from_nanos(MS)), &saved, false);
         assert_eq!(
             (
                 state.store.next(series_id),
@@ -389,7 +393,7 @@ fn topics_are_numbered_separately_and_limited() {
     let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
     let mut publish = |topic: usize| {
         state.publish(
-            clocks(Mono(MS)),
+            clocks(Mono::from_nanos(MS)),
             1,
             (&topic.to_string(), b""),
             |body| sign(id(0), body),
@@ -427,7 +431,7 @@ fn hostile() -> impl Strategy<Value = BroadcastFrame> {
             &network(),
             series_id,
             sequence,
-            Wall(0),
+            Wall::UNIX_EPOCH,
             ("", b"text"),
             |body| {
                 if is_valid { sign(series_id.author, body) } else { Signature([0; 64]) }
@@ -578,7 +582,7 @@ fn broadcast_is_settled_only_if_a_neighbour_has_confirmed_it() {
 #[test]
 fn clock_that_was_set_back_loses_no_broadcast() {
     let mut net = Net::line(2);
-    let fast = Now { wall: Wall(120_000), ..clocks(net.now) };
+    let fast = Now { wall: Wall::from_unix_millis(120_000), ..clocks(net.now) };
     net.end(1).state.restore(fast, &[], false);
     let saved = net.end(1).state.positions();
     net.unlink(0, 1);

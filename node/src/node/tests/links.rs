@@ -39,7 +39,7 @@ impl Pair {
             NetworkId([0; 32]),
             &spec,
             START,
-            Wall(u64::from(u32::MAX) * 1000),
+            Wall::from_unix_millis(u64::from(u32::MAX) * 1000),
         )
         .unwrap();
 

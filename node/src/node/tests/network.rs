@@ -14,13 +14,13 @@ use std::{
 };
 
 /// 2026-01-01, in milliseconds since the Unix epoch.
-pub(crate) const START: Wall = Wall(1_767_225_600_000);
+pub(crate) const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 pub(crate) const DAY: u64 = 24 * 3600 * 1000;
 pub(crate) const RTT: Duration = Duration::from_millis(5);
 
 pub(crate) fn authority(n: u8) -> Authority {
     let key = P256Signer::from_scalar(&[n + 1; 32]).expect("scalar is in range");
-    let until = Wall(START.0 + 3650 * DAY);
+    let until = Wall::from_unix_millis(START.as_unix_millis() + 3650 * DAY);
     Authority::create(key, NetworkId([n; 32]), &NetworkSpec::default(), START, until)
         .expect("valid network parameters")
 }
@@ -31,7 +31,7 @@ pub(crate) fn id(n: u8) -> MemberId {
 }
 
 pub(crate) fn identity(authority: &Authority, n: u8) -> Identity {
-    identity_until(authority, n, Wall(START.0 + 365 * DAY))
+    identity_until(authority, n, Wall::from_unix_millis(START.as_unix_millis() + 365 * DAY))
 }
 
 pub(crate) fn signer(n: u8) -> P256Signer {
@@ -128,7 +128,7 @@ pub(crate) struct Network<H: Host> {
 impl<H: Host> Network<H> {
     pub(crate) fn empty() -> Self {
         Self {
-            now: Mono(0),
+            now: Mono::ORIGIN,
             origin: origin(),
             wall_ahead: Duration::ZERO,
             authority: authority(0),
@@ -150,7 +150,7 @@ impl<H: Host> Network<H> {
     }
 
     pub(crate) fn at(&self) -> Now {
-        Now { mono: self.now, wall: START + self.now.since(Mono(0)) + self.wall_ahead }
+        Now { mono: self.now, wall: START + self.now.since(Mono::ORIGIN) + self.wall_ahead }
     }
 
     /// Returns a different seed for each generation of member `n`.

@@ -165,7 +165,8 @@ fn r18_certificate_starting_after_root_expiry_is_rejected() {
     // Shortly before the former root expires, a holder of its key issues a certificate that starts
     // after the expiry.
     let key = generate_key();
-    let end = Wall(world.at().wall.0 / 1000 * 1000) + Duration::from_secs(30);
+    let end = Wall::from_unix_millis(world.at().wall.as_unix_millis() / 1000 * 1000)
+        + Duration::from_secs(30);
     let next =
         world.authority.successor(generate_key(), START, START + HOUR, end).expect("valid dates");
     announce_root(&mut world, 1, &next);

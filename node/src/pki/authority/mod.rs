@@ -300,7 +300,8 @@ fn ca_params(
 /// seconds.
 fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificateParams {
     let time = |wall: Wall| {
-        rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs((wall.0 / 1000).min(LAST_SECOND))
+        rcgen::date_time_ymd(1970, 1, 1)
+            + Duration::from_secs((wall.as_unix_millis() / 1000).min(LAST_SECOND))
     };
 
     let mut params = CertificateParams::default();
@@ -314,5 +315,5 @@ fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificatePar
 /// Returns the start of validity for a certificate issued at `now`. It is backdated so that members
 /// with a slow clock can use the certificate immediately.
 pub fn backdated(now: Wall, by_s: u32) -> Wall {
-    Wall(now.0.saturating_sub(u64::from(by_s) * 1000))
+    Wall::from_unix_millis(now.as_unix_millis().saturating_sub(u64::from(by_s) * 1000))
 }

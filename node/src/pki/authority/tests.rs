@@ -6,8 +6,8 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 const DAY: u64 = 86_400_000;
 /// 2026-01-01.
-const START: Wall = Wall(1_767_225_600_000);
-const END: Wall = Wall(1_767_225_600_000 + 365 * DAY);
+const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
+const END: Wall = Wall::from_unix_millis(1_767_225_600_000 + 365 * DAY);
 
 fn signer(seed: u8) -> P256Signer {
     P256Signer::from_scalar(&[seed; 32]).expect("scalar is in range")
@@ -47,7 +47,13 @@ fn certificate_encoding_is_stable() {
         Authority::create(signer(1), NetworkId([1; 32]), &spec, START, END).expect("valid spec");
     let key = signer(2).public_key();
     let next = ca.successor(signer(3), START, END, END).expect("valid rotation");
-    let member = ca.issue(&key, MemberId([9; 32]), START, Wall(4_102_444_800_000), u64::MAX);
+    let member = ca.issue(
+        &key,
+        MemberId([9; 32]),
+        START,
+        Wall::from_unix_millis(4_102_444_800_000),
+        u64::MAX,
+    );
     let service = ca.issue_service(&key, START, END, 8);
     let digest = ifrit_core::crypto::hash(b"", &[&next.root().bundle(), &member, &service]);
     assert_eq!(data_encoding::HEXLOWER.encode(&digest[..8]), "b47a76d47ec3b645");
@@ -88,16 +94,22 @@ fn certificate_from_other_ca_is_rejected() {
 #[test]
 fn dates_after_2049_are_encoded_and_overflow_is_clamped() {
     let ca = authority(1);
-    let far = Wall(4_000_000_000_000);
+    let far = Wall::from_unix_millis(4_000_000_000_000);
     let der = ca.issue(&signer(2).public_key(), MemberId([9; 32]), START, far, 7);
     assert_eq!(
         Certificate::parse(&der, ca.root()).expect("certificate should parse").not_after,
         far
     );
-    let der = ca.issue(&signer(2).public_key(), MemberId([9; 32]), START, Wall(u64::MAX), 7);
+    let der = ca.issue(
+        &signer(2).public_key(),
+        MemberId([9; 32]),
+        START,
+        Wall::from_unix_millis(u64::MAX),
+        7,
+    );
     assert_eq!(
         Certificate::parse(&der, ca.root()).expect("certificate should parse").not_after,
-        Wall(LAST_SECOND * 1000)
+        Wall::from_unix_millis(LAST_SECOND * 1000)
     );
 }
 
@@ -175,7 +187,7 @@ fn webpki_accepts_member_as_client_and_server() {
     let leaf = CertificateDer::from(der);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from(ca.root().der())).expect("root should be a valid trust anchor");
-    let now = UnixTime::since_unix_epoch(Duration::from_millis(START.0 + DAY));
+    let now = UnixTime::since_unix_epoch(Duration::from_millis(START.as_unix_millis() + DAY));
     let algorithms = provider().signature_verification_algorithms;
 
     let parsed = rustls::server::ParsedCertificate::try_from(&leaf)
@@ -195,7 +207,7 @@ fn webpki_accepts_member_as_client_and_server() {
     .build()
     .expect("failed to build verifier");
     clients.verify_client_cert(&leaf, &[], now).expect("should be valid as a client certificate");
-    let late = UnixTime::since_unix_epoch(Duration::from_millis(END.0 + DAY));
+    let late = UnixTime::since_unix_epoch(Duration::from_millis(END.as_unix_millis() + DAY));
     clients
         .verify_client_cert(&leaf, &[], late)
         .expect_err("expired certificate should be rejected");

@@ -2,12 +2,12 @@ use super::*;
 use crate::pki::{authority::Authority, identity::generate_key};
 use ifrit_core::{MemberId, NetworkId, crypto::Signer, params::NetworkSpec};
 
-const ISSUED: Wall = Wall(1_767_225_600_000);
+const ISSUED: Wall = Wall::from_unix_millis(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Time from issue until the root is rotated.
 const ROTATED: Duration = Duration::from_secs(40 * 24 * 3600);
-const ROOT_BEGIN: Wall = Wall(ISSUED.0 - 86_400_000);
+const ROOT_BEGIN: Wall = Wall::from_unix_millis(ISSUED.as_unix_millis() - 86_400_000);
 
 fn authority() -> Authority {
     let spec = NetworkSpec::default();
@@ -17,13 +17,18 @@ fn authority() -> Authority {
 
 fn identity(ca: &Authority, lifetime: Duration) -> Identity {
     let (key, skew) = (generate_key(), u64::from(ca.root().params.max_clock_skew_s) * 1000);
-    let der =
-        ca.issue(&key.public_key(), MemberId([9; 32]), Wall(ISSUED.0 - skew), ISSUED + lifetime, 2);
+    let der = ca.issue(
+        &key.public_key(),
+        MemberId([9; 32]),
+        Wall::from_unix_millis(ISSUED.as_unix_millis() - skew),
+        ISSUED + lifetime,
+        2,
+    );
     Identity::new(ca.root().der(), &der, key).unwrap()
 }
 
 fn schedule_for(identity: Identity, seed: u8) -> CaSchedule {
-    CaSchedule::new(Some("ca:1".into()), identity, &RngSeed([seed; 32]), Mono(0))
+    CaSchedule::new(Some("ca:1".into()), identity, &RngSeed([seed; 32]), Mono::ORIGIN)
 }
 
 fn schedule(lifetime: Duration, seed: u8) -> CaSchedule {
@@ -55,7 +60,7 @@ fn rotated(overlap: Duration, seed: u8) -> CaSchedule {
 }
 
 fn at(after: Duration) -> Now {
-    Now { mono: Mono(0) + after, wall: ISSUED + after }
+    Now { mono: Mono::ORIGIN + after, wall: ISSUED + after }
 }
 
 fn settled(live: usize) -> MemberStatus {
@@ -76,7 +81,7 @@ fn next_request(
     status: MemberStatus,
 ) -> (Duration, CaRequestKind) {
     while schedule.poll(at(now), status.clone()).is_none() {
-        now = schedule.deadline().unwrap().since(Mono(0)).max(now);
+        now = schedule.deadline().unwrap().since(Mono::ORIGIN).max(now);
     }
     (now, schedule.on_response().unwrap())
 }
@@ -249,7 +254,7 @@ fn longest_gap(members: u8, survivors: u8) -> Duration {
                 schedule.on_response();
                 times.push(now);
             }
-            now = schedule.deadline().unwrap().since(Mono(0));
+            now = schedule.deadline().unwrap().since(Mono::ORIGIN);
         }
     }
     times.sort();

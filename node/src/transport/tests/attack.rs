@@ -18,7 +18,7 @@ fn dialer_rejects_wrong_id() {
     world.end(1).transport.dial(now, id(9), addr(2));
     world.until(|world| world.end(1).link_states(id(9)) == [false]);
     assert!(
-        world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1),
+        world.now.since(ifrit_core::Mono::ORIGIN) < Duration::from_secs(1),
         "dial should fail immediately"
     );
     world.run(Duration::from_secs(1));
@@ -34,7 +34,7 @@ fn foreign_ca_certificate_is_rejected_by_both_sides() {
         world.dial(dialer, acceptor);
         world.until(|world| world.end(dialer).link_states(id(acceptor)) == [false]);
         assert!(
-            world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1),
+            world.now.since(ifrit_core::Mono::ORIGIN) < Duration::from_secs(1),
             "dial should fail immediately"
         );
         world.run(Duration::from_secs(1));
@@ -46,7 +46,8 @@ fn foreign_ca_certificate_is_rejected_by_both_sides() {
 fn rejected_dialer_never_reports_link_up() {
     // Member 2 accepts member 1's certificate, but member 1 rejects member 2's as expired.
     let mut world = World::new(1);
-    let short_lived = identity_until(&world.authority, 2, Wall(START.0 + DAY));
+    let short_lived =
+        identity_until(&world.authority, 2, Wall::from_unix_millis(START.as_unix_millis() + DAY));
     world.start_as(2, &short_lived);
     world.wall_ahead = Duration::from_secs(3 * 24 * 3600);
     world.dial(2, 1);
@@ -59,7 +60,11 @@ fn expired_certificate_is_rejected_beyond_max_clock_skew() {
     let max_clock_skew = authority(0).root().params.max_clock_skew_s;
     for (past, is_accepted) in [(max_clock_skew - 1, true), (max_clock_skew + 1, false)] {
         let mut world = World::new(1);
-        let short_lived = identity_until(&world.authority, 2, Wall(START.0 + DAY));
+        let short_lived = identity_until(
+            &world.authority,
+            2,
+            Wall::from_unix_millis(START.as_unix_millis() + DAY),
+        );
         world.start_as(2, &short_lived);
         world.wall_ahead = Duration::from_millis(DAY) + Duration::from_secs(u64::from(past));
         world.dial(1, 2);
@@ -174,7 +179,7 @@ fn handshake_flood_triggers_retry_without_failing_dials() {
 #[test]
 fn retry_token_is_valid_once() {
     let mut world = World::new(2);
-    world.end(1).transport.acceptor().require_validation(ifrit_core::Mono(0));
+    world.end(1).transport.acceptor().require_validation(ifrit_core::Mono::ORIGIN);
     world.dial(2, 1);
     let mut initial = None;
     world.until(|world| {
@@ -187,7 +192,7 @@ fn retry_token_is_valid_once() {
     world.ends.remove(&2);
     world.until(|world| world.end(1).transport.acceptor.half_open() == 0);
     assert!(
-        world.now.since(ifrit_core::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME,
+        world.now.since(ifrit_core::Mono::ORIGIN) + RTT < RETRY_TOKEN_LIFETIME,
         "token should still be valid"
     );
     world.inject(2, 1, initial.expect("Initial with token should have been captured"));

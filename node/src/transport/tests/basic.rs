@@ -281,7 +281,7 @@ fn unanswered_dial_times_out() {
     world.dial(1, 9);
     world.until(|world| !world.end(1).link_states(id(9)).is_empty());
     assert_eq!(world.end(1).link_states(id(9)), [false]);
-    assert_eq!(world.now.since(ifrit_core::Mono(0)), crate::limits::HANDSHAKE_TIMEOUT);
+    assert_eq!(world.now.since(ifrit_core::Mono::ORIGIN), crate::limits::HANDSHAKE_TIMEOUT);
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn stalled_handshakes_do_not_block_dial_queue() {
     let mut world = World::new(last);
     for staller in 2..last {
         // This peer only ever responds with a Retry packet.
-        world.end(staller).transport.acceptor().require_validation(ifrit_core::Mono(0));
+        world.end(staller).transport.acceptor().require_validation(ifrit_core::Mono::ORIGIN);
         world.dial(1, staller);
     }
     world.dial(1, last);
@@ -360,7 +360,9 @@ fn stalled_handshakes_do_not_block_dial_queue() {
     });
     world.deaf.extend(2..last);
     world.until(|world| world.linked(1, last));
-    assert!(world.now.since(ifrit_core::Mono(0)) <= crate::limits::DIAL_SLOT_TIMEOUT + RTT * 4);
+    assert!(
+        world.now.since(ifrit_core::Mono::ORIGIN) <= crate::limits::DIAL_SLOT_TIMEOUT + RTT * 4
+    );
 }
 
 #[test]
@@ -369,7 +371,7 @@ fn idle_link_times_out() {
     world.blackholed.insert(2);
     world.until(|world| world.end(1).link_states(id(2)) == [true, false]);
     assert!(
-        world.now.since(ifrit_core::Mono(0))
+        world.now.since(ifrit_core::Mono::ORIGIN)
             <= crate::limits::IDLE_TIMEOUT + Duration::from_secs(1)
     );
 }
@@ -399,7 +401,7 @@ fn address_change_closes_incoming_links() {
     world.dial(5, 1);
     world.until(|world| world.end(1).link_states(id(2)) == [true, false, true]);
     world.until(|world| world.end(5).link_states(id(1)) == [true, false, true]);
-    assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(5), "{:?}", world.now);
+    assert!(world.now.since(ifrit_core::Mono::ORIGIN) < Duration::from_secs(5), "{:?}", world.now);
 }
 
 #[test]

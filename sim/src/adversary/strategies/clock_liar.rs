@@ -38,10 +38,12 @@ impl Interceptor for ClockLiar {
 
         let future = ctx.now.wall + self.ahead;
         for to in ctx.peers {
-            ctx.send_frame(*to, Lane::Urgent, clock(future.0));
+            ctx.send_frame(*to, Lane::Urgent, clock(future.as_unix_millis()));
         }
 
-        if let Some(note) = ctx.note(|note| note.epoch = future.0.max(note.epoch + 1)) {
+        if let Some(note) =
+            ctx.note(|note| note.epoch = future.as_unix_millis().max(note.epoch + 1))
+        {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }
     }

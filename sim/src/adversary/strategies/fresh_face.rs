@@ -31,7 +31,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         colluders: input.colluder_ids(),
         epoch: 0,
         started: None,
-        next: Mono(0),
+        next: Mono::ORIGIN,
     }))
 }
 
@@ -54,7 +54,7 @@ impl FreshFace {
     fn postdated_bundle(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Bundle> {
         let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
         let date = ctx.now.wall + max_clock_skew.saturating_sub(self.margin);
-        self.epoch = date.0.max(self.epoch + 1);
+        self.epoch = date.as_unix_millis().max(self.epoch + 1);
 
         let epoch = self.epoch;
         let note = ctx.note(|note| note.epoch = epoch)?;

@@ -63,7 +63,7 @@ impl LeaseStraddler {
         }
 
         let lease_ms = u64::from(ctx.params.lease_s) * 1000;
-        let epoch = (ctx.now.wall + self.left).0.saturating_sub(lease_ms);
+        let epoch = (ctx.now.wall + self.left).as_unix_millis().saturating_sub(lease_ms);
         let note = ctx.note(|note| {
             note.epoch = epoch;
             note.generation = None;

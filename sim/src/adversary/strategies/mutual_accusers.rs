@@ -25,7 +25,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         every: input.duration(PARAMS, "every")?,
         silent: input.duration(PARAMS, "silent")?,
         colluders: input.colluder_ids(),
-        switch_at: Mono(0),
+        switch_at: Mono::ORIGIN,
         rebuts: true,
     }))
 }

@@ -52,8 +52,12 @@ impl Outcast {
     fn forge(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Revocations> {
         let victim = *self.rng.pick(&self.ids).filter(|id| !self.colluders.contains(id))?;
         let entries = vec![RevocationEntry { id: victim, until: ctx.now.wall + VALIDITY }];
-        RevocationFields { sequence: ctx.now.wall.0, entries, succession: Vec::new() }
-            .sign(ctx.params, ctx.signer)
+        RevocationFields {
+            sequence: ctx.now.wall.as_unix_millis(),
+            entries,
+            succession: Vec::new(),
+        }
+        .sign(ctx.params, ctx.signer)
     }
 }
 

@@ -49,7 +49,7 @@ impl ProbeReflector {
 
         let addr =
             |index| SocketAddr::new(host, FIRST_PORT + ((self.round + index) % PORTS) as u16);
-        let epoch = ctx.now.wall.0;
+        let epoch = ctx.now.wall.as_unix_millis();
         let note = ctx.note(|note| {
             note.epoch = epoch.max(note.epoch + 1);
             note.addrs = (0..4).map(addr).collect();

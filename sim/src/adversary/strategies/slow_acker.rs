@@ -31,7 +31,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         delay: input.duration(PARAMS, "delay")?,
         linger: input.duration(PARAMS, "linger")?,
         every: input.duration(PARAMS, "every")?,
-        next: Mono(0),
+        next: Mono::ORIGIN,
         ids: input.ids.to_vec(),
         pongs: VecDeque::new(),
     }))

@@ -54,7 +54,7 @@ impl Sybil {
     }
 
     fn create_identities(&mut self, ctx: &AdversaryCtx<'_>) -> Option<Vec<Bundle>> {
-        let from = Wall(ctx.now.wall.0 - 3_600_000);
+        let from = Wall::from_unix_millis(ctx.now.wall.as_unix_millis() - 3_600_000);
         let until = ctx.now.wall + VALIDITY;
         let spec = NetworkSpec {
             members: ctx.params.members,
@@ -71,7 +71,7 @@ impl Sybil {
 
             let fields = NoteFields {
                 id,
-                epoch: ctx.now.wall.0,
+                epoch: ctx.now.wall.as_unix_millis(),
                 leaving: false,
                 draining: false,
                 rebuttal: true,

@@ -143,7 +143,7 @@ impl TwoFaced {
             note.epoch = self.epoch;
             note.leaving = is_leaving;
             if !ahead.is_zero() {
-                note.epoch = (now + max_clock_skew + ahead).0;
+                note.epoch = (now + max_clock_skew + ahead).as_unix_millis();
             }
         });
         let Some(note) = note else { return };

@@ -71,8 +71,13 @@ impl ValueFuzzer {
             3 => unsigned_values(ctx.params, owner, self.rng.below(2) as u64),
             4 => {
                 let value = self.rng.bytes(4);
-                let [announcement, set] =
-                    values(ctx.params, ctx.id, ctx.now.wall.0, &[("value", &value)], ctx.signer);
+                let [announcement, set] = values(
+                    ctx.params,
+                    ctx.id,
+                    ctx.now.wall.as_unix_millis(),
+                    &[("value", &value)],
+                    ctx.signer,
+                );
                 // A push is a set preceded by the number of its base.
                 let push = [&[FRAME_VALUES_PUSH, 0], &set[1..]].concat();
                 self.keep(set);

@@ -77,7 +77,13 @@ impl Interceptor for ValueShadower {
         let is_wanted = |id: &MemberId| wanted.iter().any(|short| id.0.starts_with(short));
 
         let [announcement, set] = self.own.get_or_insert_with(|| {
-            values(ctx.params, ctx.id, ctx.now.wall.0, &[("value", b"1")], ctx.signer)
+            values(
+                ctx.params,
+                ctx.id,
+                ctx.now.wall.as_unix_millis(),
+                &[("value", b"1")],
+                ctx.signer,
+            )
         });
         let own = if is_wanted(&ctx.id) { set } else { announcement };
         ctx.send_frame(self.reader, Lane::Sync, own.clone());

@@ -687,7 +687,8 @@ impl Runner<'_> {
     fn renew_certificate(&mut self, member: usize, valid: Duration, age: Duration) {
         let now = self.state.world.now();
         let wall = self.state.world.wall();
-        let issued = Wall(wall.0.saturating_sub(age.as_millis() as u64));
+        let issued =
+            Wall::from_unix_millis(wall.as_unix_millis().saturating_sub(age.as_millis() as u64));
         self.state.world.certify(member, issued, wall + valid);
         self.state.truth.facts[member].expires = Some(wall + valid);
 

@@ -165,7 +165,7 @@ impl<'a> Runner<'a> {
         let params = world.params();
 
         let calm = timeline.last_disturbance();
-        let calm = if calm.is_zero() { Mono(0) } else { origin + calm };
+        let calm = if calm.is_zero() { Mono::ORIGIN } else { origin + calm };
         let mut truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
         truth.is_healthy = scenario.is_healthy();
 
@@ -212,7 +212,7 @@ impl<'a> Runner<'a> {
             state.world.take_observations();
             for member in 0..self.scenario.members {
                 state.adopt_view(member);
-                state.truth.facts[member].joined = Some(Mono(0));
+                state.truth.facts[member].joined = Some(Mono::ORIGIN);
             }
         }
 
@@ -761,7 +761,7 @@ impl<'a> Runner<'a> {
             has_disturbed: truth
                 .facts
                 .iter()
-                .any(|fact| fact.disturbed_until.max(fact.partitioned_until) > Mono(0)),
+                .any(|fact| fact.disturbed_until.max(fact.partitioned_until) > Mono::ORIGIN),
             since_send: now.since(self.messages.last_send),
             bytes_per_records: if records == 0 { 0.0 } else { usage.mean_bytes() / records as f64 },
         };

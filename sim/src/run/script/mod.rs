@@ -112,8 +112,10 @@ impl Script {
                 let wall = world.wall();
                 world.certify(
                     by,
-                    Wall(wall.0 - CERTIFICATE_AGE.as_millis() as u64),
-                    Wall(wall.0.saturating_add_signed(valid_ms)),
+                    Wall::from_unix_millis(
+                        wall.as_unix_millis() - CERTIFICATE_AGE.as_millis() as u64,
+                    ),
+                    Wall::from_unix_millis(wall.as_unix_millis().saturating_add_signed(valid_ms)),
                 );
                 vec![records(Bundle::of(world.id(by)).certificate(world.certificate(by)))]
             }
@@ -160,7 +162,8 @@ impl Script {
         is_leaving: bool,
         disabled: &[u8],
     ) -> Bundle {
-        let date = date_ms.map_or(0, |offset| world.wall().0.saturating_add_signed(offset));
+        let date =
+            date_ms.map_or(0, |offset| world.wall().as_unix_millis().saturating_add_signed(offset));
         let last = self.epochs.entry(by).or_insert_with(|| world.member(by).view().epoch());
         let epoch = match kind {
             Epoch::Next => last.saturating_add(1).max(date),
@@ -217,7 +220,7 @@ impl Script {
         about: Option<usize>,
     ) -> (Lane, Vec<u8>) {
         let id = about.map_or(MemberId([0xee; 32]), |member| world.id(member));
-        let wall = world.wall().0;
+        let wall = world.wall().as_unix_millis();
         let salt = self.steps as u8;
 
         // Returns an announcement, and the values.
@@ -254,7 +257,7 @@ fn flood_relays(world: &mut World, by: usize, relays: &[usize], target: usize) {
     for relay in relays.iter().copied() {
         dial(world, by, relay);
         for index in 0..=RELAYED_BURST as u128 {
-            let nonce = (u128::from(world.now().0) << 64) | index;
+            let nonce = (u128::from(world.now().as_nanos()) << 64) | index;
             let probe = wire::relayed_probe(&network, &observer, &target, &nonce.to_be_bytes());
             world.inject_datagram(by, relay, &[&[DATAGRAM_PACKET], &probe[..]].concat());
         }

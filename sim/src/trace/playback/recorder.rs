@@ -67,7 +67,7 @@ impl PlaybackRecorder {
             self.builder.end(member, at_ms);
         } else if !last.is_running() {
             // Only a converged world starts with members that have joined, and their views are complete.
-            let is_converged = snapshot.truth.facts[member].joined == Some(Mono(0));
+            let is_converged = snapshot.truth.facts[member].joined == Some(Mono::ORIGIN);
             let live = if is_converged { snapshot.views.count(member) } else { 0 };
             self.builder.begin(member, at_ms, live);
         }

@@ -36,7 +36,7 @@ pub(in crate::world) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// What all clients of a world share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// The instant that corresponds to `Mono(0)`.
+    /// The instant that corresponds to `Mono::ORIGIN`.
     origin: Instant,
     now: AtomicU64,
     woken: Mutex<Woken>,
@@ -81,7 +81,7 @@ pub(in crate::world) struct CaService {
 
 impl CaService {
     pub(in crate::world) fn now(&self, shared: &Shared) -> Now {
-        Now { mono: Mono(0) + shared.now().since(self.started_at), wall: shared.ca_wall() }
+        Now { mono: Mono::ORIGIN + shared.now().since(self.started_at), wall: shared.ca_wall() }
     }
 }
 
@@ -108,11 +108,13 @@ impl Shared {
 
     /// Returns the true wall-clock time.
     pub(in crate::world) fn wall(&self) -> Wall {
-        WALL_START + self.slept() + self.now().since(Mono(0))
+        WALL_START + self.slept() + self.now().since(Mono::ORIGIN)
     }
 
     pub(in crate::world) fn ca_wall(&self) -> Wall {
-        Wall(self.wall().0.saturating_add_signed(lock(&self.ca).ahead_ms))
+        Wall::from_unix_millis(
+            self.wall().as_unix_millis().saturating_add_signed(lock(&self.ca).ahead_ms),
+        )
     }
 
     pub(in crate::world) fn slept(&self) -> Duration {
@@ -134,20 +136,20 @@ impl Shared {
     }
 
     pub(in crate::world) fn now(&self) -> Mono {
-        Mono(self.now.load(Relaxed))
+        Mono::from_nanos(self.now.load(Relaxed))
     }
 
     /// Sets the time that the clients' clocks show.
     pub(crate) fn set_now(&self, now: Mono) {
-        self.now.store(now.0, Relaxed);
+        self.now.store(now.as_nanos(), Relaxed);
     }
 
     pub(super) fn instant(&self) -> Instant {
-        self.origin + self.now().since(Mono(0))
+        self.origin + self.now().since(Mono::ORIGIN)
     }
 
     pub(super) fn world_time(&self, at: Instant) -> Mono {
-        Mono(0) + at.saturating_duration_since(self.origin)
+        Mono::ORIGIN + at.saturating_duration_since(self.origin)
     }
 
     /// Returns `true` if a member has been woken. Otherwise, `watcher` is woken when that happens.
@@ -204,8 +206,10 @@ impl Machine {
 
     pub(super) fn wall(&self) -> SystemTime {
         let start = WALL_START + self.shared.slept();
-        let start = start.0.saturating_add_signed(lock(&self.state).ahead_ms);
-        SystemTime::UNIX_EPOCH + Duration::from_millis(start) + self.shared.now().since(Mono(0))
+        let start = start.as_unix_millis().saturating_add_signed(lock(&self.state).ahead_ms);
+        SystemTime::UNIX_EPOCH
+            + Duration::from_millis(start)
+            + self.shared.now().since(Mono::ORIGIN)
     }
 
     pub(super) fn output(&self, output: Output) {

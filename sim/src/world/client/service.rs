@@ -174,7 +174,7 @@ impl ClientProcess {
             // All subscribe before anybody's task runs.
             let received = client.broadcasts();
             async move {
-                let body = Bytes::from(round.0.to_string());
+                let body = Bytes::from(round.as_nanos().to_string());
                 let result = exchange_broadcasts(&client, received, body, peers).await;
                 machine.output(Output::Greeted(token, result));
             }

@@ -38,7 +38,7 @@ pub(in crate::world) fn trust(roles: &[String], is_ephemeral: bool) -> Trust {
 
 /// Returns a member's token, as a JWT.
 pub(super) fn issue(member: usize, now: Wall) -> Vec<u8> {
-    let issued = now.0 / 1000;
+    let issued = now.as_unix_millis() / 1000;
     let claims = json!({
         "iss": ISSUER, "aud": AUDIENCE, "iat": issued, "exp": issued + LIFETIME_S,
         "namespace": "test", "uid": format!("uid-{member}"), "pod": format!("member-{member}"),

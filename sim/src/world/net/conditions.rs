@@ -349,7 +349,7 @@ mod tests {
                 Conditions::new(CounterRng::new(1), 2, Latency::Uniform(ms(1), ms(5)), 0);
             conditions.is_ordered = is_ordered;
             conditions.reorder_ppm = reorder_ppm;
-            (0..1000).map(|n| conditions.arrival(0, 1, n, Mono(n * 10_000))).is_sorted()
+            (0..1000).map(|n| conditions.arrival(0, 1, n, Mono::from_nanos(n * 10_000))).is_sorted()
         };
         assert_eq!(
             [is_sorted(true, 0), is_sorted(false, 0), is_sorted(true, 10_000)],
@@ -362,10 +362,10 @@ mod tests {
         let ms = Duration::from_millis;
         let mut conditions = Conditions::new(CounterRng::new(1), 2, Latency::Fixed(ms(60_000)), 0);
         conditions.is_ordered = true;
-        conditions.arrival(0, 1, 0, Mono(0));
+        conditions.arrival(0, 1, 0, Mono::ORIGIN);
 
         conditions.latency = Latency::Uniform(ms(1), ms(5));
-        assert!(conditions.arrival(0, 1, 1, Mono(0)) <= Mono(0) + ms(5));
+        assert!(conditions.arrival(0, 1, 1, Mono::ORIGIN) <= Mono::ORIGIN + ms(5));
     }
 
     #[test]

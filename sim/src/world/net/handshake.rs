@@ -48,7 +48,7 @@ impl Dial {
             expect,
             is_expected,
             seed: None,
-            started: Mono(0),
+            started: Mono::ORIGIN,
             probes: 0,
             flights: 0,
             attempt: 0,

@@ -192,7 +192,7 @@ impl LinkEnd {
             generation,
             packets: 0,
             last_received: now,
-            acks: Mono(0),
+            acks: Mono::ORIGIN,
             pinged: None,
             probing: None,
             burst: (Mono::NEVER, 0),

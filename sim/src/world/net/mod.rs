@@ -261,7 +261,7 @@ impl Net {
         }
 
         let at = self.conditions.arrival(node, link.peer, count, schedule.now() + queued);
-        let packet = Packet { sent: schedule.now(), acks: Mono(0), payload: Payload::Close };
+        let packet = Packet { sent: schedule.now(), acks: Mono::ORIGIN, payload: Payload::Close };
         deliver(schedule, link.peer, at, other_end(node, link), packet);
     }
 

@@ -214,10 +214,10 @@ mod tests {
         let effect = PathEffect::Bursts { loss: 1.0, burst: ms(100), gap: ms(300) };
         let fault = PathFault { paths: Paths::At([0, 1].into()), effect };
         let mut faults = PathFaults::default();
-        faults.set([(1, Arc::new(fault))].into(), rng, Mono(0));
+        faults.set([(1, Arc::new(fault))].into(), rng, Mono::ORIGIN);
 
         let sample = |at| {
-            faults.advance(rng, Mono(0) + ms(at));
+            faults.advance(rng, Mono::ORIGIN + ms(at));
             [0, 1].map(|member| faults.impairment(member, 2).loss > 0.0)
         };
         let samples: Vec<_> = (0..2_000_000).map(sample).collect();
@@ -229,7 +229,7 @@ mod tests {
         assert!((96..104).contains(&(lost / bursts)), "{bursts} bursts");
         assert!((110_000..140_000).contains(&both), "a sixteenth of the time: {both}");
 
-        faults.set(BTreeMap::new(), rng, Mono(0) + ms(2_000_000));
+        faults.set(BTreeMap::new(), rng, Mono::ORIGIN + ms(2_000_000));
         assert_eq!(faults.impairment(0, 2), Impairment::default());
     }
 }

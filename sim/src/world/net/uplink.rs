@@ -21,7 +21,13 @@ pub(super) struct Uplink {
 impl Uplink {
     /// Creates the uplink of a member that has already sent `carried` bytes.
     pub(super) fn new(bytes_per_second: u64, tolerated_delay: Duration, carried: u64) -> Self {
-        Self { bytes_per_second, tolerated_delay, busy_until: Mono(0), carried, saturated_at: None }
+        Self {
+            bytes_per_second,
+            tolerated_delay,
+            busy_until: Mono::ORIGIN,
+            carried,
+            saturated_at: None,
+        }
     }
 
     pub(super) fn set_rate(&mut self, bytes_per_second: u64, now: Mono) {
@@ -70,10 +76,10 @@ mod tests {
     fn uplink_limits_rate_and_drops_on_queue_overflow() {
         let ms = Duration::from_millis;
         let mut uplink = Uplink::new(10_000, ms(150), 0);
-        assert_eq!((uplink.send(1000, Mono(0)), uplink.saturated_at()), (Some(ms(100)), None));
-        assert_eq!([(); 2].map(|()| uplink.send(1000, Mono(0))), [Some(ms(200)), None]);
+        assert_eq!((uplink.send(1000, Mono::ORIGIN), uplink.saturated_at()), (Some(ms(100)), None));
+        assert_eq!([(); 2].map(|()| uplink.send(1000, Mono::ORIGIN)), [Some(ms(200)), None]);
 
-        assert_eq!(uplink.send(1000, Mono(0) + ms(150)), Some(ms(150)));
-        assert_eq!((uplink.carried(), uplink.saturated_at()), (3000, Some(Mono(0))));
+        assert_eq!(uplink.send(1000, Mono::ORIGIN + ms(150)), Some(ms(150)));
+        assert_eq!((uplink.carried(), uplink.saturated_at()), (3000, Some(Mono::ORIGIN)));
     }
 }

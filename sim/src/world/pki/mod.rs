@@ -32,7 +32,7 @@ pub enum Crypto {
 }
 
 /// Wall-clock time at which a world starts: 2026-01-01.
-pub(crate) const WALL_START: Wall = Wall(1_767_225_600_000);
+pub(crate) const WALL_START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 /// Validity period of the root and of member certificates.
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -74,7 +74,7 @@ impl Pki {
         let key =
             P256Signer::from_scalar(&scalar(rng, CA)).expect("scalar is below the group order");
         let network = NetworkId(rng.bytes(Decision::Identity, CA, 1));
-        let not_before = Wall(WALL_START.0 - 24 * 3600 * 1000);
+        let not_before = Wall::from_unix_millis(WALL_START.as_unix_millis() - 24 * 3600 * 1000);
         let authority = Authority::create(key, network, spec, not_before, WALL_START + VALIDITY)
             .expect("network spec is valid");
 
@@ -113,7 +113,10 @@ impl Pki {
     /// Returns a certificate for the member with the given index that attests `grant`.
     pub(crate) fn enrol_with(&self, index: usize, grant: &Grant) -> Result<Vec<u8>, GrantError> {
         let Credentials { id, scalar, .. } = self.enrol(index);
-        let validity = (Wall(WALL_START.0 - 3600 * 1000), WALL_START + VALIDITY);
+        let validity = (
+            Wall::from_unix_millis(WALL_START.as_unix_millis() - 3600 * 1000),
+            WALL_START + VALIDITY,
+        );
         self.authority.issue_with(&self.key(&scalar), id, validity, index as u64 + 2, grant)
     }
 
@@ -134,7 +137,13 @@ impl Pki {
 
     /// Issues a certificate for `key` and `id` that is valid until `until`.
     pub fn issue(&self, key: &PublicKey, id: MemberId, until: Wall, serial: u64) -> Vec<u8> {
-        self.authority.issue(key, id, Wall(WALL_START.0 - 3600 * 1000), until, serial)
+        self.authority.issue(
+            key,
+            id,
+            Wall::from_unix_millis(WALL_START.as_unix_millis() - 3600 * 1000),
+            until,
+            serial,
+        )
     }
 
     /// Issues a certificate for the same key and id that is valid from `from` until `until`.
@@ -143,7 +152,7 @@ impl Pki {
     /// Panics if the scalar is invalid.
     pub fn renew(&self, scalar: &[u8; 32], id: MemberId, from: Wall, until: Wall) -> Vec<u8> {
         let key = self.key(scalar);
-        self.authority.issue(&key, id, from, until, from.0)
+        self.authority.issue(&key, id, from, until, from.as_unix_millis())
     }
 
     /// Returns the current root.
@@ -185,7 +194,7 @@ impl Pki {
         id: MemberId,
         from: Wall,
     ) -> Vec<u8> {
-        self.successor().issue(&self.key(scalar), id, from, from + VALIDITY, from.0)
+        self.successor().issue(&self.key(scalar), id, from, from + VALIDITY, from.as_unix_millis())
     }
 
     /// Like [`succeed`](Self::succeed), but also changes the network's patience.

@@ -237,9 +237,9 @@ mod tests {
             let calm = Period { network, members, path_faults: Vec::new() };
             let mut period = calm.clone();
             change(&mut period);
-            history.record(Mono(10), period);
-            history.record(Mono(20), calm);
-            history.excuse(0, 1, Mono(since))
+            history.record(Mono::from_nanos(10), period);
+            history.record(Mono::from_nanos(20), calm);
+            history.excuse(0, 1, Mono::from_nanos(since))
         };
         assert_eq!(excuse(|it| it.members[1].group = 1, 19), Some(Excuse::Cut));
         assert_eq!(excuse(|it| it.members[1].group = 1, 20), None, "it has ended");

@@ -15,7 +15,7 @@ pub struct MemberFacts {
     pub started: Option<Mono>,
     /// The member's last failure to start.
     pub refused: Option<FailedStart>,
-    /// Time at which the member first joined after that start. `Mono(0)` in a converged world.
+    /// Time at which the member first joined after that start. `Mono::ORIGIN` in a converged world.
     pub joined: Option<Mono>,
     /// The member's first epoch since its last start, or 0 if it has never restarted.
     pub first_epoch: u64,
@@ -37,7 +37,7 @@ pub struct MemberFacts {
     /// expired.
     pub left: Option<Mono>,
     /// End time of the member's last disturbance: packet loss, a pause, added latency, excessive
-    /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)`
+    /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono::ORIGIN`
     /// if there was no disturbance.
     pub disturbed_until: Mono,
     /// End time of the member's last pause. A pause within the network's patience is not a
@@ -46,7 +46,7 @@ pub struct MemberFacts {
     /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
     /// or the last overflow of that observer's socket, if it was later. Under a `cpu` entry, it is updated every second.
     pub overloaded_at: Option<Mono>,
-    /// End time of the last period in which the member's lookups fail, or `Mono(0)` if there was none.
+    /// End time of the last period in which the member's lookups fail, or `Mono::ORIGIN` if there was none.
     pub dns_outage_until: Mono,
     /// Expiry time of the member's certificate, if it was issued during the run.
     pub expires: Option<Wall>,
@@ -131,7 +131,7 @@ pub struct GroundTruth {
     check_window: Duration,
     /// The network conditions and long pauses so far.
     pub history: ConditionHistory,
-    /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if
+    /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono::ORIGIN` if
     /// there is none.
     pub last_disturbance: Mono,
     /// Time at which a fault last began or ended so far, or at which the run started.
@@ -174,12 +174,12 @@ impl GroundTruth {
             last_crash: None,
             is_quick_restart: false,
             left: None,
-            disturbed_until: Mono(0),
-            paused_until: Mono(0),
+            disturbed_until: Mono::ORIGIN,
+            paused_until: Mono::ORIGIN,
             overloaded_at: None,
-            dns_outage_until: Mono(0),
+            dns_outage_until: Mono::ORIGIN,
             expires: None,
-            partitioned_until: Mono(0),
+            partitioned_until: Mono::ORIGIN,
             group: 0,
             revoked: None,
             list: 0,
@@ -196,7 +196,7 @@ impl GroundTruth {
             severed: None,
             has_fault: false,
             is_healthy: false,
-            slow_until: Mono(0),
+            slow_until: Mono::ORIGIN,
             slowdown: 1,
             ledger: Ledger::default(),
         }
@@ -216,7 +216,7 @@ impl GroundTruth {
     }
 
     fn is_in_effect(&self, until: Mono, now: Mono) -> bool {
-        until == Mono::NEVER || (until != Mono(0) && now < until + self.grace)
+        until == Mono::NEVER || (until != Mono::ORIGIN && now < until + self.grace)
     }
 
     /// Returns `true` if `member` is correct, running and not disturbed.

@@ -35,7 +35,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// Creates an identity for each member and saves it under `dir`. The cluster's patience is `extension` seconds
 /// longer than the default.
 pub fn enrol(count: usize, extension: f64, dir: &Path) -> Result<()> {
-    let now = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
+    let now = Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let network = NetworkId(generate_key().scalar());
     let patience = Some(Duration::try_from_secs_f64(PATIENCE + extension)?);
     let spec = NetworkSpec { patience, ..NetworkSpec::default() };

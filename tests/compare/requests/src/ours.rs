@@ -33,7 +33,7 @@ fn member(id: MemberId, bind: SocketAddr, is_isolated: bool) -> Result<Builder> 
     let key = P256Signer::from_scalar(&[1; 32]).expect("the scalar is in range");
     let spec =
         NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
-    let begin = Wall(1_767_225_600_000);
+    let begin = Wall::from_unix_millis(1_767_225_600_000);
     let ca = Authority::create(key, NetworkId([1; 32]), &spec, begin, begin + VALIDITY)?;
 
     let key = generate_key();

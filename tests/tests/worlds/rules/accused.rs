@@ -46,7 +46,7 @@ fn r4_false_accusation_is_rebutted() {
         );
 
         world.converge_within(s(10));
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "seed {seed}");
         let mask = world.sees(victim, victim).unwrap().mask;
         assert!(!mask.enabled(2), "seed {seed}: accuser's ring should be disabled");
     }
@@ -81,7 +81,7 @@ fn r4_member_accused_on_tolerated_number_of_rings_stays_live_and_monitored() {
     let attackers: Vec<_> = (0..3).map(|ring| (ring, world.along(ring, victim, -1))).collect();
 
     accuse_repeatedly(&mut world, &attackers, victim, s(1), s(20));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     assert!(world.all_see(victim, State::Live) || world.all_see(victim, State::Accused));
     let mask = world.sees(victim, victim).unwrap().mask;
     assert!((0..3).all(|ring| !mask.enabled(ring)), "{mask:?}");
@@ -101,7 +101,7 @@ fn r4_more_accusers_than_tolerated_do_not_remove_member() {
 
     accuse_repeatedly(&mut world, &attackers, victim, s(1) / 2, s(30));
 
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     world.converge_within(s(10));
 }
 
@@ -119,7 +119,7 @@ fn r2_accusation_skipping_live_members_is_invalid() {
         .iter()
         .any(|seen| matches!(seen.notice, Notification::Accused { .. }));
     assert!(!accused, "no member should accept the accusation");
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     world.converge_within(s(10));
 }
 
@@ -153,7 +153,7 @@ fn r4_rebuttal_propagates_under_loss() {
         let attacker = world.along(1, victim, -1);
 
         accuse_repeatedly(&mut world, &[(1, attacker)], victim, s(3), s(30));
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "seed {seed}");
     }
 }
 
@@ -189,5 +189,5 @@ fn r4_rebuttals_forced_by_tolerated_attackers_are_bounded() {
     let rebuttals = attack(&mut world, s(20));
     assert!(rebuttals > 0 && rebuttals <= 2 * t as u64 * u64::from(k), "{rebuttals} rebuttals");
     assert_eq!(attack(&mut world, s(10)), 0, "rebuttals should have stopped");
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }

@@ -125,7 +125,7 @@ fn r15_audits_tolerate_pauses_and_loss() {
         world.pause(round % 9, world.params().patience);
         world.run_for(s(3));
     }
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// Only member 12 can reach both groups.
@@ -137,7 +137,7 @@ fn r17_groups_stay_live_through_a_single_bridge() {
         world.net.conditions.loss_ppm = loss_ppm;
 
         world.run_for(lap(&world));
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "seed {seed}");
     }
 }
 
@@ -149,7 +149,7 @@ fn r17_members_without_addresses_stay_live_without_a_common_neighbour() {
     }
 
     world.run_for(lap(&world));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn r17_audits_tolerate_a_link_that_keeps_failing_briefly() {
             world.heal();
             world.run_for(Duration::from_millis(up_ms));
         }
-        assert_eq!(world.removals(Mono(0)), [], "down for {down_ms} ms, up for {up_ms} ms");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "down for {down_ms} ms, up for {up_ms} ms");
     }
 }
 
@@ -386,7 +386,7 @@ fn rely_on(world: &mut World, relay: usize, observer: usize, target: usize) {
 
     separate(world, observer..observer + 1, target..target + 1);
     world.run_for(s(120));
-    assert!(world.removals(Mono(0)).is_empty());
+    assert!(world.removals(Mono::ORIGIN).is_empty());
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn r5_slow_links_are_reported_and_accusations_stop() {
         let is_slow_report = |seen: &Observation| {
             seen.observer == node && matches!(seen.notice, Notification::Slow { .. })
         };
-        world.observations_since(Mono(0)).iter().any(is_slow_report)
+        world.observations_since(Mono::ORIGIN).iter().any(is_slow_report)
     };
     assert!((0..12).all(has_reported));
 
@@ -58,7 +58,7 @@ fn r1_crashed_member_goes_down_everywhere() {
         await_detection(&mut world, &[1]);
 
         world.converge_within(s(10));
-        assert_eq!(world.removals(Mono(0)), [], "{members} members");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "{members} members");
     }
 }
 
@@ -89,7 +89,7 @@ fn r1_five_simultaneous_crashes_are_detected() {
     await_detection(&mut world, &gone);
 
     world.converge_within(s(10));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// Returns, for each member in `gone`, the seconds from `crashed` to its first accusation.
@@ -227,7 +227,7 @@ fn r1_clock_skew_and_jumps_cause_no_removals() {
     world.crash(4);
 
     await_detection(&mut world, &[4]);
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn r2_simultaneous_crash_of_half_the_network_converges() {
     }
 
     world.converge_within(s(30));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn r1_loss_causes_no_removals() {
         world.net.conditions.loss_ppm = loss_ppm;
         world.run_for(s(120));
 
-        assert_eq!(world.removals(Mono(0)), [], "{loss_ppm} ppm");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "{loss_ppm} ppm");
         assert_eq!(world.correct().iter().map(|node| world.live_view(*node).len()).min(), Some(30));
     }
 }
@@ -291,7 +291,7 @@ fn r1_crash_is_detected_under_loss() {
     let detected = world.run_until_condition(bound, |world| world.all_see(7, State::Down));
 
     assert!(detected.is_some(), "crash not detected within {bound:?}");
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// The observer pauses just after it has received a false accusation.

@@ -305,7 +305,8 @@ fn r10_loop_that_ignores_packets_is_told() {
         world.run_for(s(20));
 
         let warning = Notification::Unreported(Unreported::Packet);
-        let is_told = world.observations_since(Mono(0)).iter().any(|seen| seen.notice == warning);
+        let is_told =
+            world.observations_since(Mono::ORIGIN).iter().any(|seen| seen.notice == warning);
         assert_eq!(is_told, ignores);
     }
 }

@@ -127,7 +127,7 @@ fn r14_accusations_alone_cause_no_flapping() {
         world.run_for(s(1));
     }
 
-    assert_eq!(changes(&world, 3, Mono(0)), 0);
+    assert_eq!(changes(&world, 3, Mono::ORIGIN), 0);
     world.converge_within(s(10));
 }
 

@@ -24,7 +24,7 @@ fn r9_hundred_members_join_through_one_seed() {
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
 
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     let is_join = |seen: &&Observation| matches!(seen.notice, Notification::Joined { .. });
     let joins = world.observations().iter().filter(is_join).count();
     assert_eq!(joins, 100, "each member should join exactly once");
@@ -109,7 +109,7 @@ fn r1_unreachable_member_dials_out() {
             world.run_for(s(10));
 
             assert_eq!(world.linked(hidden).len(), 6, "{addrs:?}");
-            assert_eq!(world.removals(Mono(0)), []);
+            assert_eq!(world.removals(Mono::ORIGIN), []);
         }
     }
 }
@@ -120,7 +120,7 @@ fn r9_two_hundred_members_run_a_minute_without_removals() {
     let mut world = converged(200, 23, 2);
     world.run_for(s(60));
     assert!(world.has_converged(), "{}", world.explain());
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn r9_small_networks_converge() {
                 "{members} members, {rings} rings:\n{}",
                 world.explain()
             );
-            assert_eq!(world.removals(Mono(0)), [], "{members} members, {rings} rings");
+            assert_eq!(world.removals(Mono::ORIGIN), [], "{members} members, {rings} rings");
         }
     }
 }

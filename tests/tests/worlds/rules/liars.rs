@@ -32,7 +32,7 @@ fn r2_chain_accuser_removes_no_members() {
         start_attack(&mut world, "chain-accuser", &[attacker]);
         world.run_for(s(10));
 
-        assert_eq!(world.removals(Mono(0)), [], "{members} members");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "{members} members");
         for seen in world.observations_since(since) {
             if let Notification::Accused { accusation } = &seen.notice {
                 let ring = usize::from(accusation.ring);
@@ -118,7 +118,7 @@ fn r3_mutual_accusers_remove_no_members() {
         }
         world.run_for(s(20));
 
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "seed {seed}");
         let correct = world.correct();
         let digests: Vec<_> =
             correct.iter().map(|node| world.member(*node).view().digest()).collect();
@@ -151,7 +151,7 @@ fn r22_forged_copies_of_rebuttal_cause_no_removals() {
         world.heal();
         world.run_for(s(10));
 
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "seed {seed}");
         let reported = world
             .observations()
             .iter()
@@ -184,7 +184,7 @@ fn r22_replayed_records_neither_remove_nor_revive_members() {
     let since = world.now();
     world.run_for(s(20));
     assert!(world.has_converged(), "{}", world.explain());
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     let revived = world
         .observations_since(since)
         .iter()
@@ -198,7 +198,7 @@ fn bit_flipper_harms_only_itself() {
     start_attack(&mut world, "bit-flipper", &[2]);
     world.run_for(s(60));
 
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     for node in world.correct() {
         let live = world.live_view(node);
         assert!(world.correct().iter().all(|other| live.contains(other)), "{}", world.explain());

@@ -60,7 +60,7 @@ fn r34_slow_recipient_blocks_only_messages() {
     let sent = fill(&mut world);
     world.run_for(s(30));
     assert_eq!(world.send_message(0, 1, b""), Err(Refused::Backpressure));
-    assert_eq!((outcomes(&world, 0), world.removals(Mono(0))), (vec![], vec![]));
+    assert_eq!((outcomes(&world, 0), world.removals(Mono::ORIGIN)), (vec![], vec![]));
 
     // Values still spread.
     world.publish(0, "key", Some(b"value"));
@@ -166,7 +166,7 @@ fn r23_message_flood_is_rate_limited_and_starves_no_other_sender() {
 
     world.send_message(2, 0, b"hello").unwrap();
     world.run_for(s(1) / 2);
-    assert_eq!((outcomes(&world, 2), world.removals(Mono(0))), (vec![Ok(())], vec![]));
+    assert_eq!((outcomes(&world, 2), world.removals(Mono::ORIGIN)), (vec![Ok(())], vec![]));
 
     let is_message = |seen: &&Observation| matches!(seen.notice, Notification::Message { .. });
     let delivered = world.observations().iter().filter(is_message).count() as u64;

@@ -32,7 +32,7 @@ fn r19_member_is_live_again_after_quick_restart() {
     world.converge_within(s(20));
 
     assert!(world.sees(5, 3).unwrap().epoch > before);
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn r24_equivocation_resolves_to_lower_hash() {
             |seen: &Observation| matches!(seen.notice, Notification::Equivocation { .. });
         reports += usize::from(world.observations_since(since).iter().any(is_equivocation));
         assert_eq!(
-            world.removals(Mono(0)),
+            world.removals(Mono::ORIGIN),
             [],
             "seed {seed}: equivocation should not cause a removal"
         );
@@ -183,7 +183,7 @@ fn r20_clock_jump_is_detected_and_causes_no_expiry() {
     let took = world.run_until_condition(s(10), is_renewed);
     assert!(took.is_some(), "note should be renewed once the clock is correct");
     world.converge_within(s(10));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// Returns the members that reported a wrong clock, with one entry per report.
@@ -249,7 +249,7 @@ fn r20_leases_are_renewed() {
     assert!(world.has_converged(), "{}", world.explain());
     let has_expired =
         world.observations().iter().any(|seen| matches!(seen.notice, Notification::Expired { .. }));
-    assert!(!has_expired && world.removals(Mono(0)).is_empty());
+    assert!(!has_expired && world.removals(Mono::ORIGIN).is_empty());
 }
 
 /// Returns `true` if all `observers` have the current certificate of `owner`.
@@ -276,7 +276,7 @@ fn r18_renewed_certificate_propagates_and_expires_everywhere() {
     world.run_for(s(60) + world.params().max_clock_skew + s(10));
     let others = world.correct().into_iter().filter(|node| *node != 3);
     assert_eq!(others.filter(|node| world.sees_live(*node, 3)).count(), 0, "{}", world.explain());
-    assert_eq!(world.removals(Mono(0)), [], "an expired member should not be accused");
+    assert_eq!(world.removals(Mono::ORIGIN), [], "an expired member should not be accused");
 }
 
 #[test]
@@ -364,7 +364,7 @@ fn r20_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
 
     assert!(world.own_mask(victim).is_some_and(|mask| !mask.enabled(0)));
     let is_expiry = |seen: &&Observation| matches!(seen.notice, Notification::Expired { .. });
-    assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
+    assert_eq!(world.observations_since(Mono::ORIGIN).iter().filter(is_expiry).count(), 0);
 }
 
 /// A hardware clock in local time is hours ahead until NTP corrects it.
@@ -382,5 +382,5 @@ fn r20_clock_that_was_ahead_at_startup_expires_nobody_later() {
     world.skew(0, 0);
     world.run_for(lease);
     let is_expiry = |seen: &&Observation| matches!(seen.notice, Notification::Expired { .. });
-    assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
+    assert_eq!(world.observations_since(Mono::ORIGIN).iter().filter(is_expiry).count(), 0);
 }

@@ -30,7 +30,7 @@ fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
     world.accuse_to_all(attacker, victim, 0);
     world.pause(victim, pause);
     world.run_for(pause + world.params().rebuttal_timeout);
-    world.removals(Mono(0)).len()
+    world.removals(Mono::ORIGIN).len()
 }
 
 #[test]

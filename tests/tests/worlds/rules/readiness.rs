@@ -38,7 +38,11 @@ fn r18_expired_member_is_not_ready_until_it_has_rejoined() {
     assert_eq!(world.sees(3, 3).unwrap().state, State::Expired);
     let expired_for = world.clocks(3).mono.since(world.sees(3, 3).unwrap().since);
     assert!((s(29)..=s(31)).contains(&expired_for), "{expired_for:?}");
-    assert_eq!(world.removals(Mono(0)), [], "it should not conclude that its peers have crashed");
+    assert_eq!(
+        world.removals(Mono::ORIGIN),
+        [],
+        "it should not conclude that its peers have crashed"
+    );
 
     world.partition(&[vec![3]], false);
     world.renew_certificate(3, s(3600));
@@ -142,7 +146,7 @@ fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed
 
     // The CA backdates certificates by the max clock skew.
     let now = world.wall();
-    let backdated = Wall(now.0 - skew.as_millis() as u64);
+    let backdated = Wall::from_unix_millis(now.as_unix_millis() - skew.as_millis() as u64);
     let lifetime = params.certificate_lifetime_min();
     let id = world.id(nearest);
     let der = world.pki().renew(&world.scalar(nearest), id, backdated, now + lifetime);
@@ -157,7 +161,7 @@ fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed
 
     let expired = Notification::Expired { member: id };
     assert!(world.observations().iter().filter(|seen| seen.notice == expired).count() >= 9);
-    world.removals(Mono(0)).len()
+    world.removals(Mono::ORIGIN).len()
 }
 
 #[test]

@@ -362,7 +362,7 @@ fn r18_forged_list_is_rejected_and_older_list_readmits_nobody() {
         Notification::Misbehaviour { peer: blamed, .. } => *blamed == world.id(peer),
         _ => false,
     };
-    let observed = world.observations_since(Mono(0));
+    let observed = world.observations_since(Mono::ORIGIN);
     assert!(observed.iter().any(|seen| seen.observer == 4 && blames_peer(seen)));
 
     // A genuine list is followed by an older one, which lacks its entry.
@@ -519,5 +519,5 @@ fn r18_serving_revocation_lists_is_rate_limited() {
         bytes < list_len * max_sends + 60 * 4_000,
         "{bytes} B in a minute, for lists of {list_len} B"
     );
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }

@@ -63,7 +63,7 @@ fn r4_flapping_attacker_does_not_regain_its_ring() {
     }
 
     assert!(notes(&world, victim) - before <= 5, "{} notes", notes(&world, victim) - before);
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// Placement of attackers around a victim. On two rings, an attacker directly precedes the victim.
@@ -199,7 +199,7 @@ fn r4_accusations_that_skip_suspected_members_force_no_rebuttals() {
     }
 
     assert!(notes(&world, victim) - before <= 5, "{} notes", notes(&world, victim) - before);
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// The attacker accuses all members, and then accuses those of one rack on the rings of their
@@ -403,7 +403,7 @@ fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     // ended two seconds ago, except on the slow clocks.
     let mut fields = None;
     world.note(first_attacker, 0, |note| fields = Some(note.clone()));
-    let epoch = world.wall().0 - params.lease.as_millis() as u64 - 2000;
+    let epoch = world.wall().as_unix_millis() - params.lease.as_millis() as u64 - 2000;
     let fields = NoteFields { id: world.id(expiring), epoch, generation: None, ..fields.unwrap() };
     let note = world.pki().note(&world.scalar(expiring), fields);
     let records = Bundle::of(note.id()).certificate(world.certificate(expiring)).note(&note);

@@ -35,7 +35,7 @@ fn r25_throttled_survivors_report_a_crash_and_warn() {
 
         println!("seed {seed}: reported after {:?}", world.now().since(crashed));
         assert!(world.all_see(2, State::Down), "seed {seed}");
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "seed {seed}");
 
         let warned: BTreeSet<_> = world
             .take_observations()
@@ -65,7 +65,7 @@ fn r25_slow_member_rebuts_as_fast_as_any_other() {
             }
         }
 
-        assert_eq!(world.removals(Mono(0)), []);
+        assert_eq!(world.removals(Mono::ORIGIN), []);
         (slowdown(&world, 0), world.member(0).counters().rebuttals)
     };
 

@@ -24,7 +24,7 @@ fn after(world: &World, span: Duration) -> Wall {
 
 /// Truncates to whole seconds, as X.509 does.
 fn truncate_to_secs(at: Wall) -> Wall {
-    Wall(at.0 / 1000 * 1000)
+    Wall::from_unix_millis(at.as_unix_millis() / 1000 * 1000)
 }
 
 /// Returns the revocation list that announces the CA's new root.
@@ -246,7 +246,7 @@ fn r18_lists_from_previous_root_are_ignored_without_blame() {
 
     assert!(world.sees_live(4, 3));
     assert!(!blames_anybody(world.observations_since(since)));
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 
     // The previous root cannot appoint a second successor either.
     let key = P256Signer::from_scalar(&[8; 32]).unwrap();
@@ -263,7 +263,7 @@ fn r18_backdated_certificate_from_new_root_is_accepted() {
 
     // The CA's clock was set back.
     let key = P256Signer::from_scalar(&world.scalar(2)).unwrap().public_key();
-    let from = Wall(world.pki().root().not_before.0 - 1000);
+    let from = Wall::from_unix_millis(world.pki().root().not_before.as_unix_millis() - 1000);
     let der = next.issue(&key, world.id(2), from, after(&world, YEAR * 2), 77);
     world.command(2, Command::SetCertificate(der)).unwrap();
     world.run_for(s(30));

@@ -213,7 +213,7 @@ impl Interceptor for Publisher {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
 
-        self.number = (self.number + 1).max(ctx.now.wall.0);
+        self.number = (self.number + 1).max(ctx.now.wall.as_unix_millis());
         let fillers: &[u8] = if self.equivocates { &[1, 2] } else { &[1] };
         let sign = |filler: &u8| {
             let value = vec![*filler; self.size];
@@ -247,7 +247,7 @@ fn r27_values_equivocation_resolves_to_same_set() {
         _ => false,
     };
     assert!(world.observations().iter().any(is_equivocation), "equivocation should be reported");
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
 }
 
 /// Health checks flap, while the application changes a large value as fast as it can.
@@ -610,7 +610,7 @@ fn r26_only_the_owner_can_write_its_tags_and_values() {
         let (mut world, forwarder, owner, key) = start();
         world.crash(owner);
         let network = *world.pki().params();
-        let number = world.wall().0;
+        let number = world.wall().as_unix_millis();
         let mut signer = world.pki().signer(&key);
         let [announcement, set] =
             wire::values(&network, world.id(owner), number, &[("a", b"new")], &mut *signer);

@@ -47,7 +47,7 @@ fn r21_crash_with_will_is_reported_immediately_with_cause() {
 
         world.restart(1);
         world.converge_within(s(30));
-        assert_eq!(world.removals(Mono(0)), [], "{members} members");
+        assert_eq!(world.removals(Mono::ORIGIN), [], "{members} members");
     }
 }
 

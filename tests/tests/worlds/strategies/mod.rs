@@ -44,7 +44,7 @@ fn run_attack(name: &str, params: &str, span: Duration) -> World {
 }
 
 fn assert_unharmed(world: &World) {
-    assert_eq!(world.removals(Mono(0)), []);
+    assert_eq!(world.removals(Mono::ORIGIN), []);
     let correct = world.correct();
     for node in &correct {
         let live = world.live_view(*node);

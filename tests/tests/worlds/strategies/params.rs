@@ -5,7 +5,7 @@ use ifrit_sim::adversary::{STRATEGIES, StrategyInput};
 
 fn input<'a>(params: &'a toml::Table, ids: &'a [MemberId]) -> StrategyInput<'a> {
     let colluders = &[0];
-    StrategyInput { params, me: 0, ids, colluders, from: Mono(0), seed: 7 }
+    StrategyInput { params, me: 0, ids, colluders, from: Mono::ORIGIN, seed: 7 }
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn range(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
 }
 
 fn signed_message(series_id: SeriesId, sequence: u64, text: &[u8]) -> BroadcastMessage {
-    BroadcastMessage::new(&network(), series_id, sequence, Wall(0), ("", text), |body| {
+    BroadcastMessage::new(&network(), series_id, sequence, Wall::UNIX_EPOCH, ("", text), |body| {
         sign(series_id.author, body)
     })
 }
@@ -43,7 +43,7 @@ fn state_is_bounded_when_peer_never_reads_requests() {
     for n in 0..10_000u64 {
         let series_id = series_of(10 + (n % 50) as u8, 1);
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
-            state.receive(Mono(MS), id(1), range(series_id, numbers), &Known(u8::MAX));
+            state.receive(Mono::from_nanos(MS), id(1), range(series_id, numbers), &Known(u8::MAX));
         }
     }
     let (entries, _) = state.load();
@@ -55,12 +55,17 @@ fn unfulfilled_offers_do_not_consume_author_quota() {
     let mut state = with_neighbours(1..2);
     for n in 0..10_000u64 {
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
-            state.receive(Mono(MS), id(1), range(series_of(10, 1), numbers), &Known(u8::MAX));
-            while state.next_pull(Mono(MS), &id(1)).is_some() {}
+            state.receive(
+                Mono::from_nanos(MS),
+                id(1),
+                range(series_of(10, 1), numbers),
+                &Known(u8::MAX),
+            );
+            while state.next_pull(Mono::from_nanos(MS), &id(1)).is_some() {}
         }
     }
     assert!(
-        state.store.quota(Mono(MS), id(10)).has(1, AUTHOR_LIMIT, Mono(MS)),
+        state.store.quota(Mono::from_nanos(MS), id(10)).has(1, AUTHOR_LIMIT, Mono::from_nanos(MS)),
         "author's quota should still allow immediate requests"
     );
 }
@@ -71,7 +76,7 @@ fn attackers_cannot_exhaust_request_capacity() {
     for attacker in 1..20 {
         for generation in 1..=3 {
             state.receive(
-                Mono(MS),
+                Mono::from_nanos(MS),
                 id(attacker),
                 range(series_of(attacker, generation), 0..1000),
                 &Known(u8::MAX),
@@ -80,9 +85,9 @@ fn attackers_cannot_exhaust_request_capacity() {
     }
     for correct in 20..30 {
         let series_id = series_of(40 + correct, 1);
-        state.receive(Mono(MS), id(correct), range(series_id, 0..3), &Known(u8::MAX));
+        state.receive(Mono::from_nanos(MS), id(correct), range(series_id, 0..3), &Known(u8::MAX));
         assert!(
-            state.next_pull(Mono(MS), &id(correct)).is_some(),
+            state.next_pull(Mono::from_nanos(MS), &id(correct)).is_some(),
             "member {correct} should be sent a request immediately"
         );
     }
@@ -97,12 +102,12 @@ fn gap_is_skipped_despite_false_offers() {
     for claim in claims {
         let mut net = Net::new(3);
         let correct = &mut net.ends.get_mut(&0).expect("member should exist").state;
-        correct.open(Mono(MS), series_id);
-        correct.store.skip(Mono(MS), series_id, 500, Stamp::at(Mono(MS)));
+        correct.open(Mono::from_nanos(MS), series_id);
+        correct.store.skip(Mono::from_nanos(MS), series_id, 500, Stamp::at(Mono::from_nanos(MS)));
         for n in 500..510 {
             correct.store.append(
-                Mono(MS),
-                Stamp::at(Mono(MS)),
+                Mono::from_nanos(MS),
+                Stamp::at(Mono::from_nanos(MS)),
                 signed_message(series_id, n, &n.to_string().into_bytes()),
             );
         }
@@ -143,25 +148,25 @@ fn gap_is_skipped_despite_false_offers() {
 #[test]
 fn reconnecting_does_not_reset_upload_quota() {
     let (mut state, series_id) = (with_neighbours(1..2), series_of(0, 1));
-    state.open(Mono(MS), series_id);
+    state.open(Mono::from_nanos(MS), series_id);
     for n in 0..60 {
         state.store.append(
-            Mono(MS),
-            Stamp::at(Mono(MS)),
+            Mono::from_nanos(MS),
+            Stamp::at(Mono::from_nanos(MS)),
             signed_message(series_id, n, &[7; 60_000]),
         );
     }
     let mut uploaded = 0;
     for _ in 0..300 {
-        state.remove_peer(Mono(MS), &id(1), &Known(u8::MAX));
+        state.remove_peer(Mono::from_nanos(MS), &id(1), &Known(u8::MAX));
         state.add_peer(id(1));
         state.receive(
-            Mono(MS),
+            Mono::from_nanos(MS),
             id(1),
             BroadcastFrame::Pull { series_id, first: 0, next: 60 },
             &Known(u8::MAX),
         );
-        let content = std::iter::from_fn(|| state.next_content(Mono(MS), &id(1)));
+        let content = std::iter::from_fn(|| state.next_content(Mono::from_nanos(MS), &id(1)));
         uploaded += content.map(|frame| frame.encode().len() as u64).sum::<u64>();
     }
     assert!(
@@ -197,9 +202,14 @@ impl Validator for CountingValidator {
 fn repeated_equivocation_costs_two_signature_checks() {
     let (mut state, series_id, validator) =
         (with_neighbours(1..2), series_of(1, 1), CountingValidator(Cell::new(0)));
-    state.receive(Mono(MS), id(1), range(series_id, 0..1), &validator);
+    state.receive(Mono::from_nanos(MS), id(1), range(series_id, 0..1), &validator);
     for n in 0..100 {
-        state.receive(Mono(MS), id(1), body(&signed_message(series_id, 0, &[n])), &validator);
+        state.receive(
+            Mono::from_nanos(MS),
+            id(1),
+            body(&signed_message(series_id, 0, &[n])),
+            &validator,
+        );
     }
     assert_eq!(validator.0.get(), 2);
     let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
@@ -212,9 +222,14 @@ fn repeated_equivocation_costs_two_signature_checks() {
 #[test]
 fn forwarding_peer_is_not_penalised_when_author_leaves_view() {
     let (mut state, series_id) = (with_neighbours(1..2), series_of(9, 1));
-    state.receive(Mono(MS), id(1), range(series_id, 0..2), &Known(u8::MAX));
+    state.receive(Mono::from_nanos(MS), id(1), range(series_id, 0..2), &Known(u8::MAX));
     // The lease on the author's note has expired locally since the request.
-    state.receive(Mono(MS), id(1), body(&signed_message(series_id, 0, b"0")), &Known(9));
+    state.receive(
+        Mono::from_nanos(MS),
+        id(1),
+        body(&signed_message(series_id, 0, b"0")),
+        &Known(9),
+    );
     assert_eq!(state.next_event(), None);
     assert!(state.peers[&id(1)].ignored_until.is_none());
 }
@@ -247,7 +262,7 @@ impl Validator for ClockedValidator {
 /// that then returns, or after the receiver has restarted.
 #[test]
 fn expired_broadcasts_cannot_be_replayed() {
-    let (series_id, mut now) = (series_of(9, 1), Mono(MS));
+    let (series_id, mut now) = (series_of(9, 1), Mono::from_nanos(MS));
     let replay = |state: &mut BroadcastState, now: Mono| {
         let validator = ClockedValidator { known: Known(u8::MAX), now };
         state.receive(now, id(1), range(series_id, 0..2), &validator);
@@ -269,7 +284,7 @@ fn expired_broadcasts_cannot_be_replayed() {
 
 #[test]
 fn briefly_unknown_author_is_not_pruned() {
-    let (series_id, mut now) = (series_of(9, 1), Mono(MS));
+    let (series_id, mut now) = (series_of(9, 1), Mono::from_nanos(MS));
     let mut state = with_neighbours(1..2);
     let validator = |known, now| ClockedValidator { known: Known(known), now };
     state.receive(now, id(1), range(series_id, 0..1), &validator(u8::MAX, now));
@@ -280,7 +295,7 @@ fn briefly_unknown_author_is_not_pruned() {
         &validator(u8::MAX, now),
     );
     let past_retention = BROADCAST_RETENTION + Duration::from_secs(20);
-    while now < Mono(MS) + past_retention {
+    while now < Mono::from_nanos(MS) + past_retention {
         now = now + Duration::from_secs(10);
         state.wake(now, &validator(9, now));
     }
@@ -326,25 +341,42 @@ fn delivery_succeeds_with_ten_percent_byzantine_members() {
 #[test]
 fn unknown_tip_is_answered_with_announcement() {
     let (mut state, series_id) = (with_neighbours(1..2), series_of(0, 1));
-    state.open(Mono(MS), series_id);
-    state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(series_id, 0, b"0"));
+    state.open(Mono::from_nanos(MS), series_id);
+    state.store.append(
+        Mono::from_nanos(MS),
+        Stamp::at(Mono::from_nanos(MS)),
+        signed_message(series_id, 0, b"0"),
+    );
     let tip = store::tip(state.store.get(series_id, 0).expect("message should be stored"));
-    while state.next_content(Mono(MS), &id(1)).is_some() {}
-    state.receive(Mono(MS), id(1), BroadcastFrame::Unknown(vec![[9; 8], tip]), &Known(u8::MAX));
+    while state.next_content(Mono::from_nanos(MS), &id(1)).is_some() {}
+    state.receive(
+        Mono::from_nanos(MS),
+        id(1),
+        BroadcastFrame::Unknown(vec![[9; 8], tip]),
+        &Known(u8::MAX),
+    );
     let announcement = BroadcastFrame::Range { series_id, first: 0, next: 1, tip, is_start: false };
-    assert_eq!(state.next_content(Mono(MS), &id(1)), Some(BroadcastFrame::AskAge));
-    assert_eq!(state.next_content(Mono(MS), &id(1)), Some(announcement));
-    assert_eq!(state.next_content(Mono(MS), &id(1)), None);
+    assert_eq!(state.next_content(Mono::from_nanos(MS), &id(1)), Some(BroadcastFrame::AskAge));
+    assert_eq!(state.next_content(Mono::from_nanos(MS), &id(1)), Some(announcement));
+    assert_eq!(state.next_content(Mono::from_nanos(MS), &id(1)), None);
     // On receiving tips, the member queries only those it does not recognise.
-    state.receive(Mono(MS), id(1), BroadcastFrame::Tips(vec![[9; 8], tip]), &Known(u8::MAX));
-    assert_eq!(state.next_pull(Mono(MS), &id(1)), Some(BroadcastFrame::Unknown(vec![[9; 8]])));
-    assert_eq!(state.next_pull(Mono(MS), &id(1)), None);
+    state.receive(
+        Mono::from_nanos(MS),
+        id(1),
+        BroadcastFrame::Tips(vec![[9; 8], tip]),
+        &Known(u8::MAX),
+    );
+    assert_eq!(
+        state.next_pull(Mono::from_nanos(MS), &id(1)),
+        Some(BroadcastFrame::Unknown(vec![[9; 8]]))
+    );
+    assert_eq!(state.next_pull(Mono::from_nanos(MS), &id(1)), None);
 }
 
 #[test]
 fn late_body_does_not_reopen_evicted_generation() {
     let mut state = with_neighbours(1..2);
-    let mut receive = |frame| state.receive(Mono(MS), id(1), frame, &Known(u8::MAX));
+    let mut receive = |frame| state.receive(Mono::from_nanos(MS), id(1), frame, &Known(u8::MAX));
     // The forwarding peer withholds the second broadcast of generation 1 until later generations
     // have evicted that generation.
     for generation in 1..=BROADCAST_GENERATIONS_MAX as u64 + 1 {
@@ -375,7 +407,8 @@ fn feed(
 
 #[test]
 fn short_offers_do_not_throttle_a_longer_one() {
-    let (mut state, series_id, now) = (with_neighbours(1..3), series_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) =
+        (with_neighbours(1..3), series_of(9, 1), Mono::from_nanos(MS));
     feed(&mut state, now, [(1, range(series_id, 0..1)), (2, range(series_id, 0..1000))]);
     for n in 0..2 {
         let next = body(&signed_message(series_id, n, b"drip"));
@@ -388,7 +421,7 @@ fn short_offers_do_not_throttle_a_longer_one() {
 #[test]
 fn expired_bodies_do_not_delay_another_offer() {
     let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
-    let now = Mono(MS) + 10 * BROADCAST_RETENTION;
+    let now = Mono::from_nanos(MS) + 10 * BROADCAST_RETENTION;
     let expired = body(&signed_message(series_id, 0, b"expired"));
     let offers =
         [(1, start(series_id, 0..1)), (2, start(series_id, 50..60)), (1, start(series_id, 0..60))];
@@ -399,7 +432,8 @@ fn expired_bodies_do_not_delay_another_offer() {
 
 #[test]
 fn late_offer_is_not_skipped_as_history() {
-    let (mut state, series_id, now) = (with_neighbours(1..3), series_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) =
+        (with_neighbours(1..3), series_of(9, 1), Mono::from_nanos(MS));
     let last = body(&signed_message(series_id, 99, b"last"));
     feed(&mut state, now, [(1, start(series_id, 99..100)), (1, last)]);
     let now = now + network().gossip_time();
@@ -412,7 +446,8 @@ fn late_offer_is_not_skipped_as_history() {
 
 #[test]
 fn full_buffer_does_not_block_another_author() {
-    let (mut state, series_id, now) = (with_neighbours(1..3), series_of(9, 1), Mono(MS));
+    let (mut state, series_id, now) =
+        (with_neighbours(1..3), series_of(9, 1), Mono::from_nanos(MS));
     state.buffered_bytes = BROADCAST_WAITING_BYTES;
     for (from, n) in [(1, 7), (2, 5)] {
         let message = body(&signed_message(series_id, n, b"body"));

@@ -24,7 +24,7 @@ pub(super) fn sign(author: MemberId, body: &[u8]) -> Signature {
 
 /// Returns the monotonic and wall-clock times corresponding to `now`.
 pub(super) fn clocks(now: Mono) -> Now {
-    Now { mono: now, wall: Wall(now.0 / MS) }
+    Now { mono: now, wall: Wall::from_unix_millis(now.as_nanos() / MS) }
 }
 
 /// A validator that knows all members with ids below the given number.
@@ -161,7 +161,7 @@ impl Host for End {
 
     fn wake(&mut self, now: Now, topology: &mut Topology) {
         if self.ping_at <= now.mono {
-            let round = now.mono.0 / (100 * MS);
+            let round = now.mono.as_nanos() / (100 * MS);
             let links = topology
                 .links
                 .iter()
@@ -170,7 +170,7 @@ impl Host for End {
             for peer in links.filter_map(|link| other_end(*link, self.n)) {
                 self.state.on_ping(&id(peer));
             }
-            self.ping_at = Mono((round + 1) * 100 * MS);
+            self.ping_at = Mono::from_nanos((round + 1) * 100 * MS);
         }
         if self.state.deadline().is_some_and(|due| due <= now.mono) {
             self.state.wake(now.mono, &topology.validator(self.n));
@@ -241,7 +241,7 @@ pub(super) type Net = Network<End>;
 impl Net {
     pub(super) fn new(count: u8) -> Self {
         let mut net = Self::empty();
-        net.now = Mono(MS);
+        net.now = Mono::from_nanos(MS);
         net.rtt = Duration::from_millis(2);
         net.jitter = 4;
         for n in 0..count {

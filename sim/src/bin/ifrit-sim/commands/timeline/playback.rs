@@ -79,7 +79,7 @@ pub(in crate::commands) fn playback(recordings: &[Vec<u8>]) -> Recorded {
         let millis = |now| survey.moment(now, start).elapsed.as_millis() as u64;
 
         let mut at_ms = millis(survey.steps[0]);
-        let mut next_review = Mono(0);
+        let mut next_review = Mono::ORIGIN;
         builder.begin(index, at_ms, 0);
 
         // The survey has already returned the result of this replay.

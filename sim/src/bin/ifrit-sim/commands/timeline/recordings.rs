@@ -217,7 +217,7 @@ impl<'a> Reader<'a> {
             cast,
             remaining_steps: last.map_or(0, |last| last + 1),
             narrator: Narrator::default(),
-            next_review: Mono(0),
+            next_review: Mono::ORIGIN,
         }
     }
 

@@ -100,5 +100,5 @@ pub(super) struct Moment {
 }
 
 pub(super) fn system_time(wall: ifrit_core::Wall) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(wall.0.min(WALL_MAX_MS))
+    UNIX_EPOCH + Duration::from_millis(wall.as_unix_millis().min(WALL_MAX_MS))
 }

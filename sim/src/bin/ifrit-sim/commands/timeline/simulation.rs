@@ -79,7 +79,7 @@ impl SimulationTimeline {
             numbering: Numbering::default(),
             cast: Cast { names: BTreeMap::new(), selected: None },
             members: 0,
-            origin: Mono(0),
+            origin: Mono::ORIGIN,
             narrators: BTreeMap::new(),
             adversaries: VecDeque::new(),
             has_ended: false,
