@@ -258,7 +258,7 @@ pub use self::{
             Action, DisconnectReason, Misbehaviour, Notification, Persist, SendError, Unreported,
             WaitReason,
         },
-        config::{Config, ConfigError, LocalIdentity, PersistedState, Seeds},
+        config::{Config, ConfigError, LocalIdentity, PersistedState, Seeds, Undialable},
         input::{Command, Inbox, Input, Lane, OwnedInput, Refused, SetValue},
         link_error::LinkError,
     },

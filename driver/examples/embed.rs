@@ -43,10 +43,7 @@ fn run() -> Result<Infallible, Error> {
     let [_, dir, listen, seeds @ ..] = &args[..] else {
         return Err("usage: embed DIR IP:PORT [SEED]...".into());
     };
-    let listen = match listen.parse::<SocketAddr>() {
-        Ok(addr) if !addr.ip().is_unspecified() => addr,
-        _ => return Err("IP:PORT must be an address that peers can reach".into()),
-    };
+    let listen = listen.parse().map_err(|_| "IP:PORT is not a socket address")?;
 
     Host::start(Path::new(dir), listen, seeds)?.run()
 }

@@ -9,7 +9,7 @@ use crate::{
     wire::Frame,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use core::net::SocketAddr;
+use core::net::{Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 /// The network and this member's settings.
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct Config {
     /// The network's root certificate, including the previous root after a rotation.
     pub root: Root,
-    /// Addresses advertised to other members; at most [`ADDRS_MAX`].
+    /// Addresses advertised to other members; at most [`ADDRS_MAX`], and none [undialable](Undialable).
     pub addrs: Vec<SocketAddr>,
     /// Application data to include in this member's note; at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
@@ -126,6 +126,7 @@ impl Config {
         if self.addrs.len() > ADDRS_MAX {
             return Err(ConfigError::TooManyAddrs);
         }
+        Undialable::check(&self.addrs)?;
         canonicalise(&mut self.addrs);
         if self.tags.len() > TAGS_MAX {
             return Err(ConfigError::TagsTooLong);
@@ -136,6 +137,31 @@ impl Config {
             return Err(ConfigError::NoEpochLeft(certificate.id));
         }
         Ok((certificate, revoked))
+    }
+}
+
+/// An address that no peer can dial: a wildcard such as `0.0.0.0`, a multicast or broadcast address, or port 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("peers cannot dial {0}: advertise the IP address and port at which they reach this host")]
+pub struct Undialable(pub SocketAddr);
+
+impl Undialable {
+    /// Checks addresses that are about to be advertised.
+    ///
+    /// # Errors
+    /// Returns the first address that is undialable.
+    pub fn check(addrs: &[SocketAddr]) -> Result<(), Self> {
+        for addr in addrs {
+            let ip = addr.ip().to_canonical();
+            if addr.port() == 0
+                || ip.is_unspecified()
+                || ip.is_multicast()
+                || ip == Ipv4Addr::BROADCAST
+            {
+                return Err(Self(*addr));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -238,6 +264,9 @@ pub enum ConfigError {
     /// Too many addresses.
     #[error("too many addresses (maximum is {ADDRS_MAX})")]
     TooManyAddrs,
+    /// An advertised address cannot be dialled.
+    #[error(transparent)]
+    Undialable(#[from] Undialable),
     /// The tags exceed their size limit.
     #[error("tags exceed the limit of {TAGS_MAX} bytes")]
     TagsTooLong,

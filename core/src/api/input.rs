@@ -2,7 +2,10 @@
 
 use crate::{
     MemberId,
-    api::{config::Seeds, link_error::LinkError},
+    api::{
+        config::{Seeds, Undialable},
+        link_error::LinkError,
+    },
 };
 use alloc::{string::String, vec::Vec};
 use core::{
@@ -305,6 +308,9 @@ pub enum Refused {
         /// The limit.
         limit: usize,
     },
+    /// An advertised address cannot be dialled.
+    #[error(transparent)]
+    Undialable(#[from] Undialable),
     /// The certificate is invalid, or does not belong to this member and network.
     #[error("certificate is not valid for this member and network")]
     WrongCertificate,

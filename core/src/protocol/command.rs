@@ -5,7 +5,7 @@ use crate::{
     Now,
     api::{
         action::Notification,
-        config::canonicalise,
+        config::{Undialable, canonicalise},
         input::{Command, Input, Lane, Refused},
     },
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
@@ -83,6 +83,7 @@ impl Protocol {
             Command::SetAddrs(addrs) if addrs.len() > ADDRS_MAX => {
                 Err(Refused::TooLarge { limit: ADDRS_MAX })
             }
+            Command::SetAddrs(addrs) => Ok(Undialable::check(addrs)?),
             Command::SetSeeds(seeds) if usize::from(seeds.count) > SEEDS_MAX => {
                 Err(Refused::TooLarge { limit: SEEDS_MAX })
             }
@@ -98,7 +99,6 @@ impl Protocol {
             | Command::SetDraining(_)
             | Command::ConfirmValues
             | Command::SetTags(_)
-            | Command::SetAddrs(_)
             | Command::SetSeeds(_) => Ok(()),
             #[cfg(all(feature = "testing", debug_assertions))]
             Command::SetProtocolMinor(_) => Ok(()),

@@ -22,6 +22,8 @@ mod readiness;
 mod records;
 mod revocations;
 mod signing;
+#[cfg(test)]
+mod tests;
 mod timer;
 mod values;
 pub mod view;

@@ -61,10 +61,7 @@ fn run() -> Result<(), Error> {
     let [_, dir, listen, seeds @ ..] = &args[..] else {
         return Err("usage: tls DIR IP:PORT [SEED]...".into());
     };
-    let listen = match listen.parse::<SocketAddr>() {
-        Ok(addr) if !addr.ip().is_unspecified() => addr,
-        _ => return Err("IP:PORT must be an address that peers can reach".into()),
-    };
+    let listen = listen.parse().map_err(|_| "IP:PORT is not a socket address")?;
     let seeds: Result<_, _> = seeds.iter().map(|seed| seed.parse()).collect();
     let seeds = seeds.map_err(|_| "each SEED must be an IP:PORT")?;
 

@@ -16,6 +16,9 @@ pub enum EnrolError {
     /// The invite could not be parsed.
     #[error(transparent)]
     Invite(#[from] InviteError),
+    /// An advertised address cannot be dialled.
+    #[error(transparent)]
+    Undialable(#[from] ifrit_core::Undialable),
     /// The CA is unreachable or timed out.
     #[error("cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there?")]
     Unreachable {
@@ -162,6 +165,7 @@ impl EnrolError {
         matches!(
             self,
             Self::Invite(_)
+                | Self::Undialable(_)
                 | Self::Proxy
                 | Self::OtherNetwork { .. }
                 | Self::UnknownInvite

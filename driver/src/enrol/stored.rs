@@ -11,7 +11,7 @@ use crate::{
 };
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_core::{
-    MemberId, Wall,
+    MemberId, Undialable, Wall,
     certificate::{Root, claimed_id},
     crypto::P256Signer,
 };
@@ -48,6 +48,8 @@ pub fn obtain_identity(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
+    Undialable::check(addrs)?;
+
     let mut files = Files::read(store)?;
     if files.is_revoked(store, now) {
         return Err(EnrolError::Revoked);
@@ -124,6 +126,8 @@ pub fn obtain_identity_with_token(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
+    Undialable::check(addrs)?;
+
     let mut files = Files::read(store)?;
     let is_revoked = files.is_revoked(store, now);
     let stored = files.identity(store).ok();
