@@ -408,8 +408,7 @@ pub enum Notification {
         /// The lane.
         lane: Lane,
     },
-    /// The event loop has never reported the outcome of this kind of action, which is a bug in that
-    /// loop. Emitted once per kind, 15 s after the first such action.
+    /// The event loop breaks its contract, which is a bug in that loop. Emitted once per kind.
     Unreported(Unreported),
 }
 
@@ -428,7 +427,7 @@ pub enum SendError {
     Lost,
 }
 
-/// A kind of [`Action`] whose outcome the event loop has failed to report. Its `Display` output
+/// Something that the event loop has failed to report, in most cases for 15 s. Its `Display` output
 /// says how to fix the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 #[non_exhaustive]
@@ -447,10 +446,26 @@ pub enum Unreported {
         "probes are answered only over links: perform Action::Packet and pass in Input::Packet, or clear Config::has_packets"
     )]
     Packet,
+    /// The deadline of [`Action::Wait`] has passed, and only other inputs arrive.
+    #[error(
+        "Input::Wake is overdue, so crashes are not detected: send it at the deadline of Action::Wait, even while other inputs arrive"
+    )]
+    Wake,
+    /// The monotonic clock stands nearly still while the wall clock advances.
+    #[error(
+        "the monotonic clock stands still, so crashes are not detected: check its unit, keep its origin fixed, and do not derive it from the system time"
+    )]
+    Clock,
+    /// A frame has arrived from a peer that has never had a link.
+    #[error(
+        "frames without a link are dropped: send Input::LinkUp first, also for the connections that you accept"
+    )]
+    LinkUp,
 }
 
 impl Unreported {
-    pub(crate) const ALL: [Self; 3] = [Self::DialSeed, Self::Persist, Self::Packet];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::DialSeed, Self::Persist, Self::Packet, Self::Wake, Self::Clock, Self::LinkUp];
 }
 
 impl Notification {

@@ -6,12 +6,16 @@ mod persistence;
 mod reseed;
 mod slowdown;
 mod unreported;
+pub(crate) mod watchdog;
 
 pub(crate) use clock_vote::{ClockVote, Voters};
 
 use crate::{
     Mono, Now, Rng,
-    api::{action::Notification, input::Input},
+    api::{
+        action::{Notification, Unreported},
+        input::Input,
+    },
     crypto::Signer,
     limits::{SLOWDOWN_MAX, STALL_REPORT_MIN},
     links::Outbox,
@@ -23,6 +27,7 @@ use persistence::Persistence;
 use reseed::Reseed;
 use slowdown::Slowdown;
 use unreported::Outcomes;
+use watchdog::{ClockWatchdog, LinkWatchdog, WakeWatchdog};
 
 /// What the member knows about its own machine and event loop.
 #[derive(Debug)]
@@ -31,6 +36,9 @@ pub(crate) struct Host {
     slowdown: Slowdown,
     persistence: Persistence,
     outcomes: Outcomes,
+    wake_watchdog: WakeWatchdog,
+    clock_watchdog: ClockWatchdog,
+    link_watchdog: LinkWatchdog,
     reseed: Reseed,
     /// Whether the event loop has completed a save, a wait or a handshake. A member may be created long before that.
     is_started: bool,
@@ -43,6 +51,9 @@ impl Host {
             slowdown: Slowdown::default(),
             persistence: Persistence::new(now),
             outcomes: Outcomes::default(),
+            wake_watchdog: WakeWatchdog::default(),
+            clock_watchdog: ClockWatchdog::default(),
+            link_watchdog: LinkWatchdog::default(),
             reseed: Reseed::new(now),
             is_started: false,
         }
@@ -86,6 +97,26 @@ impl Host {
         self.outcomes.on_input(input);
         self.is_started |=
             matches!(input, Input::Wake | Input::Persisted { .. } | Input::LinkUp { .. });
+    }
+
+    /// Returns a mistake of the event loop that `input` reveals, once for each kind.
+    pub(crate) fn find_mistake(
+        &mut self,
+        input: &Input<'_>,
+        deadline: Option<Mono>,
+        slowdown: u32,
+        previous: Now,
+        now: Now,
+    ) -> Option<Unreported> {
+        let overtakes_wake = *input != Input::Wake && deadline.is_some_and(|at| at < previous.mono);
+        let step = now.mono.since(previous.mono);
+
+        let mistakes = [
+            self.wake_watchdog.on_input(overtakes_wake, step, slowdown).then_some(Unreported::Wake),
+            self.clock_watchdog.on_time(previous, now).then_some(Unreported::Clock),
+            self.link_watchdog.on_input(input).then_some(Unreported::LinkUp),
+        ];
+        mistakes.into_iter().flatten().find(|kind| self.outcomes.on_mistake(*kind))
     }
 
     /// Reseeds `rng` if that is due (R10). Returns `true` in that case, because a reseed costs one

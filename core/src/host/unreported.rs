@@ -59,6 +59,11 @@ impl Outcomes {
         self.0[Unreported::Packet as usize] = Outcome::Settled;
     }
 
+    /// Records a mistake that is already certain. Returns `true` unless it has been reported before.
+    pub(crate) fn on_mistake(&mut self, kind: Unreported) -> bool {
+        core::mem::replace(&mut self.0[kind as usize], Outcome::Settled) != Outcome::Settled
+    }
+
     /// Returns the next kind of action whose outcome is overdue. Returns each kind at most once.
     pub(crate) fn take_overdue(&mut self, now: Mono) -> Option<Unreported> {
         let is_overdue =

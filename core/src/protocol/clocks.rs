@@ -3,11 +3,22 @@
 use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
+    api::{action::Notification, input::Input},
     host::{ClockVote, Voters},
 };
 use core::time::Duration;
 
 impl Protocol {
+    /// Warns if `input` shows that the event loop breaks its contract. Call this before the time advances.
+    pub(super) fn report_mistake(&mut self, input: &Input<'_>, now: Now) {
+        let slowdown = self.membership.params().slowdown;
+        let mistake =
+            self.host.find_mistake(input, self.timers.deadline(), slowdown, self.now, now);
+        if let Some(mistake) = mistake {
+            self.out.notify(Notification::Unreported(mistake));
+        }
+    }
+
     /// Advances the time. Measures the slowdown, and detects stalls and clock jumps.
     pub(super) fn on_time(&mut self, run_queue_delay: Duration, now: Now) {
         self.update_slowdown(run_queue_delay, now);

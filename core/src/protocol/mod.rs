@@ -78,8 +78,8 @@ use view::View;
 /// - After each input, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
 ///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
 ///   queue.
-/// - At that deadline, send [`Input::Wake`]. An early wake-up has no effect. Late ones slow down
-///   the timers that judge peers, within a bound (R25).
+/// - At that deadline, send [`Input::Wake`], even while other inputs arrive: only `Wake` reports a crash.
+///   An early wake-up has no effect. Late ones slow down the timers that judge peers, within a bound (R25).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
 ///   `Wake`, `DialFailed` and `LinkDown` are never rejected.
@@ -280,6 +280,8 @@ impl Protocol {
             self.counters.refused += 1;
             return Err(refused);
         }
+
+        self.report_mistake(&input, now);
 
         let delay = if let Input::RunQueueDelay(delay) = input { delay } else { Duration::ZERO };
         self.on_time(delay, now);

@@ -54,8 +54,8 @@ pub enum NodeEvent {
         result: Result<(), SendError>,
     },
     /// The event loop has not reported the result of a [`NodeOutput`](crate::NodeOutput) within
-    /// 45 s. The text names the output and the consequence, and is also logged as a warning.
-    /// Emitted once per kind of output.
+    /// 45 s, or its monotonic clock stands still. The text names the mistake and its consequence, and is
+    /// also logged as a warning. Emitted once per kind of mistake.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
     /// [`Requests::respond`](crate::Requests::respond).

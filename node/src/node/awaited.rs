@@ -4,13 +4,15 @@ use crate::limits::RESULT_TIMEOUT;
 use ifrit_core::Mono;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An output that requires a result.
+/// Something that the event loop must report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Awaitable {
     Resolve(u16),
     /// The core tracks these writes itself.
     Persist,
     Ca,
+    /// The progress of the monotonic clock, which has no deadline.
+    Clock,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +53,9 @@ impl Awaited {
             }
             Awaitable::Persist => {
                 "NodeOutput::Persist has no NodeInput::Persisted yet, so the view is not saved again"
+            }
+            Awaitable::Clock => {
+                "the monotonic clock stands still, so crashes are not detected: read it with Now::from_std and a fixed origin"
             }
             Awaitable::Ca => {
                 "NodeOutput::Ca has no NodeInput::Ca yet, so the certificate is not renewed and revocations are not fetched"

@@ -43,7 +43,7 @@ use bytes::Bytes;
 use ifrit_core::{
     Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
     PersistedState, Protocol, Refused, Rng, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
-    crypto::Signature, recorder::Recorder, view::View,
+    crypto::Signature, internals::ClockWatchdog, recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -89,6 +89,8 @@ pub struct Node {
     /// The certificate that was last saved, and that new links use.
     certificate: Vec<u8>,
     awaited: Awaited,
+    /// The core has its own, but gets no input if the clocks of all members stand still.
+    clock_watchdog: ClockWatchdog,
     /// Time of the latest request to the CA.
     ca_requested: Wall,
     /// Recipients of the messages that have no outcome yet, by token.
@@ -277,6 +279,7 @@ impl Node {
             ca,
             certificate: config.identity.certificate.der().to_vec(),
             awaited: Awaited::default(),
+            clock_watchdog: ClockWatchdog::default(),
             ca_requested: now.wall,
             messages: BTreeMap::new(),
             next_message: 0,

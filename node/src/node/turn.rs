@@ -24,6 +24,10 @@ impl Node {
     /// Updates the current time. The monotonic clock never goes backwards; the wall clock is used
     /// as is.
     pub(super) fn advance(&mut self, now: Now) -> Now {
+        if self.clock_watchdog.on_time(self.now, now) {
+            self.warn(Awaitable::Clock);
+        }
+
         self.now = Now { mono: self.now.mono.max(now.mono), wall: now.wall };
         self.now
     }
