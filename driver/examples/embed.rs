@@ -91,12 +91,8 @@ impl Host {
     fn run(&mut self) -> Result<Infallible, Error> {
         loop {
             match self.node.poll(self.clock.now()) {
-                NodeOutput::Packet { to, segment, bytes, .. } => {
-                    for packet in bytes.chunks(segment.unwrap_or(bytes.len())) {
-                        // A failed send is like packet loss, which the node repairs.
-                        _ = self.socket.send_to(packet, to);
-                    }
-                }
+                // A failed send, including `WouldBlock`, is like packet loss.
+                NodeOutput::Packet { to, bytes, .. } => _ = self.socket.send_to(bytes, to),
 
                 NodeOutput::Resolve { seed, name } => {
                     let name = name.to_owned();

@@ -98,13 +98,8 @@ impl Host {
         loop {
             let now = self.clock.now();
             match self.node.poll(now) {
-                // `bytes` may hold several packets, each `segment` bytes long.
-                NodeOutput::Packet { to, segment, bytes, .. } => {
-                    for packet in bytes.chunks(segment.unwrap_or(bytes.len())) {
-                        // A failed send, including `WouldBlock`, is like packet loss.
-                        _ = self.socket.send_to(packet, to);
-                    }
-                }
+                // A failed send, including `WouldBlock`, is like packet loss.
+                NodeOutput::Packet { to, bytes, .. } => _ = self.socket.send_to(bytes, to),
 
                 // This program's seeds are IP addresses. Look up host names on another thread.
                 NodeOutput::Resolve { seed, name } => {

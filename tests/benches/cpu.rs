@@ -66,6 +66,7 @@ fn node(pki: &Pki, index: usize) -> Node {
     let identity =
         Identity::new(pki.root().der(), &certificate, signer).expect("certificate matches the key");
     let mut config = NodeConfig::new(identity);
+    config.batches_packets = true;
     config.addrs = vec![address(index)];
     config.seeds = if index == 0 { Vec::new() } else { vec![address(0).to_string()] };
     config.seed = RngSeed([index as u8; 32]);

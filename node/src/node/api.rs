@@ -74,7 +74,7 @@ pub enum Save {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum NodeOutput<'a> {
-    /// Send UDP packets.
+    /// Send a UDP packet.
     Packet {
         /// Destination address.
         to: SocketAddr,
@@ -83,8 +83,8 @@ pub enum NodeOutput<'a> {
         local: Option<IpAddr>,
         /// The two ECN bits for the IP header.
         ecn: Option<u8>,
-        /// Segment size. If set, `bytes` holds several packets of this length, of which the last
-        /// may be shorter. Use GSO, or send them individually.
+        /// Always `None` without [`NodeConfig::batches_packets`](crate::NodeConfig::batches_packets). If set, `bytes`
+        /// holds several packets of this length, of which the last may be shorter.
         segment: Option<usize>,
         /// The payload.
         bytes: &'a [u8],

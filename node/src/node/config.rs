@@ -48,6 +48,9 @@ pub struct NodeConfig {
     /// Interval between rounds of application gossip. Defaults to the network's gossip time, and is
     /// at least 10 ms.
     pub gossip_interval: Option<Duration>,
+    /// Whether one [`NodeOutput::Packet`](crate::NodeOutput::Packet) may hold several packets, for a socket with
+    /// segmentation offload (GSO). Defaults to `false`.
+    pub batches_packets: bool,
     /// Secret random seed, which must be fresh at each start. Whoever knows the seed can predict
     /// this member's probes, and can thus hide a crash from this member.
     pub seed: RngSeed,
@@ -73,6 +76,7 @@ impl NodeConfig {
             is_draining: false,
             drains_when_lossy: true,
             gossip_interval: None,
+            batches_packets: false,
             seed: RngSeed(random()),
             limits: NodeLimits::default(),
         }

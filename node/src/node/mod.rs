@@ -242,13 +242,14 @@ impl Node {
         let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono)
             .with_admission(config.admission);
 
-        let transport = transport::Transport::new(
+        let mut transport = transport::Transport::new(
             &config.identity,
             config.seed.child("links"),
             origin,
             provider,
         )
         .map_err(|error| NodeError::Tls(error.to_string()))?;
+        transport.set_batching(config.batches_packets);
 
         let seeds = Seeds::new(config.seeds, contacts, ca.has_ca(), now.mono);
         let core = Config {

@@ -176,8 +176,10 @@ impl Transport {
 
         // Send the link's last packets now, because it is discarded without draining.
         let mut buf = Vec::new();
-        while let Some(transmit) =
-            self.connections.with(slot, |link| link.transmit(at, &mut buf)).flatten()
+        while let Some(transmit) = self
+            .connections
+            .with(slot, |link| link.transmit(at, self.segments_max, &mut buf))
+            .flatten()
         {
             self.packets.push(&transmit, &mut buf, true);
         }

@@ -42,7 +42,9 @@ impl Transport {
 
     /// Queues one batch. Returns `false` if the link has nothing more to send.
     fn send_batch(&mut self, slot: usize, at: Instant) -> bool {
-        let batch = self.connections.with(slot, |link| link.transmit(at, &mut self.scratch));
+        let batch = self
+            .connections
+            .with(slot, |link| link.transmit(at, self.segments_max, &mut self.scratch));
         let Some(transmit) = batch.flatten() else {
             // An early acknowledgement may produce one more packet.
             return self.connections.with(slot, Link::acknowledge) == Some(true);

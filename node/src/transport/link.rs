@@ -334,12 +334,17 @@ impl Link {
         }
     }
 
-    /// Returns the next batch of packets to send.
-    pub(super) fn transmit(&mut self, now: Instant, buf: &mut Vec<u8>) -> Option<Transmit> {
+    /// Returns the next batch of up to `segments` packets.
+    pub(super) fn transmit(
+        &mut self,
+        now: Instant,
+        segments: usize,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
         #[cfg(test)]
         assert!(!std::mem::take(&mut self.panic_next), "injected panic");
 
-        let mut batch = self.conn.poll_transmit(now, BATCH_SEGMENTS, buf);
+        let mut batch = self.conn.poll_transmit(now, segments, buf);
         if batch.is_none() && self.unanswered >= ACK_THRESHOLD {
             let bypass = Bypass::of(&self.conn)?;
             batch = bypass.open(ACK_RESERVE, || self.conn.poll_transmit(now, 1, buf));

@@ -90,6 +90,8 @@ pub(crate) struct Transport {
     events: EventQueue,
     /// Buffer that quinn writes packets into.
     scratch: Vec<u8>,
+    /// Maximum number of packets in one batch.
+    segments_max: usize,
     /// Whether the member has stopped.
     is_closed: bool,
     log: LinkLog,
@@ -125,6 +127,7 @@ impl Transport {
             packets: PacketQueue::default(),
             events: EventQueue::default(),
             scratch: Vec::new(),
+            segments_max: BATCH_SEGMENTS,
             is_closed: false,
             log: LinkLog::default(),
             counters: TransportCounters::default(),
@@ -258,6 +261,10 @@ impl Transport {
     /// more.
     pub(crate) fn next_packet(&mut self) -> Option<Packet> {
         self.packets.pop()
+    }
+
+    pub(crate) fn set_batching(&mut self, is_batching: bool) {
+        self.segments_max = if is_batching { BATCH_SEGMENTS } else { 1 };
     }
 
     /// Sends a ping or pong, bypassing congestion control. Returns `false` if it was not sent.

@@ -132,6 +132,7 @@ impl<R: Runtime> Builder<R> {
         config.is_draining = self.is_draining;
         config.drains_when_lossy = self.drains_when_lossy;
         config.limits = limits.of_node();
+        config.batches_packets = true;
 
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };

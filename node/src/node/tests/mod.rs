@@ -82,9 +82,7 @@ impl Host for NodeHost {
         let mut sent = Vec::new();
         loop {
             match self.node.poll(now) {
-                NodeOutput::Packet { to, segment, bytes, .. } => {
-                    sent.extend(packets(to, bytes, segment))
-                }
+                NodeOutput::Packet { to, bytes, .. } => sent.push((to, bytes.to_vec())),
                 NodeOutput::Resolve { seed, name } => {
                     let addrs = env
                         .names
