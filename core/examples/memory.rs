@@ -16,8 +16,8 @@
 //! of that, as in the example `tls` of `ifrit-driver`.
 
 use ifrit_core::{
-    Action, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState, Protocol,
-    RngSeed, Seeds, TestNetwork, Wall, params::NetworkSpec,
+    Action, Command, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState,
+    Protocol, RngSeed, Seeds, TestNetwork, Wall, params::NetworkSpec,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -27,6 +27,9 @@ use std::{
 };
 
 fn main() -> Result<(), Box<dyn Error>> {
+    // `RUST_LOG=ifrit_core=debug` shows why the member decides as it does.
+    tracing_subscriber::fmt::init();
+
     let ca = TestNetwork::new(&NetworkSpec::default())?;
     let mut network = Network::default();
 
@@ -45,6 +48,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     for survivor in [alice, bob] {
         assert_eq!(network.hosts[&survivor].protocol.view().live(), 2);
     }
+
+    // A member that leaves must keep running until its peers have its final note.
+    network.post(bob, Input::Command(Command::Leave));
+    network.run_for(Duration::from_secs(2))?;
+    assert_eq!(network.hosts[&alice].protocol.view().live(), 1);
 
     Ok(())
 }
@@ -237,19 +245,15 @@ impl Network {
 
     /// The application of the member `me`.
     fn notify(&mut self, me: MemberId, notification: Notification) {
-        if let Some((peer, is_live)) = notification.liveness() {
-            let state = if is_live { "up" } else { "down" };
-            self.log(me, &format!("sees that {} is {state}", self.hosts[&peer].name));
+        // Print every notification: some warn about a mistake in the event loop.
+        let mut text = notification.to_string();
+        for (id, host) in &self.hosts {
+            text = text.replace(&id.to_string(), host.name);
         }
+        self.log(me, &format!("sees: {text}"));
 
-        if let Notification::Sent { token, result, .. } = &notification {
-            self.log(me, &format!("learns the outcome of message {token}: {result:?}"));
-        }
-
-        if let Notification::Message { from, bytes } = notification {
-            let text = String::from_utf8_lossy(&bytes).into_owned();
-            self.log(me, &format!("receives {text:?} from {}", self.hosts[&from].name));
-            self.host(me).inbox.push(text);
+        if let Notification::Message { bytes, .. } = notification {
+            self.host(me).inbox.push(String::from_utf8_lossy(&bytes).into_owned());
         }
     }
 

@@ -29,7 +29,8 @@
 //!
 //! # Embedding the core
 //! Most applications use `ifrit-tokio`, or `ifrit-node`, which adds QUIC in the same sans-IO style.
-//! Embed this crate only if you need your own transport. A transport provides *links*, which are
+//! Embed this crate only if you need your own transport. **All members need the same transport,** so yours
+//! cannot join a cluster of those crates or of agents. A transport provides *links*, which are
 //! connections on which both members have proved their identity.
 //!
 //! * **Over TCP or another byte stream,** use the [`adapter`]. It needs only sockets, TLS and a clock, and
@@ -90,6 +91,11 @@
 //!   like a crash.
 //! * Probes to a dead host wait for ARP in the send buffer, where they take about 25 kB per host.
 //!   On a shared socket, they could fill that buffer.
+//!
+//! # Logging
+//! With the default feature `tracing`, the filter `RUST_LOG=ifrit_core=debug` shows the reason for each
+//! suspicion, verdict, dial, closed link and refused record, and the phases of a join. The log contains no
+//! secrets, and does not affect the actions.
 //!
 //! # Guarantees
 //! **A correct member is not reported down, whatever the number of attackers.** This holds if the
@@ -204,6 +210,8 @@ extern crate alloc;
 #[cfg(feature = "std")]
 extern crate std;
 
+#[macro_use]
+mod log;
 #[cfg(not(ifrit_marks))]
 #[macro_use]
 mod marks;

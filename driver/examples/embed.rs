@@ -1,5 +1,6 @@
 //! A complete member on mio, with files, enrolment and renewal. It sends a request to each member
-//! that comes up, and responds to theirs. It can be killed and restarted at any time.
+//! that comes up, and responds to theirs. It leaves on Ctrl-C or `SIGTERM`, and can be killed and
+//! restarted at any time.
 //!
 //! ```sh
 //! cargo run --example embed -- DIR IP:PORT [SEED]...
@@ -17,11 +18,15 @@ use ifrit_node::{
     Code, Event, Node, NodeEvent, NodeInput, NodeOutput, StreamEvent, ifrit_core::Mono,
 };
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
+use signal_hook::consts::{SIGINT, SIGTERM};
 use std::{
-    convert::Infallible,
     net::{SocketAddr, ToSocketAddrs},
     path::Path,
-    sync::{Arc, mpsc},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc,
+    },
     thread,
     time::Duration,
 };
@@ -31,14 +36,21 @@ type Error = Box<dyn std::error::Error>;
 const SOCKET: Token = Token(0);
 const WAKER: Token = Token(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest sleep, because a signal may not interrupt it.
+const SLEEP_MAX: Duration = Duration::from_millis(500);
 
 fn main() {
-    let Err(error) = run();
-    eprintln!("error: {error}");
-    std::process::exit(1);
+    // `RUST_LOG=ifrit_core=debug` shows why the member decides as it does.
+    tracing_subscriber::fmt::init();
+
+    if let Err(error) = run() {
+        eprintln!("error: {error}");
+        std::process::exit(1);
+    }
 }
 
-fn run() -> Result<Infallible, Error> {
+fn run() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().collect();
     let [_, dir, listen, seeds @ ..] = &args[..] else {
         return Err("usage: embed DIR IP:PORT [SEED]...".into());
@@ -59,6 +71,8 @@ struct Host {
     events: Events,
     /// Receives one packet at a time.
     buffer: Vec<u8>,
+    is_signalled: Arc<AtomicBool>,
+    has_stopped: bool,
 }
 
 impl Host {
@@ -76,20 +90,38 @@ impl Host {
         obtain_identity(invite.as_deref(), &mut store, &addrs, clock.now().wall)
             .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
 
-        let stored = store.node_config(clock.now().wall)?;
-        let mut config = stored;
+        let mut config = store.node_config(clock.now().wall)?;
         config.addrs = addrs;
         config.seeds = seeds.to_vec();
         let node = Node::new(config, clock.origin(), clock.now())?;
 
+        let is_signalled = Arc::new(AtomicBool::new(false));
+        signal_hook::flag::register(SIGINT, is_signalled.clone())?;
+        signal_hook::flag::register(SIGTERM, is_signalled.clone())?;
+
         let events = Events::with_capacity(2);
         let buffer = vec![0; 65_536];
-        Ok(Self { node, store, socket, clock, background, poll, events, buffer })
+        Ok(Self {
+            node,
+            store,
+            socket,
+            clock,
+            background,
+            poll,
+            events,
+            buffer,
+            is_signalled,
+            has_stopped: false,
+        })
     }
 
     /// The event loop: performs each output of the node, and waits for input when there is none.
-    fn run(&mut self) -> Result<Infallible, Error> {
+    fn run(&mut self) -> Result<(), Error> {
         loop {
+            if self.is_signalled.swap(false, Ordering::Relaxed) {
+                self.node.leave(self.clock.now(), DRAIN_TIMEOUT);
+            }
+
             match self.node.poll(self.clock.now()) {
                 // A failed send, including `WouldBlock`, is like packet loss.
                 NodeOutput::Packet { to, bytes, .. } => _ = self.socket.send_to(bytes, to),
@@ -112,6 +144,7 @@ impl Host {
                 }
 
                 NodeOutput::Notify(event) => self.on_event(event)?,
+                NodeOutput::Wait { .. } if self.has_stopped => return Ok(()),
                 NodeOutput::Wait { until, .. } => self.wait(until)?,
             }
         }
@@ -126,8 +159,8 @@ impl Host {
             NodeInput::Packet { from, local: None, ecn: None, bytes: &self.buffer[..len] }
         } else {
             // Waking early, for example after a signal, is harmless.
-            let timeout = deadline.map(|deadline| self.clock.until(deadline));
-            _ = self.poll.poll(&mut self.events, timeout);
+            let timeout = deadline.map_or(SLEEP_MAX, |deadline| self.clock.until(deadline));
+            _ = self.poll.poll(&mut self.events, Some(timeout.min(SLEEP_MAX)));
             NodeInput::Wake
         };
         Ok(self.node.handle(self.clock.now(), input)?)
@@ -147,8 +180,7 @@ impl Host {
                 Event::Revoked { member } if member.id == me => {
                     return Err("this member is revoked: enrol again in a new directory".into());
                 }
-                Event::Problem(problem) => eprintln!("{problem}"),
-                other => println!("{other:?}"),
+                other => println!("{other}"),
             },
 
             NodeEvent::Request { token, from, body, .. } => {
@@ -162,6 +194,12 @@ impl Host {
             NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
                 self.node.stream(now, id).stop(Code::NoHandler);
                 self.node.stream(now, id).reset(Code::NoHandler);
+            }
+
+            NodeEvent::Unreported(mistake) => eprintln!("bug in the event loop: {mistake}"),
+            NodeEvent::Stopped => {
+                println!("stopped: {:?}", self.node.shutdown_outcome());
+                self.has_stopped = true;
             }
             other => println!("{other:?}"),
         }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Three members run on loopback, one per thread, and greet each other. Then one crashes, and the
-//! others detect that. They get their certificates from an in-memory [`Authority`], and keep no state.
+//! others detect that and leave. They get their certificates from an in-memory [`Authority`], and keep no state.
 //! The example `embed` adds what a member needs in production: files, enrolment and renewal.
 #![expect(clippy::disallowed_types, reason = "this program owns the sockets")]
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
@@ -29,8 +29,12 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn main() -> Result<(), Error> {
+    // `RUST_LOG=ifrit_core=debug` shows why the member decides as it does.
+    tracing_subscriber::fmt::init();
+
     let now = Clock::new().now().wall;
     let network = NetworkId(random());
     let ca = Authority::create(generate_key(), network, &NetworkSpec::default(), now, now + YEAR)?;
@@ -43,8 +47,8 @@ fn main() -> Result<(), Error> {
     let mut carol = Host::start(issue(&ca, "carol", 3)?, Some(seed))?;
 
     let threads = [
-        thread::spawn(move || alice.run_until(Host::has_seen_a_crash)),
-        thread::spawn(move || bob.run_until(Host::has_seen_a_crash)),
+        thread::spawn(move || alice.leave_after_a_crash()),
+        thread::spawn(move || bob.leave_after_a_crash()),
         thread::spawn(move || {
             carol.run_until(|carol| carol.replies == 2)?;
             println!("carol: crashes");
@@ -78,6 +82,7 @@ struct Host {
     clock: Clock,
     /// Number of replies to this member's greetings.
     replies: usize,
+    has_stopped: bool,
 }
 
 impl Host {
@@ -90,7 +95,15 @@ impl Host {
         config.seeds = seed.iter().map(SocketAddr::to_string).collect();
         // QUIC measures time in `Instant`s, so the node needs the origin of the monotonic clock.
         let node = Node::new(config, clock.origin, clock.now())?;
-        Ok(Self { node, socket, clock, replies: 0 })
+        Ok(Self { node, socket, clock, replies: 0, has_stopped: false })
+    }
+
+    fn leave_after_a_crash(&mut self) -> Result<(), Error> {
+        self.run_until(Self::has_seen_a_crash)?;
+
+        // Leaving takes several steps, so the loop must keep running.
+        self.node.leave(self.clock.now(), DRAIN_TIMEOUT);
+        self.run_until(|this| this.has_stopped)
     }
 
     /// The event loop: performs each output of the node, and waits for input when there is none.
@@ -177,6 +190,9 @@ impl Host {
                 self.node.stream(now, id).stop(Code::NoHandler);
                 self.node.stream(now, id).reset(Code::NoHandler);
             }
+
+            NodeEvent::Unreported(mistake) => eprintln!("{me}: bug in the event loop: {mistake}"),
+            NodeEvent::Stopped => self.has_stopped = true,
             _ => {}
         }
     }

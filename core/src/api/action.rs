@@ -165,7 +165,8 @@ pub enum Misbehaviour {
 
 /// A notification for the application.
 ///
-/// To track which members are live, [`Notification::liveness`] is all that you need.
+/// To track which members are live, [`Notification::liveness`] is all that you need. Log the
+/// others: the `Display` output of a warning says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum Notification {

@@ -5,3 +5,4 @@ pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod input;
 pub(crate) mod link_error;
+mod text;

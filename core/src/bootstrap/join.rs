@@ -134,6 +134,10 @@ impl Bootstrap {
         }
 
         if self.phase == Phase::Syncing {
+            debug!(
+                "join: synced with {} contacts, waiting for the view to settle",
+                self.contacts.synced()
+            );
             self.phase = Phase::Settling { since: now };
         }
         let Phase::Settling { since } = self.phase else { return false };

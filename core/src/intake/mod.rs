@@ -44,8 +44,9 @@ use note_limiter::{NotQueued, NoteLimiter, Precedence};
 pub(crate) enum Rejection {
     /// The same record or a newer one is already stored.
     Duplicate,
-    /// The record is not acceptable at this time or in this view. This is not misbehaviour.
-    Unacceptable,
+    /// The record is not acceptable at this time or in this view, for the given reason.
+    /// This is not misbehaviour.
+    Unacceptable(&'static str),
     /// The record depends on other records that are missing.
     Needs(Want),
     /// The record depends on a newer note from the given member.
@@ -132,7 +133,7 @@ impl Validator<'_> {
             // A renewed certificate keeps the key (R18).
             let has_other_key = stored.key() != certificate.key();
             if has_other_key {
-                return Err(Rejection::Unacceptable);
+                return Err(Rejection::Unacceptable("the certificate changes the key"));
             }
 
             // All members must keep the same certificate, regardless of the certificates on their
@@ -143,7 +144,7 @@ impl Validator<'_> {
         }
 
         if is_expired {
-            return Err(Rejection::Unacceptable);
+            return Err(Rejection::Unacceptable("the certificate has expired"));
         }
         if linked.is_none() && !self.trust.verify_certificate(&certificate) {
             return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
@@ -159,7 +160,7 @@ impl Validator<'_> {
         id: &MemberId,
         der: &[u8],
     ) -> Result<(Ix, Arc<Certificate>), Rejection> {
-        let ix = self.members.ix(id).ok_or(Rejection::Unacceptable)?;
+        let ix = self.members.ix(id).ok_or(Rejection::Unacceptable("its subject is unknown"))?;
         let certificate = self.certificate(id, der)?;
 
         if Arc::ptr_eq(&certificate, &self.members.peer(ix).certificate) {
@@ -178,7 +179,7 @@ impl Validator<'_> {
             // Not misbehaviour: the certificate may be from a successor root that is not known yet
             // (R18), or from a later version.
             Err(CertificateError::UnknownRoot | CertificateError::NewerVersion) => {
-                Err(Rejection::Unacceptable)
+                Err(Rejection::Unacceptable("the certificate has an unknown root or version"))
             }
             Err(CertificateError::OtherNetwork) => {
                 Err(Rejection::Misbehaviour(Misbehaviour::ForeignCertificate))
@@ -249,7 +250,7 @@ impl Validator<'_> {
         is_from_neighbour: bool,
     ) -> Result<NewNote, Rejection> {
         if self.members.is_lease_expired(&note, self.now.wall) {
-            return Err(Rejection::Unacceptable);
+            return Err(Rejection::Unacceptable("the note's lease has expired by the local clock"));
         }
 
         let id = bundle.id;
@@ -302,7 +303,7 @@ impl Validator<'_> {
         match self.notes.enqueue(from, bundle, Precedence::of(note), is_from_neighbour) {
             Ok(()) => Rejection::Deferred,
             Err(NotQueued::Superseded) => Rejection::Duplicate,
-            Err(NotQueued::Full) => Rejection::Unacceptable,
+            Err(NotQueued::Full) => Rejection::Unacceptable("too many notes are deferred"),
         }
     }
 
@@ -310,7 +311,9 @@ impl Validator<'_> {
         let bytes = bundle.note.as_deref().ok_or(Rejection::Duplicate)?;
         match Note::parse(bytes, self.trust.network()) {
             Ok(note) if note.id() == bundle.id => Ok(note),
-            Err(NoteError::NewerVersion | NoteError::OtherNetwork) => Err(Rejection::Unacceptable),
+            Err(NoteError::NewerVersion | NoteError::OtherNetwork) => {
+                Err(Rejection::Unacceptable("the note is for another version or network"))
+            }
             Err(NoteError::IllegalMask) => Err(Rejection::Misbehaviour(Misbehaviour::IllegalMask)),
             Ok(_) | Err(NoteError::Malformed) => {
                 Err(Rejection::Misbehaviour(Misbehaviour::Malformed))
@@ -360,13 +363,20 @@ impl Validator<'_> {
             }
             AccusationCheck::Future => {
                 let accused = self.members.ix(&accusation.accused);
-                return Err(accused.map_or(Rejection::Unacceptable, Rejection::NeedsNewer));
+                return Err(accused.map_or(
+                    Rejection::Unacceptable("the accused is unknown"),
+                    Rejection::NeedsNewer,
+                ));
             }
             AccusationCheck::UnknownAccuser => return Err(needs_accuser(&accusation)),
-            AccusationCheck::RingDisabled
-            | AccusationCheck::NotAccusable
-            | AccusationCheck::Blocked => {
-                return Err(Rejection::Unacceptable);
+            AccusationCheck::RingDisabled => {
+                return Err(Rejection::Unacceptable("the accused has disabled that ring"));
+            }
+            AccusationCheck::NotAccusable => {
+                return Err(Rejection::Unacceptable("its subject cannot be accused"));
+            }
+            AccusationCheck::Blocked => {
+                return Err(Rejection::Unacceptable("the accuser is not the monitor on that ring"));
             }
         }
 
@@ -406,7 +416,7 @@ impl Validator<'_> {
             Ok(accusation) if accusation.accused == *accused => Ok(accusation),
             Err(AccusationError::NewerVersion | AccusationError::OtherNetwork) => {
                 self.counts.foreign += 1;
-                Err(Rejection::Unacceptable)
+                Err(Rejection::Unacceptable("the accusation is for another version or network"))
             }
             Ok(_) | Err(AccusationError::Malformed) => {
                 self.counts.malformed += 1;
@@ -416,7 +426,10 @@ impl Validator<'_> {
     }
 
     fn verify_accusation(&mut self, accusation: &Accusation) -> Result<(), Rejection> {
-        let accuser = self.members.by_id(&accusation.accuser).ok_or(Rejection::Unacceptable)?;
+        let accuser = self
+            .members
+            .by_id(&accusation.accuser)
+            .ok_or(Rejection::Unacceptable("the accuser is unknown"))?;
         if !self.trust.verify(&accuser.certificate.key(), accusation.signed()) {
             self.counts.bad_signature += 1;
             return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
@@ -455,7 +468,9 @@ pub(crate) fn revocations(
     now: Wall,
 ) -> Result<(Revocations, Root), Rejection> {
     let list = Revocations::parse(bytes, trust.network()).map_err(|error| match error {
-        RevocationsError::NewerVersion | RevocationsError::OtherNetwork => Rejection::Unacceptable,
+        RevocationsError::NewerVersion | RevocationsError::OtherNetwork => {
+            Rejection::Unacceptable("the list is for another version or network")
+        }
         RevocationsError::Malformed => Rejection::Misbehaviour(Misbehaviour::Malformed),
     })?;
     if !members.needs_list(&list, now) {
@@ -465,7 +480,7 @@ pub(crate) fn revocations(
     match trust.verify_list(&list) {
         Ok(Some(root)) => Ok((list, root)),
         // Not misbehaviour: the peer cannot know that this member is unable to use the list.
-        Ok(None) => Err(Rejection::Unacceptable),
+        Ok(None) => Err(Rejection::Unacceptable("the list's root is not usable")),
         Err(_) => Err(Rejection::Misbehaviour(Misbehaviour::BadSignature)),
     }
 }

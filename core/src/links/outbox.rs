@@ -77,8 +77,31 @@ impl Tally {
     }
 }
 
+/// Logs the actions that are decisions rather than traffic.
+fn log(action: &Action) {
+    match action {
+        Action::Dial { member, addr } => debug!("dialling {member} at {addr}"),
+        Action::DialSeed { seed } => debug!("dialling seed {seed}"),
+        Action::Disconnect { member, reason } => {
+            debug!("closing the link or the dials to {member}: {reason:?}")
+        }
+        Action::Notify(
+            Notification::Message { .. }
+            | Notification::Sent { result: Ok(()), .. }
+            | Notification::Link { result: Ok(()), .. },
+        )
+        | Action::Datagram { .. }
+        | Action::Packet { .. }
+        | Action::Frame { .. }
+        | Action::Persist { .. }
+        | Action::Wait { .. } => {}
+        Action::Notify(notification) => debug!("{notification}"),
+    }
+}
+
 impl Outbox {
     pub(crate) fn push(&mut self, action: Action) {
+        log(&action);
         self.bytes += cost(&action);
         self.tally.count(&action);
         self.queue.push_back(action);

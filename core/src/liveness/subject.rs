@@ -417,6 +417,7 @@ impl Subject {
                 self.report_down(ix, Some(accusation), shared, ctx);
             }
             Some(Failed(None)) => {
+                debug!("{} has failed its liveness check, and stays down", ctx.members.id(ix));
                 self.check_at = None;
                 if self.verdict == Verdict::Remembered {
                     self.verdict = Verdict::Silent;
@@ -442,6 +443,9 @@ impl Subject {
             return;
         }
 
+        let reason = if accusation.is_some() { "it is accused" } else { "it is not live yet" };
+        debug!("starting a liveness check of {}: {reason}", note.id());
+
         let start = shared.reserve_start(now);
         self.prober.start(accusation.cloned(), note, start);
 
@@ -463,6 +467,7 @@ impl Subject {
         }
 
         let Some(audit) = &mut self.audit else {
+            debug!("auditing {}", ctx.members.id(ix));
             self.audit_at = None;
             let start = shared.reserve_start(ctx.now.mono);
             self.audit = Some(Box::new(Audit::new(start)));
@@ -562,7 +567,10 @@ impl Subject {
         }
 
         match answered {
-            Answered::Audit(_) => self.audit = None,
+            Answered::Audit(_) => {
+                debug!("{} has passed its audit by {route:?}", ctx.members.id(ix));
+                self.audit = None;
+            }
             Answered::Reprobe(_) => {
                 self.reprobe_probes = Vec::new();
                 self.on_contact(ctx.now.mono);
@@ -571,6 +579,7 @@ impl Subject {
                 let may_be_lossy = self.may_be_lossy();
                 if self.prober.on_answer(matched, may_be_lossy) {
                     mark!(R11Passed);
+                    debug!("{} has passed its liveness check by {route:?}", ctx.members.id(ix));
                     self.on_alive(ix, shared, ctx);
                 }
             }

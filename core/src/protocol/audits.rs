@@ -30,6 +30,7 @@ impl Protocol {
     /// only a few members.
     pub(super) fn on_alarm(&mut self, from: MemberId, named: &[IdPrefix], now: Mono) {
         if self.monitor.is_neighbour(&from) {
+            debug!("{from} has sent an alarm about {} members", named.len());
             self.links.charge(from, RING_STEP_WORK * named.len() as u64, now);
             self.audit_members(named, now);
         }

@@ -74,6 +74,7 @@ impl Protocol {
         let is_open = |peer: &MemberId| self.messages.is_open(peer, &self.out);
         let gossip_time = self.membership.slow_gossip_time();
         if let Some(peer) = self.links.least_used(neighbours, is_open, gossip_time, now.mono) {
+            debug!("draining the link to {peer}: the newcomer {member} needs its place");
             self.drain_link(peer);
         }
         matches!(capacity, Capacity::Newcomers)
@@ -116,6 +117,7 @@ impl Protocol {
         // for it.
         self.remove_link(&member);
 
+        debug!("the link to {member} is up");
         self.links.open(member, certificate, is_dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.dissemination.on_link_up(member, now.mono);
@@ -147,6 +149,7 @@ impl Protocol {
         let idle =
             self.links.idle(|peer| self.needs_link(peer), self.membership.slow_gossip_time(), now);
         for peer in idle {
+            debug!("draining the link to {peer}: it is idle");
             self.drain_link(peer);
         }
     }
@@ -160,6 +163,8 @@ impl Protocol {
 
     /// Handles [`Input::LinkDown`](crate::Input::LinkDown).
     pub(super) fn on_link_lost(&mut self, member: MemberId) {
+        debug!("the transport has lost the link to {member}");
+
         // A peer that has no capacity closes the link before it sends anything.
         if self.links.is_tentative(&member) {
             self.fail_waiters(member, LinkError::Refused);
@@ -216,6 +221,7 @@ impl Protocol {
     }
 
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
+        debug!("seed {seed} is {member}");
         let is_contact = self.bootstrap.on_seed_up(seed, member, &self.links, now);
         if is_contact {
             self.links.adopt(&member);
@@ -226,6 +232,7 @@ impl Protocol {
     }
 
     pub(super) fn on_seed_down(&mut self, seed: u16, now: Mono) {
+        debug!("seed {seed} is unreachable");
         let Self { bootstrap, links, membership, rng, .. } = self;
         if bootstrap.on_seed_down(seed, links, membership, rng, now) {
             self.out.notify(Notification::SeedsUnreachable);

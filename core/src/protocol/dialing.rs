@@ -22,6 +22,10 @@ impl Protocol {
     /// Dials a member that has no link, or starts a keep-alive on a link that is stale or soon will
     /// be (R35).
     pub(super) fn demand_link(&mut self, member: MemberId, now: Mono) {
+        if !self.links.contains(&member) {
+            debug!("a call or a ping is waiting for a link to {member}");
+        }
+
         self.dialer.demand(member, &self.membership, &mut self.out, now);
         if self.links.is_half_stale(&member, self.membership.slow_gossip_time(), now) {
             self.start_keep_alive(member, now);

@@ -294,6 +294,7 @@ impl Protocol {
 
         // This also applies if the digests are equal: both members may know equally little (R9).
         if !self.bootstrap.may_share_view() {
+            debug!("declining a sync with {from}: this member has no view to share");
             decline_sync(from, &mut self.out);
             return;
         }

@@ -79,6 +79,8 @@ impl Protocol {
 
     /// Starts a liveness check of the members in the synced view (R13).
     fn begin_probing(&mut self, now: Mono) {
+        debug!("join: probing the view of {} members", self.membership.len());
+
         // Enter the phase first, because a newcomer reviews no members while it is syncing.
         self.bootstrap.begin_probing(now, self.membership.params());
         self.review_members();
@@ -136,6 +138,8 @@ impl Protocol {
             if !should_sync {
                 continue;
             }
+
+            debug!("join: syncing with {contact}");
 
             // If an earlier sync has timed out in silence, the link may be dead (R35).
             let gossip_time = self.membership.slow_gossip_time();

@@ -275,6 +275,9 @@ impl Protocol {
     /// Returns [`Refused`] if the input was rejected, in which case nothing has changed. Peers can
     /// only cause [`Refused::Backpressure`] and [`Refused::InvalidPacket`].
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        #[cfg(feature = "tracing")]
+        let _span = tracing::debug_span!("core", me = %self.me.short()).entered();
+
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
         if let Err(refused) = self.admit(&input, now) {
             self.counters.refused += 1;
@@ -325,6 +328,7 @@ impl Protocol {
             Input::Frame { from, lane, bytes } => self.on_frame(from, lane, bytes, now),
             Input::LinkUp { member, certificate } => self.on_link_up(member, certificate, now),
             Input::DialFailed { member, addr, error } => {
+                debug!("the dial to {member} at {addr} has failed: {error}");
                 self.dialer.on_failed(member, addr, error, now.mono)
             }
             Input::LinkDown { member } => self.on_link_lost(member),

@@ -34,6 +34,7 @@ impl Protocol {
     }
 
     fn on_unresponsive(&mut self, member: MemberId, now: Now) {
+        debug!("suspecting {member}: it has answered neither a ping nor the probes that followed");
         self.counters.ping_failures += 1;
         self.start_keep_alive(member, now.mono);
         // Audit the member too, because an accusation may have no effect: the member may have
@@ -43,6 +44,7 @@ impl Protocol {
         // Silence on a path that is known to be broken is no evidence, and each accusation would
         // only be rebutted. The audit also probes through the relay, so it decides (R17).
         if let Some(relay) = self.liveness.relay(&member).filter(|_| self.is_auditing()) {
+            debug!("not accusing {member}: it has answered through {relay}, so an audit decides");
             self.sync_with_relay(relay, now.mono);
             return;
         }

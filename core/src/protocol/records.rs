@@ -98,7 +98,7 @@ impl Protocol {
     /// link. Returns the number of new records.
     fn apply_bundle(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) -> u64 {
         let outcome = if self.membership.ignores(&bundle.id) {
-            Some(Err(Rejection::Unacceptable))
+            Some(Err(Rejection::Unacceptable("its subject is revoked")))
         } else if bundle.id == self.me {
             Some(self.on_own_records(from, bundle, now))
         } else if bundle.note.is_some() {
@@ -136,7 +136,7 @@ impl Protocol {
     fn count_rejection(&mut self, rejection: &Rejection) {
         match rejection {
             Rejection::Duplicate | Rejection::OwnerIsBehind => self.counters.duplicates += 1,
-            Rejection::Unacceptable | Rejection::Needs(_) | Rejection::NeedsNewer(_) => {
+            Rejection::Unacceptable(_) | Rejection::Needs(_) | Rejection::NeedsNewer(_) => {
                 self.counters.refusals += 1
             }
             Rejection::Deferred | Rejection::Misbehaviour(_) => {}
@@ -146,7 +146,11 @@ impl Protocol {
     /// Handles a rejected record. Returns `true` if the link was closed.
     fn on_rejection(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
         match rejection {
-            Rejection::Duplicate | Rejection::Unacceptable | Rejection::Deferred => {}
+            Rejection::Duplicate => {}
+            Rejection::Deferred => {
+                debug!("deferring a note from {from}: its signer exceeds the rate limit")
+            }
+            Rejection::Unacceptable(reason) => debug!("refusing a record from {from}: {reason}"),
             Rejection::OwnerIsBehind => {
                 mark!(R19ShowOwn);
                 self.dissemination.handshakes_mut().echo_note(

@@ -50,6 +50,9 @@ const BATCH_MAX: usize = 1024;
 const SLEEP_MAX: Duration = Duration::from_millis(500);
 
 fn main() {
+    // `RUST_LOG=ifrit_core=debug` shows why the member decides as it does.
+    tracing_subscriber::fmt::init();
+
     if let Err(error) = run() {
         eprintln!("error: {error}");
         std::process::exit(1);
@@ -211,7 +214,6 @@ impl Host {
             Notification::Message { from, bytes } => {
                 println!("{from} says {}", bytes.escape_ascii())
             }
-            Notification::Left { member, .. } => println!("{member} has left"),
 
             Notification::RootRotated { .. } | Notification::TimingChanged => {
                 self.update_identity()?
@@ -220,10 +222,7 @@ impl Host {
                 println!("{member} has been revoked");
                 return Err("this member must enrol again, in a new directory".into());
             }
-            other => match other.liveness() {
-                Some((member, _)) => println!("{member} is down"),
-                None => println!("{other:?}"),
-            },
+            other => println!("{other}"),
         }
         Ok(())
     }

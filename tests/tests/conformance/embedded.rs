@@ -153,7 +153,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
         (start_ca().await, [(); 2].map(|()| tempfile::tempdir().expect("temp dir is created")));
     let args = [own.path().to_str().expect("valid UTF-8"), "127.0.0.1:0"];
     let program = Program::with_invite("embed", &args, &invite(&ca).await);
-    program.wait_for_line("Joined");
+    program.wait_for_line("has joined");
     let id = load_identity(own.path()).expect("example has enrolled").id();
     let first = std::fs::read(own.path().join("cert.pem")).expect("certificate was saved");
 
@@ -175,7 +175,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
     D::within("request", peer.request(id, "hello")).await.expect("example responds");
     peer.abort().await.expect("member was running");
     ca.revoke(peer.id()).await.expect("member is known");
-    program.wait_for_line("Revoked");
+    program.wait_for_line("revoked");
 }
 
 /// The core's example joins over TCP and TLS, exchanges messages, detects a crash and a restart,
@@ -206,10 +206,10 @@ fn core_runs_over_tls() {
     drop((first, second));
     let dir = cluster.dirs[0].path().to_str().expect("valid UTF-8");
     let founder = Program::start("tls", &[dir, &seed, &seed]);
-    founder.wait_for_line("Joined");
+    founder.wait_for_line("has joined");
 
     let index = foreign.enrol();
-    start(&foreign, index, Some(&seed)).0.wait_for_line("SeedsUnreachable");
+    start(&foreign, index, Some(&seed)).0.wait_for_line("no seed offers a view");
 }
 
 /// The same example enrols, renews its certificate, fetches a revocation, and
