@@ -4,6 +4,9 @@
 //! poll it for [`NodeOutput`]s until it asks you to wait. Most applications use `ifrit-tokio` or
 //! `ifrit-smol` instead, which run a `Node` behind a `Client`.
 //!
+//! All members of a cluster need the same transport. A `Node` can join those crates and the agent, but not a
+//! bare core with its own transport, such as TCP through the [stream adapter](ifrit_core::adapter).
+//!
 //! ```text
 //! ┌────────────────────────────────────────────────────────────────────┐
 //! │ client       the async API: Client, Builder, events, streams       │ ifrit-driver

@@ -8,6 +8,7 @@
 //! ┌──────▼───────────────────────────────────────────────────────────────────────────┐
 //! │ member        one core, attackers that can forge signatures, events in any order │
 //! │ links         a full node over unencrypted QUIC, so that packets can be mutated  │
+//! │ adapter       the stream adapter, whose peers write arbitrary bytes              │
 //! │ records       notes, accusations, revocation lists, broadcasts, syncs, traces    │
 //! │ certificates  member certificates, roots, and root succession bundles            │
 //! │ requests      certificate requests (PKCS #10)                                    │
@@ -18,6 +19,7 @@
 //! └──────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 
+mod adapter;
 mod certificates;
 mod documents;
 mod instances;
@@ -34,9 +36,10 @@ mod world;
 pub type Target = fn(&[u8]);
 
 /// All targets by name, slowest first so that two parallel jobs finish at about the same time.
-pub const TARGETS: [(&str, Target); 9] = [
+pub const TARGETS: [(&str, Target); 10] = [
     ("member", member::run),
     ("links", links::run),
+    ("adapter", adapter::run),
     ("service", service::run),
     ("records", records::run),
     ("certificates", certificates::run),
