@@ -129,7 +129,7 @@ impl Host {
                 NodeOutput::Resolve { seed, name } => {
                     let name = name.to_owned();
                     self.background
-                        .spawn(move || NodeInput::Resolved { seed, addrs: resolve(&name) });
+                        .spawn(move || NodeInput::Resolved { seed, result: resolve(&name) });
                 }
                 NodeOutput::Ca(request) => {
                     self.background.spawn(move || NodeInput::Ca(enrol::perform(request)));
@@ -238,8 +238,8 @@ impl Background {
     }
 }
 
-/// Looks up `HOST:PORT`. Returns no addresses if that fails.
+/// Looks up `HOST:PORT`.
 #[expect(clippy::disallowed_methods, reason = "this event loop has no `Host`")]
-fn resolve(name: &str) -> Vec<SocketAddr> {
-    name.to_socket_addrs().into_iter().flatten().collect()
+fn resolve(name: &str) -> Result<Vec<SocketAddr>, String> {
+    name.to_socket_addrs().map(Vec::from_iter).map_err(|error| error.to_string())
 }

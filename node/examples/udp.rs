@@ -117,7 +117,7 @@ impl Host {
                 // This program's seeds are IP addresses. Look up host names on another thread.
                 NodeOutput::Resolve { seed, name } => {
                     let addrs = vec![name.parse()?];
-                    self.node.handle(now, NodeInput::Resolved { seed, addrs })?;
+                    self.node.handle(now, NodeInput::Resolved { seed, result: Ok(addrs) })?;
                 }
 
                 // A member that can restart must write `what` to disk before it confirms this.

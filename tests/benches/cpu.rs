@@ -91,7 +91,7 @@ impl Pair {
             }
             if let Some(seed) = to_resolve {
                 self.nodes[index]
-                    .handle(now, NodeInput::Resolved { seed, addrs: vec![address(0)] })
+                    .handle(now, NodeInput::Resolved { seed, result: Ok(vec![address(0)]) })
                     .ok();
             }
         }

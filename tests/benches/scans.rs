@@ -216,7 +216,7 @@ fn drain(node: &mut Node, now: Now) {
             NodeOutput::Persist { seq: Some(seq), .. } => NodeInput::Persisted { seq },
             NodeOutput::Resolve { seed, name } => NodeInput::Resolved {
                 seed,
-                addrs: vec![name.parse().expect("seeds are addresses")],
+                result: Ok(vec![name.parse().expect("seeds are addresses")]),
             },
             _ => continue,
         };

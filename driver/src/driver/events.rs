@@ -440,7 +440,8 @@ mod tests {
     use futures_util::FutureExt;
     use ifrit_core::Wall;
 
-    const NOTICE: Event = Event::Problem(ifrit_node::Problem::SeedsUnreachable);
+    const NOTICE: Event =
+        Event::Problem(ifrit_node::Problem::SeedsUnreachable { seeds: Vec::new() });
 
     #[test]
     fn full_queue_drops_events_and_reports_lag() {

@@ -197,7 +197,7 @@ pub(crate) enum TaskResult {
     /// A DNS lookup finished. `addrs` is empty if the name did not resolve.
     Resolved {
         seed: u16,
-        addrs: Vec<SocketAddr>,
+        result: Result<Vec<SocketAddr>, String>,
     },
     CaResponded(CaResponse),
     /// The application performed an operation on a stream.

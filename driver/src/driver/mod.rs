@@ -646,13 +646,20 @@ impl<R: Runtime> Driver<R> {
                     None => self.node.resolve(ProblemKind::SaveFailed),
                 }
             }
-            TaskResult::Resolved { seed, mut addrs } => {
+            TaskResult::Resolved { seed, mut result } => {
                 self.lookups.on_finished(&self.tasks);
 
                 // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
                 // each IPv6 address and wait for it to time out.
-                addrs.retain(|addr| self.udp.can_reach(addr));
-                self.feed(now, NodeInput::Resolved { seed, addrs });
+                if let Ok(addrs) = &mut result {
+                    addrs.retain(|addr| self.udp.can_reach(addr));
+                    if addrs.is_empty() {
+                        result = Err(
+                            "no address has the socket's IP version: listen on [::]".to_owned()
+                        );
+                    }
+                }
+                self.feed(now, NodeInput::Resolved { seed, result });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
             TaskResult::StreamHandled(id) => self.mux.handler_returned(now, &mut self.node, id),

@@ -142,18 +142,19 @@ impl Lookups {
 
             let host = tasks.runtime.host();
             let look_up = move || {
-                let addrs = host.resolve(&name).unwrap_or_default();
-                addrs.into_iter().map(canonical).map(dialable).collect()
+                let addrs = host.resolve(&name).map_err(|error| error.to_string())?;
+                Ok(addrs.into_iter().map(canonical).map(dialable).collect())
             };
 
             let runtime = tasks.runtime.clone();
             let results = tasks.results.clone();
             tasks.spawn(async move {
                 // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-                let addrs =
-                    runtime.spawn_lookup(in_span(look_up)).boxed().await.unwrap_or_default();
+                let result = runtime.spawn_lookup(in_span(look_up)).boxed().await;
+                let result = result.unwrap_or_else(|| Err("the lookup was cancelled".to_owned()));
+
                 // The result is not needed if the event loop has exited.
-                drop(results.send(TaskResult::Resolved { seed, addrs }).await);
+                drop(results.send(TaskResult::Resolved { seed, result }).await);
             });
         }
     }
@@ -215,7 +216,7 @@ mod tests {
         }
         assert_eq!(done.len(), LOOKUPS_MAX);
         let mut seeds = Vec::new();
-        while let Ok(TaskResult::Resolved { seed, addrs }) = done.try_recv() {
+        while let Ok(TaskResult::Resolved { seed, result: Ok(addrs) }) = done.try_recv() {
             lookups.on_finished(&tasks);
             assert!(done.len() <= LOOKUPS_MAX);
             seeds.push((seed, addrs[0].port()));

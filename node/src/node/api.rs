@@ -29,8 +29,8 @@ pub enum NodeInput<'a> {
     Resolved {
         /// Index of the seed.
         seed: u16,
-        /// All addresses of the name. Empty if the lookup failed.
-        addrs: Vec<SocketAddr>,
+        /// All addresses of the name. An error is reported in [`Problem::SeedsUnreachable`](crate::Problem).
+        result: Result<Vec<SocketAddr>, String>,
     },
     /// Confirms that the write requested by a [`NodeOutput::Persist`] is durable.
     Persisted {

@@ -53,6 +53,10 @@ impl Node {
 
     /// Reports what the view and the transport have shown since the last review.
     pub(super) fn review_problems(&mut self, now: Now) {
+        if self.problems.is_open(ProblemKind::SeedsUnreachable) {
+            self.report(Problem::SeedsUnreachable { seeds: self.seeds.describe() });
+        }
+
         let view = self.protocol.view();
         let mut events = self.problems.review(&view, now.mono);
         events.extend(self.problems.set_shedding(

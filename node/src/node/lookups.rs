@@ -35,9 +35,21 @@ impl Node {
         }
     }
 
-    /// Handles the result of a lookup, which is empty if the lookup has failed.
-    pub(super) fn on_resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
+    /// Handles the result of a lookup.
+    pub(super) fn on_resolved(
+        &mut self,
+        now: Now,
+        seed: u16,
+        result: Result<Vec<SocketAddr>, String>,
+    ) {
         self.awaited.remove(Awaitable::Resolve(seed));
+
+        // Other seeds may work, so a misspelt name would otherwise go unnoticed.
+        let is_news = self.seeds.set_lookup_error(seed, result.as_ref().err());
+        if is_news && let Err(error) = &result {
+            tracing::warn!("failed to look up the seed {}: {error}", self.seeds.name(seed));
+        }
+        let addrs = result.unwrap_or_default();
 
         let own = own_addrs(&self.view());
         let (own, mut others): (Vec<_>, Vec<_>) = addrs.iter().partition(|addr| own.contains(addr));
@@ -47,7 +59,7 @@ impl Node {
         let is_single = self.seeds.awaits_lookup(seed) && others.len() <= SINGLE_SEED_ADDRS;
         if !is_single && !addrs.is_empty() {
             let sample = self.sample(others.clone(), own.first().copied());
-            if self.seeds.set_sample(seed, sample, addrs) {
+            if self.seeds.set_sample(seed, sample, &addrs) {
                 self.on_seeds_changed(now);
                 return;
             }

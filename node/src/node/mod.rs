@@ -350,7 +350,7 @@ impl Node {
             NodeInput::Packet { from, local, ecn, bytes } => {
                 self.transport.handle_packet(now, from, local, ecn, bytes)
             }
-            NodeInput::Resolved { seed, addrs } => self.on_resolved(now, seed, &addrs),
+            NodeInput::Resolved { seed, result } => self.on_resolved(now, seed, result),
             NodeInput::Persisted { seq } => return self.core(now, CoreInput::Persisted { seq }),
             NodeInput::Command(command) => return self.command(now, command),
             NodeInput::RunQueueDelay(delay) => {

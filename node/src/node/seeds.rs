@@ -36,6 +36,8 @@ struct Name {
     name: String,
     /// The addresses that are dialled in its place, if any.
     sample: Vec<SocketAddr>,
+    /// The error of the latest lookup.
+    error: Option<String>,
 }
 
 /// The indexed list of seeds: one for each name, the CA's contacts, and the rest of each name's sample.
@@ -75,7 +77,7 @@ impl Seeds {
 
     pub(super) fn set_configured(&mut self, configured: Vec<String>) {
         let names = configured.into_iter().take(SEEDS_MAX);
-        self.names = names.map(|name| Name { name, sample: Vec::new() }).collect();
+        self.names = names.map(|name| Name { name, sample: Vec::new(), error: None }).collect();
         self.rebuild();
     }
 
@@ -195,6 +197,21 @@ impl Seeds {
 
     pub(super) fn name(&self, seed: u16) -> &str {
         self.names.get(usize::from(seed)).map_or("", |name| &name.name)
+    }
+
+    /// Records the error of a name's latest lookup, if any. Returns `true` if that is a change.
+    pub(super) fn set_lookup_error(&mut self, seed: u16, error: Option<&String>) -> bool {
+        let Some(name) = self.names.get_mut(usize::from(seed)) else { return false };
+        std::mem::replace(&mut name.error, error.cloned()).as_ref() != error
+    }
+
+    /// Lists the names, each with the error of its lookup, and then the CA's contacts.
+    pub(super) fn describe(&self) -> Vec<String> {
+        let names = self.names.iter().map(|Name { name, error, .. }| match error {
+            Some(error) => format!("{name} ({error})"),
+            None => name.clone(),
+        });
+        names.chain(self.contacts().iter().map(Contact::to_string)).collect()
     }
 
     /// Returns `true` if the seed was named by the operator, rather than by the CA.

@@ -2,7 +2,7 @@
 
 use super::{Node, PendingOutput, Save, WaitFor, Wills, awaited::Awaitable};
 use crate::{
-    Event, ProblemKind,
+    Event, Problem, ProblemKind,
     app::NodeEvent,
     diagnostics::offenders::Offence,
     limits::{
@@ -498,7 +498,12 @@ impl Node {
             }
             notification => {
                 self.on_membership_event(now, &notification);
-                let Some(event) = Event::new(&notification, &self.protocol.view()) else { return };
+                let Some(mut event) = Event::new(&notification, &self.protocol.view()) else {
+                    return;
+                };
+                if let Event::Problem(Problem::SeedsUnreachable { seeds }) = &mut event {
+                    *seeds = self.seeds.describe();
+                }
                 if let Event::Problem(problem) = &event {
                     self.problems.record(problem, now.mono);
                 }

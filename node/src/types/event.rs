@@ -295,7 +295,9 @@ impl Event {
             Notification::EpochOverrun { epoch } => {
                 Self::Notice(Notice::EpochOverrun { epoch: *epoch })
             }
-            Notification::SeedsUnreachable => Self::Problem(Problem::SeedsUnreachable),
+            Notification::SeedsUnreachable => {
+                Self::Problem(Problem::SeedsUnreachable { seeds: Vec::new() })
+            }
             Notification::Restarted { member: id } => {
                 Self::Restarted { member: member(id, State::Live) }
             }

@@ -2,7 +2,7 @@
 
 use super::{
     member::Member,
-    text::{format_duration, format_offset},
+    text::{format_duration, format_offset, some_of},
 };
 use ifrit_core::LinkError;
 use serde::{Deserialize, Serialize};
@@ -130,7 +130,11 @@ pub enum Problem {
     /// either. The member keeps retrying.
     ///
     /// Ends when the member is ready, or has joined and has a link.
-    SeedsUnreachable,
+    SeedsUnreachable {
+        /// The configured seeds and the CA's contacts. A name that does not resolve is followed by its error.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        seeds: Vec<String>,
+    },
     /// Check-ins with the CA fail. The member keeps running, but cannot renew its certificate, and learns
     /// of revocations only from its peers.
     ///
@@ -208,7 +212,7 @@ impl Problem {
             | Self::Overloaded { .. }
             | Self::SaveFailed { .. }
             | Self::SelfDrained
-            | Self::SeedsUnreachable
+            | Self::SeedsUnreachable { .. }
             | Self::CaUnreachable { .. }
             | Self::CaRefused { .. }
             | Self::RenewalFailed { .. }
@@ -288,9 +292,13 @@ impl fmt::Display for Problem {
                 "this member is slow, and takes up to {slowdown} times as long to detect a crash: \
                  check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
-            Self::SeedsUnreachable => f.write_str(
-                "cannot connect to any seed that offers a view of the network, retrying: check their addresses and the firewalls, unless the log gives another reason",
-            ),
+            Self::SeedsUnreachable { seeds } => {
+                f.write_str("cannot connect to any seed that offers a view of the network")?;
+                if !seeds.is_empty() {
+                    write!(f, ", retrying {}", some_of(seeds))?;
+                }
+                f.write_str(": check their addresses and the firewalls, unless the log gives another reason")
+            }
             Self::CaUnreachable { reason } => {
                 write!(f, "check-ins with the CA fail, so nothing can enrol or renew: {reason}")
             }

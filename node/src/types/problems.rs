@@ -59,7 +59,17 @@ impl Problems {
     /// Returns the open problems. Problems of the local machine come first, since they may cause
     /// the other problems.
     pub fn iter(&self) -> impl Iterator<Item = &OpenProblem> {
-        self.open.values()
+        let is_local = |open: &&OpenProblem| {
+            open.problem.member().is_none()
+                || matches!(open.problem, Problem::Lossy { is_local: true, .. })
+        };
+        let local = self.open.values().filter(is_local);
+        local.chain(self.open.values().filter(move |open| !is_local(open)))
+    }
+
+    /// Returns `true` if a problem that concerns no member is open.
+    pub(crate) fn is_open(&self, kind: ProblemKind) -> bool {
+        self.open.contains_key(&(kind, None))
     }
 
     /// Records a problem, or its latest details. Returns `true` if the problem is new.
@@ -287,7 +297,10 @@ mod tests {
     fn problems_and_notices_serialise_like_other_events() {
         let events = [
             (Event::Lagged { missed: 1 }, r#"{"event":"lagged","missed":1}"#),
-            (Problem::SeedsUnreachable.into(), r#"{"event":"seeds-unreachable"}"#),
+            (
+                Problem::SeedsUnreachable { seeds: Vec::new() }.into(),
+                r#"{"event":"seeds-unreachable"}"#,
+            ),
             (crate::Notice::Stalled { late_ms: 7 }.into(), r#"{"event":"stalled","late_ms":7}"#),
         ];
         for (event, json) in events {

@@ -87,7 +87,7 @@ impl Net {
                     for seed in resolve {
                         self.handle(
                             n,
-                            NodeInput::Resolved { seed, addrs: vec![addr(usize::from(seed))] },
+                            NodeInput::Resolved { seed, result: Ok(vec![addr(usize::from(seed))]) },
                         );
                     }
                     return;

@@ -90,7 +90,7 @@ impl Host for NodeHost {
                         .cloned()
                         .unwrap_or_else(|| name.parse().into_iter().collect());
                     self.node
-                        .handle(now, NodeInput::Resolved { seed, addrs })
+                        .handle(now, NodeInput::Resolved { seed, result: Ok(addrs) })
                         .expect("only commands can be rejected");
                 }
                 NodeOutput::Persist { seq, what } => {

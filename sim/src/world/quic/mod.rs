@@ -208,7 +208,7 @@ impl QuicNode {
                 }
                 NodeOutput::Resolve { seed, name } => {
                     let addrs = Vec::from_iter(name.parse::<SocketAddr>().ok());
-                    self.node.handle(now, NodeInput::Resolved { seed, addrs }).ok();
+                    self.node.handle(now, NodeInput::Resolved { seed, result: Ok(addrs) }).ok();
                 }
                 NodeOutput::Persist { seq: Some(seq), what: Save::EpochCeiling(ceiling) } => {
                     return Step::Persist { seq, write: DiskWrite::EpochCeiling(ceiling) };
