@@ -26,9 +26,6 @@ const VOTERS_MIN: usize = 3;
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between votes while the local clock is found wrong, so that the problem ends soon after its cause.
 const WRONG_VOTE_INTERVAL: Duration = Duration::from_secs(10);
-/// Time for which a vote's verdict stands. A member that has lost its voters cannot learn that
-/// their clocks were wrong, and not its own, so the verdict must expire.
-const VERDICT_LIFETIME: Duration = Duration::from_secs(25);
 /// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
 /// respond, or there are too few voters.
 const ATTEMPTS: u8 = 3;
@@ -52,8 +49,10 @@ pub(crate) struct ClockVote {
     has_jumped: bool,
     /// Earliest time at which a peer can trigger another vote.
     next: Mono,
-    /// Time until which the local clock counts as wrong. The application has been notified.
-    wrong_until: Option<Mono>,
+    /// Milliseconds by which the peers' clocks are ahead, while the local clock counts as wrong. Only
+    /// evidence ends that: another vote, or a jump that corrects the clock. Losing the voters is
+    /// no evidence, because a wrong clock breaks links.
+    error_ms: Option<i64>,
 }
 
 /// The result of a vote.
@@ -81,11 +80,18 @@ pub(crate) struct Voters<'a> {
 }
 
 impl ClockVote {
-    /// Starts a vote because the local clock has jumped.
-    pub(crate) fn on_jump(&mut self, voters: &mut Voters<'_>, now: Mono) {
+    /// Starts a vote because the local clock has jumped forward by `jump_ms`.
+    pub(crate) fn on_jump(&mut self, jump_ms: i64, voters: &mut Voters<'_>, now: Mono) {
+        self.correct(jump_ms, voters.members.params().max_clock_skew);
         self.has_jumped = true;
         self.attempts = ATTEMPTS;
         self.ask(voters, now);
+    }
+
+    fn correct(&mut self, jump_ms: i64, max_clock_skew: Duration) {
+        let remaining = self.error_ms.map(|error| error.saturating_sub(jump_ms));
+        self.error_ms =
+            remaining.filter(|ms| Duration::from_millis(ms.unsigned_abs()) > max_clock_skew);
     }
 
     /// Starts a vote because a peer's clock disagrees with the local one, unless the last vote is too recent.
@@ -142,20 +148,19 @@ impl ClockVote {
         self.start_vote(voters.neighbours, others, voters.out, voters.rng, until);
     }
 
-    /// Returns `true` if the wall clock has jumped relative to the monotonic clock since `before`.
-    pub(crate) fn has_jumped(before: Now, now: Now, max_clock_skew: Duration) -> bool {
-        let expected = before.wall + now.mono.since(before.mono);
-        Duration::from_millis(now.wall.0.abs_diff(expected.0)) > max_clock_skew / 2
+    /// Returns the milliseconds by which the wall clock has jumped since `before`, if it has.
+    pub(crate) fn jump(before: Now, now: Now, max_clock_skew: Duration) -> Option<i64> {
+        let jump_ms = now.wall.ahead_of(before.wall + now.mono.since(before.mono));
+        (Duration::from_millis(jump_ms.unsigned_abs()) > max_clock_skew / 2).then_some(jump_ms)
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
-        self.until.or(self.wrong_until)
+        self.until
     }
 
-    /// Returns `true` if a recent vote has found the local clock to be wrong, and no later vote has
-    /// cleared it.
+    /// Returns `true` if a vote has found the local clock to be wrong, and nothing has corrected it.
     pub(crate) fn is_wrong(&self) -> bool {
-        self.wrong_until.is_some()
+        self.error_ms.is_some()
     }
 
     /// Handles a peer whose clock disagrees with the local clock. Returns `true` if the caller must
@@ -211,12 +216,9 @@ impl ClockVote {
         }
     }
 
-    /// Ends a vote that is complete or has timed out. Between votes, ends a verdict that has expired.
+    /// Ends a vote that is complete or has timed out.
     fn tally(&mut self, max_clock_skew: Duration, now: Mono) -> Option<ClockStep> {
-        let Some(until) = self.until else {
-            self.wrong_until.take_if(|until| *until <= now);
-            return None;
-        };
+        let until = self.until?;
         let is_complete =
             self.pending.is_empty() && (self.has_enough_voters || self.attempts >= ATTEMPTS);
         if now < until && !is_complete {
@@ -236,10 +238,7 @@ impl ClockVote {
         let is_wrong = ahead.is_some();
         let report = if self.is_wrong() { None } else { ahead };
         if has_quorum {
-            self.wrong_until = is_wrong.then(|| now + VERDICT_LIFETIME);
-        } else if self.is_wrong() && self.voters > 0 {
-            // There are still peers to ask, so the next vote can decide.
-            self.wrong_until = Some(now + VERDICT_LIFETIME);
+            self.error_ms = ahead;
         }
 
         self.next = now + if self.is_wrong() { WRONG_VOTE_INTERVAL } else { VOTE_INTERVAL };
@@ -279,7 +278,7 @@ mod tests {
         let hour = Duration::from_secs(3600);
         let before = Now { mono: Mono(0), wall: crate::Wall(0) + 2 * hour };
         let after = Now { mono: Mono(0) + hour, wall: crate::Wall(0) + hour };
-        assert!(ClockVote::has_jumped(before, after, MAX_CLOCK_SKEW));
+        assert_eq!(ClockVote::jump(before, after, MAX_CLOCK_SKEW), Some(-2 * HOUR));
     }
 
     /// Starts a vote among `peers` neighbours, and records `answers` as their responses.
@@ -327,20 +326,16 @@ mod tests {
     }
 
     #[test]
-    fn r20_verdict_expires_only_without_voters() {
+    fn r20_verdict_outlasts_the_voters_until_the_clock_is_set() {
         let mut vote = voting(3, 3, &[HOUR; 3]);
         vote.tally(MAX_CLOCK_SKEW, Mono(1));
         assert!(vote.is_wrong());
 
-        // A vote that nobody answers takes longer than the verdict's lifetime.
-        let later = Mono(1) + VERDICT_LIFETIME * 2;
-        vote.offsets.clear();
-        (vote.until, vote.attempts) = (Some(later), ATTEMPTS);
-        vote.tally(MAX_CLOCK_SKEW, later);
-        vote.tally(MAX_CLOCK_SKEW, later + WRONG_VOTE_INTERVAL);
+        vote.tally(MAX_CLOCK_SKEW, Mono::NEVER);
+        vote.correct(HOUR / 2, MAX_CLOCK_SKEW);
         assert!(vote.is_wrong());
 
-        vote.tally(MAX_CLOCK_SKEW, later + VERDICT_LIFETIME);
+        vote.correct(HOUR / 2, MAX_CLOCK_SKEW);
         assert!(!vote.is_wrong());
     }
 

@@ -24,9 +24,11 @@ impl Protocol {
         self.update_slowdown(run_queue_delay, now);
         self.host.report_stall(self.timers.deadline(), self.now, now, &mut self.out);
 
-        if ClockVote::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
+        if let Some(jump_ms) =
+            ClockVote::jump(self.now, now, self.membership.params().max_clock_skew)
+        {
             let (clock, mut voters) = self.clock_vote();
-            clock.on_jump(&mut voters, now.mono);
+            clock.on_jump(jump_ms, &mut voters, now.mono);
             self.timers.invalidate();
         }
 

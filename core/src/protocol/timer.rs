@@ -13,7 +13,7 @@ use crate::{
 enum Timer {
     /// When to close the links after leaving.
     Leave,
-    /// When the vote on the local clock ends, or its verdict expires (R20).
+    /// When the vote on the local clock ends (R20).
     ClockVote,
     /// When to sign the next note.
     OwnNote,

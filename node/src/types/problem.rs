@@ -31,7 +31,7 @@ use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 pub enum Problem {
     /// The local clock is wrong, according to a majority of the peers queried.
     ///
-    /// Ends when a majority of the peers agree with the clock.
+    /// Ends when a majority of the peers agree with the clock, or the clock is set to their time.
     ClockWrong {
         /// Milliseconds by which the local clock is behind the peers' clocks; negative if it is
         /// ahead.
