@@ -32,3 +32,4 @@ mod systemd;
 mod tokens;
 mod tools;
 mod transitions;
+mod waiting;

@@ -3,7 +3,7 @@
 use super::{
     model::CatalogProblem,
     queries::is_hidden,
-    state::{Running, Shared},
+    state::{Running, Shared, Waiting},
 };
 use axum::{
     Router,
@@ -16,7 +16,7 @@ use ifrit_driver::metrics::{
     MetricsSample, ServiceStats,
     prometheus_client::{encoding, registry::Registry},
 };
-use ifrit_node::Node;
+use ifrit_node::{Node, ProblemKind};
 use ifrit_tokio::{
     Readiness,
     discovery::{Catalog, Completeness, Health},
@@ -90,7 +90,8 @@ fn count_instances(catalog: &Catalog) -> BTreeMap<(String, &'static str), u64> {
 
 async fn metrics(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else {
-        return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
+        return ([(CONTENT_TYPE, OPEN_METRICS)], waiting_metrics(&shared.waiting.borrow()))
+            .into_response();
     };
 
     match timeout(RESPONSE_TIMEOUT, sample(agent)).await {
@@ -100,6 +101,18 @@ async fn metrics(State(shared): State<Shared>) -> Response {
         },
         _ => unavailable(),
     }
+}
+
+/// Returns the two metrics that exist before the member does.
+fn waiting_metrics(waiting: &Waiting) -> String {
+    let kind = waiting.problem.map_or("starting", ProblemKind::as_str);
+    format!(
+        "# TYPE ifrit_joined gauge\n\
+         ifrit_joined 0\n\
+         # TYPE ifrit_problem gauge\n\
+         ifrit_problem{{kind=\"{kind}\",member=\"\"}} 1\n\
+         # EOF\n"
+    )
 }
 
 fn open_metrics(sample: MetricsSample) -> Result<String, fmt::Error> {
@@ -121,18 +134,24 @@ async fn health(State(shared): State<Shared>) -> Response {
 
 async fn ready(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else {
-        return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
+        return text(StatusCode::SERVICE_UNAVAILABLE, &*shared.waiting.borrow());
     };
 
-    match timeout(RESPONSE_TIMEOUT, agent.client.readiness()).await {
-        Ok(Ok(Readiness::Ready))
-            if shared.catalog.latest().completeness() == Completeness::Incomplete =>
-        {
-            text(StatusCode::SERVICE_UNAVAILABLE, Completeness::Incomplete)
-        }
-        Ok(Ok(ready @ Readiness::Ready)) => text(StatusCode::OK, ready.to_string()),
-        Ok(Ok(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
-        _ => unavailable(),
+    let status = agent.client.query(|node| {
+        let problems = node.problems().iter().filter(|open| open.problem.member().is_none());
+        let problems: String = problems.map(|open| format!("\n{}", open.problem)).collect();
+        (node.view().readiness(), problems)
+    });
+    let Ok(Ok((readiness, problems))) = timeout(RESPONSE_TIMEOUT, status).await else {
+        return unavailable();
+    };
+
+    if readiness != Readiness::Ready {
+        text(StatusCode::SERVICE_UNAVAILABLE, format!("{readiness}{problems}"))
+    } else if shared.catalog.latest().completeness() == Completeness::Incomplete {
+        text(StatusCode::SERVICE_UNAVAILABLE, format!("{}{problems}", Completeness::Incomplete))
+    } else {
+        text(StatusCode::OK, readiness)
     }
 }
 

@@ -7,8 +7,10 @@ use crate::{
     settings::agent::AgentSettings,
 };
 use axum::{extract::FromRequestParts, http::request::Parts};
+use ifrit_node::ProblemKind;
 use ifrit_tokio::Client;
 use std::{
+    fmt,
     ops::Deref,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -21,6 +23,21 @@ pub(crate) struct Shared {
     pub(crate) catalog: Snapshots,
     pub(crate) datacenter: Arc<str>,
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
+    pub(crate) waiting: watch::Receiver<Waiting>,
+}
+
+/// The reason that the member has not started yet.
+#[derive(Clone, Debug)]
+pub(crate) struct Waiting {
+    /// What the latest attempt has run into, if one has failed.
+    pub(crate) problem: Option<ProblemKind>,
+    pub(crate) reason: String,
+}
+
+impl fmt::Display for Waiting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the agent is starting: {}", self.reason)
+    }
 }
 
 /// The parts of an agent whose member has started.
@@ -65,7 +82,7 @@ impl FromRequestParts<Shared> for Agent {
     async fn from_request_parts(_: &mut Parts, shared: &Shared) -> Result<Self, ApiError> {
         match shared.running.get() {
             Some(running) => Ok(Self(running.clone())),
-            None => Err(ApiError::unavailable("the agent is starting")),
+            None => Err(ApiError::unavailable(&*shared.waiting.borrow())),
         }
     }
 }

@@ -20,7 +20,9 @@ pub enum EnrolError {
     #[error(transparent)]
     Undialable(#[from] ifrit_core::Undialable),
     /// The CA is unreachable or timed out.
-    #[error("cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there?")]
+    #[error(
+        "cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there, and is its TCP port open?"
+    )]
     Unreachable {
         /// The CA's address.
         ca: String,
@@ -176,7 +178,7 @@ impl EnrolError {
     }
 
     /// Returns `true` if the CA has received the request, and refused it for a lasting reason.
-    pub(crate) fn is_refusal(&self) -> bool {
+    pub fn is_refusal(&self) -> bool {
         matches!(
             self,
             Self::ClockSkew { .. }

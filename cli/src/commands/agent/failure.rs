@@ -9,7 +9,7 @@ use ifrit_driver::{
     enrol::{EnrolError, OpenError},
     store::StoreError,
 };
-use ifrit_node::{NodeError, pki::IdentityError};
+use ifrit_node::{NodeError, ProblemKind, pki::IdentityError};
 use ifrit_tokio::error::StartError;
 use std::{
     io::ErrorKind,
@@ -79,6 +79,19 @@ pub(super) fn transient_message(error: &StartError) -> String {
     format!(
         "is this machine's clock wrong? {clock_symptom}. The agent will wait until the clock is corrected"
     )
+}
+
+/// Returns the problem that a running member would report for the same cause, if that cause is certain.
+pub(super) fn problem(error: &StartError) -> Option<ProblemKind> {
+    match error {
+        StartError::Enrol(EnrolError::Unreachable { .. }) => Some(ProblemKind::CaUnreachable),
+        StartError::Enrol(EnrolError::ClockSkew { .. }) => Some(ProblemKind::CaClockWrong),
+        StartError::Enrol(error) if error.is_refusal() => Some(ProblemKind::CaRefused),
+        StartError::Enrol(EnrolError::Expired { .. })
+        | StartError::Identity(IdentityError::Expired { .. }) => Some(ProblemKind::RenewalFailed),
+        StartError::Store(_) | StartError::Record { .. } => Some(ProblemKind::SaveFailed),
+        _ => None,
+    }
 }
 
 /// Identifies the kind of an error, regardless of its details.

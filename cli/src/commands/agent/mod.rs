@@ -16,7 +16,7 @@ use crate::{
     api::{
         event_log::EventLog,
         model::EventRow,
-        state::{LeaveRequest, Running},
+        state::{LeaveRequest, Running, Waiting},
     },
     output::{
         BOLD, Out,
@@ -33,7 +33,7 @@ use ifrit_driver::{
     enrol::has_token_of,
     store::{check_unused, load_identity, save_identity},
 };
-use ifrit_node::pki::{IdentityError, PlatformToken};
+use ifrit_node::pki::{IdentityError, Invite, PlatformToken};
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId, error::ShutdownError};
 use serde_json::json;
 use servers::Servers;
@@ -144,7 +144,9 @@ async fn run_agent(
     // Check the lock first; otherwise a second agent would only report that the port is in use.
     check_unused(settings.dir())
         .map_err(|error| failure::explain_start(error.into(), &settings))?;
-    let mut servers = Servers::bind(&settings).await?;
+    let reason = "loading its identity, or renewing it with the CA".to_owned();
+    let waiting = watch::Sender::new(Waiting { problem: None, reason });
+    let mut servers = Servers::bind(&settings, waiting.subscribe()).await?;
 
     let is_enrolled = settings.is_enrolled();
     if !is_enrolled && let Some(from) = &settings.identity {
@@ -153,7 +155,7 @@ async fn run_agent(
     settings.read_invite(is_enrolled)?;
 
     let mut saved = Saved::load(settings.dir());
-    let starting = start(&settings, &saved);
+    let starting = start(&settings, &saved, waiting);
     let interrupted = async {
         // Peers still serve the instances from before the restart, and only a running member can withdraw them. So
         // give the member time to start before acting on a signal.
@@ -392,7 +394,21 @@ async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopRea
 }
 
 /// Starts the member, and waits for the end of transient errors such as an incorrect clock.
-async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client> {
+async fn start(
+    settings: &AgentSettings,
+    saved: &Saved,
+    waiting: watch::Sender<Waiting>,
+) -> anyhow::Result<Client> {
+    // Behind a firewall, the first attempt takes 20 s to fail.
+    let invite = settings.invite().and_then(|invite| invite.parse::<Invite>().ok());
+    let ca = settings.ca.clone().map(|ca| ca.0).or_else(|| invite.map(|invite| invite.ca));
+    if let Some(ca) = ca.filter(|_| !settings.is_enrolled()) {
+        waiting.send_replace(Waiting {
+            problem: None,
+            reason: format!("enrolling with the CA at {ca}"),
+        });
+    }
+
     let mut builder = builder(settings)?;
     for (service, health) in saved.offers() {
         builder = builder.offer(service, health);
@@ -409,6 +425,7 @@ async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client
             tracing::warn!("{reason}");
         }
         systemd::waiting(&reason);
+        waiting.send_replace(Waiting { problem: failure::problem(error), reason });
     });
     builder.start().await.map_err(|error| failure::explain_start(error, settings))
 }

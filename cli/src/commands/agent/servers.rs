@@ -7,7 +7,7 @@ use crate::{
         consul,
         dns::{Dns, Zones},
         metrics,
-        state::{Running, Shared},
+        state::{Running, Shared, Waiting},
         v1::{self, Tokens},
         web::Web,
     },
@@ -28,8 +28,12 @@ use axum::Router;
 use ifrit_core::{MemberId, params::Params};
 use ifrit_driver::host::{self, check_trusted};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
-use tokio::task::JoinSet;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+use tokio::{sync::watch, task::JoinSet};
 
 /// The running servers. Dropping this value stops them from accepting connections.
 pub(super) struct Servers {
@@ -43,9 +47,12 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Binds the network listeners. Called before the member starts, so that an invalid address
+    /// Binds the listeners. Called before the member starts, so that an invalid address
     /// does not consume an invite.
-    pub(super) async fn bind(settings: &AgentSettings) -> anyhow::Result<Self> {
+    pub(super) async fn bind(
+        settings: &AgentSettings,
+        waiting: watch::Receiver<Waiting>,
+    ) -> anyhow::Result<Self> {
         raise_file_limit();
         if let Some(path) = &settings.control_socket {
             check_socket_path(path)?;
@@ -55,6 +62,7 @@ impl Servers {
         let shared = Shared {
             catalog,
             running: Arc::default(),
+            waiting,
             datacenter: settings.datacenter.0.as_str().into(),
         };
         let mut servers = Self {
@@ -110,6 +118,11 @@ impl Servers {
         if let Some(Endpoint(addr)) = settings.web {
             servers.web = Some(Web::bind(addr).await?);
         }
+
+        // If the directory is unusable, the member's start says why.
+        if create_trusted_dir(settings.dir()).is_ok() {
+            servers.serve_control_socket(settings);
+        }
         Ok(servers)
     }
 
@@ -122,8 +135,7 @@ impl Servers {
         self.web.as_ref().map(Web::url)
     }
 
-    /// Hands the running member to the servers, and creates the control socket, for which the
-    /// member must hold the directory's lock.
+    /// Hands the running member to the servers.
     pub(super) fn member_started(
         &mut self,
         running: Running,
@@ -145,13 +157,15 @@ impl Servers {
         if let Err(error) = remove_stale_temp_dirs(settings.dir()) {
             tracing::debug!("failed to remove temporary directories: {error:#}");
         }
-        let path =
-            settings.control_socket.clone().unwrap_or_else(|| control_socket_path(settings.dir()));
-        self.serve_control_socket(path);
+        if self.socket.is_none() {
+            self.serve_control_socket(settings);
+        }
     }
 
     /// Serves the API on the control socket, as soon as that can be created.
-    fn serve_control_socket(&mut self, path: PathBuf) {
+    fn serve_control_socket(&mut self, settings: &AgentSettings) {
+        let path =
+            settings.control_socket.clone().unwrap_or_else(|| control_socket_path(settings.dir()));
         let socket = ControlSocket::new(path, self.access);
         if let Err(error) = socket.bind() {
             tracing::warn!(
@@ -175,12 +189,15 @@ fn token(settings: &AgentSettings, file: Option<&PathBuf>, name: &str) -> anyhow
         return Token::load_or_create(file);
     }
 
-    let dir = settings.dir();
+    create_trusted_dir(settings.dir())?;
+    Token::load_or_create(&settings.dir().join(name))
+}
+
+fn create_trusted_dir(dir: &Path) -> anyhow::Result<()> {
     host::system()
         .create_dir(dir)
         .with_context(|| format!("failed to create {}", dir.display()))?;
-    check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;
-    Token::load_or_create(&dir.join(name))
+    check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))
 }
 
 /// Raises the soft limit on open files to the hard limit. The usual 1,024 is below the servers'
