@@ -1,11 +1,12 @@
 //! Tests of member addresses: multiple addresses, address changes, containers and firewalls.
 
 use super::{
-    hosts::{Faults, ip},
+    hosts::{Faults, HUB, ip},
     site::Site,
 };
 use crate::common::{ifrit, wait_with_context};
-use std::net::Ipv4Addr;
+use serde_json::{Value, json};
+use std::{net::Ipv4Addr, process::Command};
 
 /// Address that Docker assigns to the first container on each host.
 const INNER: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 2);
@@ -219,4 +220,54 @@ fn instance_of_a_member_without_links_stops_passing_until_its_values_arrive() {
 
     site.lab.filter(2, "");
     site.agents[0].wait_for_ports("db", &[2]);
+}
+
+fn run_on(site: &Site, host: usize, script: &str) {
+    let status = site.lab.on(host, Command::new("sh").args(["-ec", script])).status().unwrap();
+    assert!(status.success(), "{script}");
+}
+
+fn own_addrs(site: &Site, agent: usize) -> Value {
+    let members = site.agents[agent].query(&site.world, "members", &[]);
+    members.iter().find(|member| member["me"] == true).unwrap()["addrs"].clone()
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn peer_on_a_second_network_displaces_no_address() {
+    let mut site = Site::new(4);
+    for host in 0..4 {
+        run_on(&site, host, &format!("ip addr add 10.1.0.{}/24 dev eth0", host + 1));
+    }
+    site.join(0, &[]);
+    site.join(1, &["--advertise", "10.77.0.2:8301"]);
+    site.join(2, &[]);
+    site.wait_all_live();
+
+    // This peer makes the others use their second addresses.
+    site.join(3, &["--advertise", "10.1.0.4:8301"]);
+    site.agents[0].wait_for_log("now advertising");
+
+    assert_eq!(own_addrs(&site, 0), json!(["10.77.0.1:8301", "10.1.0.1:8301"]));
+    assert_eq!(own_addrs(&site, 1), json!(["10.77.0.2:8301"]));
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn peers_outrank_the_probe_of_the_ca() {
+    let mut site = Site::new(3);
+    site.join(0, &[]);
+
+    // Only peers reach the second agent.
+    site.lab.filter(1, &format!("ip saddr {HUB} udp dport 8301 drop"));
+    site.join(1, &[]);
+
+    // Only the CA reaches the third.
+    site.lab.add_addr(2, spare_ip(2));
+    site.lab.filter(2, &format!("ip saddr != {HUB} ip daddr {} drop", spare_ip(2)));
+    site.join(2, &["--advertise", &format!("{}:8301", spare_ip(2))]);
+
+    site.agents[2].wait_for_log("event=address-unused");
+    let members = site.world.ok(&["members", "--dir", site.agents[1].dir()]);
+    assert!(!members.contains("--advertise"), "{members}");
 }

@@ -10,6 +10,7 @@ use crate::{
     MemberId, Mono, Wall,
     certificate::{Certificate, Grant, Root},
     crypto::{Hash, PublicKey},
+    liveness::packet::Packet,
     membership::{
         Ix, Slot,
         shared::{PreviousGeneration, ViewSnapshot},
@@ -607,6 +608,12 @@ impl View<'_> {
             tags: tags.to_vec(),
             grant: self.revocations().grant(&peer.certificate),
         }
+    }
+
+    /// Returns `true` if `packet` is a probe of the local member.
+    pub fn is_probe_for_me(&self, packet: &[u8]) -> bool {
+        let packet = Packet::parse(packet, self.0.trust.network());
+        matches!(packet, Some(Packet::Probe { target, .. }) if target == self.me().prefix())
     }
 
     fn revoked_member_view(&self, id: MemberId) -> MemberView {

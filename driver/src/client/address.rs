@@ -15,7 +15,7 @@ use crate::{
 use choice::Choice;
 use futures_util::FutureExt;
 use ifrit_core::ADDRS_MAX;
-use ifrit_node::internals::own_addrs;
+use ifrit_node::{Node, internals::own_addrs};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
@@ -30,7 +30,7 @@ const REMOTE_ADDRS: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
 ];
 /// Interval between routing table checks. The shorter interval applies while the host has no
-/// externally reachable address.
+/// externally reachable address, or the member is joining.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between lookups of the advertised host name, a common TTL for records that change.
@@ -246,10 +246,14 @@ impl Targets {
 
     /// Returns the address to advertise, given the routes towards `targets`.
     fn choose(&self, targets: &[SocketAddr]) -> Option<IpAddr> {
-        // The host has an address if the kernel selects that address as the source for packets to it. Trying to
-        // bind the address would prove nothing, because the host may allow binding to any address.
-        let host_has = |ip| self.machine.source_towards(SocketAddr::new(ip, 9)) == Some(ip);
-        self.choice.choose(local_ips(&*self.machine, targets).first().copied(), host_has)
+        self.choice
+            .choose(local_ips(&*self.machine, targets).first().copied(), |ip| self.host_has(ip))
+    }
+
+    /// The host has an address if the kernel selects that address as the source for packets to it. Trying to
+    /// bind the address would prove nothing, because the host may allow binding to any address.
+    fn host_has(&self, ip: IpAddr) -> bool {
+        self.machine.source_towards(SocketAddr::new(ip, 9)) == Some(ip)
     }
 }
 
@@ -285,7 +289,7 @@ async fn check<R: Runtime>(
         return Ok(CHECK_INTERVAL);
     }
 
-    let current = client.query(|node| own_addrs(&node.view()).first().map(SocketAddr::ip)).await?;
+    let current = address.targets().detected;
     // A blind guess is never counted as proven. One peer may reach it although the other peers cannot.
     let is_blind = resolved.as_ref().is_none_or(|resolved| resolved.is_blind);
     if !is_blind
@@ -301,32 +305,43 @@ async fn check<R: Runtime>(
         *resolved = runtime.spawn_lookup(move || targets.resolve(false)).await;
     }
 
+    let status = client.query(|node| {
+        let view = node.view();
+        (own_addrs(&view), node.addrs_in_use(), !view.joined())
+    });
+    let (advertised, mut in_use, is_joining) = status.await?;
+
     // An address may have been set explicitly during the lookup, which can take a minute.
     let targets = address.targets().clone();
-    let chosen = match resolved.as_ref() {
-        Some(resolved) if targets.is_automatic => targets.choose(&resolved.addrs),
-        _ => None,
+    let Some(routes) = resolved.as_ref().filter(|_| targets.is_automatic) else {
+        return Ok(CHECK_INTERVAL);
     };
 
-    // A host without any address keeps advertising the previous one, since it may return.
-    if let Some(ip) = chosen
-        && chosen != current
-        && !ip.is_loopback()
-    {
-        tracing::info!("host address changed; now advertising {ip}");
-        address.targets().detected = Some(ip);
+    in_use.retain(|ip| targets.host_has(*ip));
+    let chosen = targets.choose(&routes.addrs).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let ips = address.targets().choice.extend(chosen, &in_use);
 
-        let addrs = vec![SocketAddr::new(ip, 0)];
-        if let Err(error) = client.upgrade()?.on_address_changed(addrs).await {
-            tracing::warn!(%error, "failed to advertise the new host address");
-        }
+    if Some(chosen) != current && !chosen.is_loopback() {
+        address.targets().detected = Some(chosen);
+        client.upgrade()?.apply(Node::local_address_changed).await?;
 
         // Names may resolve differently on the new network.
         *resolved = None;
     }
 
+    // A host without any address keeps advertising the previous one, since it may return.
+    if !ips.is_empty() && ips != Vec::from_iter(advertised.iter().map(SocketAddr::ip)) {
+        let list = Vec::from_iter(ips.iter().map(IpAddr::to_string)).join(", ");
+        tracing::info!("host address changed; now advertising {list}");
+
+        let addrs = ips.iter().map(|ip| SocketAddr::new(*ip, 0)).collect();
+        if let Err(error) = client.upgrade()?.publish_addrs(addrs).await {
+            tracing::warn!(%error, "failed to advertise the new host address");
+        }
+    }
+
     address.save(runtime).await;
-    Ok(if current.is_none_or(|ip| ip.is_loopback()) { RETRY_INTERVAL } else { CHECK_INTERVAL })
+    Ok(if ips.is_empty() || is_joining { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
 /// Resolves the host name, and advertises its addresses if they have changed.

@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, Tags};
 use ifrit_core::Command as CoreCommand;
-use ifrit_node::{Node, NodeInput};
+use ifrit_node::NodeInput;
 use std::net::SocketAddr;
 
 impl Client {
@@ -114,15 +114,5 @@ impl Client {
             addr.set_port(self.local_addr().port());
         }
         addrs
-    }
-
-    /// Handles a change of the host's addresses: migrates or re-establishes links and publishes the
-    /// new addresses.
-    pub(super) async fn on_address_changed(
-        &self,
-        addrs: Vec<SocketAddr>,
-    ) -> Result<(), ClientError> {
-        self.apply(Node::local_address_changed).await?;
-        self.publish_addrs(addrs).await
     }
 }

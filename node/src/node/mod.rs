@@ -1,6 +1,7 @@
 //! A network member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`]
 //! returns outputs.
 
+mod addresses;
 mod api;
 mod awaited;
 mod config;
@@ -22,7 +23,12 @@ pub use self::{
     wills::Wills,
 };
 
-use self::{awaited::Awaited, seeds::Seeds, shutdown::Shutdown};
+use self::{
+    addresses::{Advertised, RecentAddrs},
+    awaited::Awaited,
+    seeds::Seeds,
+    shutdown::Shutdown,
+};
 use crate::{
     app::{
         App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, SignatureStatus,
@@ -52,10 +58,6 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-
-/// Time for which a peer's packet proves that a local address is reachable. On a LAN, some peer
-/// audits a member about every 10 s (R15).
-const REACHED_RETENTION: Duration = Duration::from_secs(60);
 
 /// An owned [`NodeOutput`], queued for the next [`Node::poll`].
 #[derive(Debug)]
@@ -137,8 +139,11 @@ pub struct Node {
     stopped: bool,
     /// Epoch and number of contacts for which wills were last signed (R21).
     wills_signed_for: Option<(u64, usize)>,
-    /// The local address at which a live member's packet last arrived outside a link, and when.
-    reached: Option<(IpAddr, Mono)>,
+    /// Where any packets of live members on other hosts have arrived.
+    used: RecentAddrs,
+    /// Where the probes and handshakes of live members have arrived.
+    reached: RecentAddrs,
+    advertised: Advertised,
 }
 
 impl Node {
@@ -304,7 +309,9 @@ impl Node {
             confirm_at: None,
             stopped: false,
             wills_signed_for: None,
-            reached: None,
+            used: RecentAddrs::default(),
+            reached: RecentAddrs::default(),
+            advertised: Advertised::Unknown,
         };
 
         node.index_member_addrs();
@@ -334,6 +341,9 @@ impl Node {
     /// [`Refused::Backpressure`], retry the command once the node has returned [`NodeOutput::Wait`].
     pub fn handle(&mut self, now: Now, input: NodeInput<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
+        if let NodeInput::Packet { from, local, bytes, .. } = input {
+            self.on_arrival(from, local, bytes);
+        }
 
         match input {
             NodeInput::Ca(response) => self.on_ca_response(now, response),
@@ -369,18 +379,6 @@ impl Node {
                 || self.transport.has_link_at(ip)
         };
         self.app.signer().network().is_relay_request(packet) && !local.is_none_or(is_own)
-    }
-
-    /// Returns whether others can reach this member at the local address `ip`, or `None` without evidence.
-    ///
-    /// A packet from a live member within the last minute shows that they can. Otherwise the CA's probe at
-    /// the last check-in decides.
-    pub fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
-        let is_recent = |at| self.now.mono.since(at) <= REACHED_RETENTION;
-        match self.reached {
-            Some((reached, at)) if reached == ip && is_recent(at) => Some(true),
-            _ => self.ca.is_reachable_at(ip),
-        }
     }
 
     /// Returns the next output. Call this until it returns [`NodeOutput::Wait`], which carries the next
@@ -429,7 +427,9 @@ impl Node {
             None
         } else if self.transport.acceptor().has_live_member_at(packet.to) {
             // A reply leaves from the address at which the member's packet arrived.
-            self.reached = packet.local.map(|ip| (ip.to_canonical(), now.mono));
+            if let Some(local) = packet.local {
+                self.reached.insert(local.to_canonical(), now.mono);
+            }
             Some(Reply::ToMember)
         } else {
             Some(Reply::ToUnknownPeer)

@@ -1,6 +1,6 @@
 //! Requests renewals and check-ins from the event loop, and applies the CA's responses.
 
-use super::{Node, PendingOutput, awaited::Awaitable};
+use super::{Node, PendingOutput, addresses::Advertised, awaited::Awaitable};
 use crate::{
     Notice, Problem, ProblemKind,
     pki::identity::Identity,
@@ -135,7 +135,12 @@ impl Node {
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
         self.resolve(ProblemKind::CaRefused);
         if let Some(unreachable) = self.ca.on_probed(&outcome) {
-            self.report(unreachable);
+            // If peers get through and the CA never has, only the CA's path is blocked.
+            let is_change =
+                matches!(unreachable, Problem::AddressUnreachable { was_reachable: true, .. });
+            if is_change || self.advertised != Advertised::Probed {
+                self.report(unreachable);
+            }
         } else if outcome.is_reachable == Some(true) {
             self.resolve(ProblemKind::AddressUnreachable);
         }

@@ -1,6 +1,6 @@
 //! A single turn of the node: passes events between the transport and the core in priority order.
 
-use super::{Node, PendingOutput, Save, WaitFor, Wills, awaited::Awaitable};
+use super::{Node, PendingOutput, Save, WaitFor, Wills, addresses::Advertised, awaited::Awaitable};
 use crate::{
     Event, Problem, ProblemKind,
     app::NodeEvent,
@@ -101,6 +101,8 @@ impl Node {
 
         let was_expired = self.view().readiness() == Readiness::Expired;
         let is_leave = command == Command::Leave;
+        let is_move =
+            matches!(&command, Command::SetAddrs(addrs) if *addrs != own_addrs(&self.view()));
         let result = self.core(now, CoreInput::Command(command));
 
         if is_leave && result != Err(Refused::Backpressure) {
@@ -111,6 +113,9 @@ impl Node {
         }
         result?;
 
+        if is_move {
+            self.advertised = Advertised::Unknown;
+        }
         if is_certificate {
             self.on_certificate_accepted(now, was_expired);
         }
@@ -702,6 +707,7 @@ impl Node {
         self.review_at = now.mono + self.view().params().gossip_time;
 
         self.review_problems(now);
+        self.review_addrs(now.mono);
         self.refresh_names(now);
         self.close_retired_links(now);
         for member in self.app.take_used(&self.transport) {

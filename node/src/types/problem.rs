@@ -172,7 +172,7 @@ pub enum Problem {
     },
     /// The CA's probe of this member's advertised address was not answered.
     ///
-    /// Ends when the CA's probe is answered.
+    /// Ends when the CA's probe is answered, or when the first probe of a peer arrives at these addresses.
     AddressUnreachable {
         /// The advertised addresses.
         addrs: Vec<SocketAddr>,
@@ -180,6 +180,15 @@ pub enum Problem {
         source: Option<IpAddr>,
         /// Whether the CA has reached these addresses before, so that they are probably right.
         was_reachable: bool,
+    },
+    /// For eight audit periods (80 s by default), peers have used only the links that this member has opened.
+    ///
+    /// Ends when a peer reaches an advertised address, or no peer is left.
+    AddressUnused {
+        /// The advertised addresses.
+        addrs: Vec<SocketAddr>,
+        /// The local addresses at which the peers' packets arrive.
+        in_use: Vec<IpAddr>,
     },
     /// The CA knows of other members, but has returned no contact whose address differs from this
     /// member's.
@@ -217,6 +226,7 @@ impl Problem {
             | Self::CaRefused { .. }
             | Self::RenewalFailed { .. }
             | Self::AddressUnreachable { .. }
+            | Self::AddressUnused { .. }
             | Self::NoContacts { .. } => None,
         }
     }
@@ -336,6 +346,13 @@ impl fmt::Display for Problem {
                     None => Ok(()),
                 }
             }
+            Self::AddressUnused { addrs, in_use } => write!(
+                f,
+                "no peer has reached this member at its advertised address {}, but their packets arrive at {}: \
+                 advertise that address, or check the port forwarding",
+                join(addrs),
+                join(in_use)
+            ),
             Self::NoContacts { addrs } => write!(
                 f,
                 "the CA returned no contacts, although other members exist: if they also advertise {}, as \
@@ -385,7 +402,8 @@ impl ProblemKind {
             Self::CaUnreachable => "the CA responds again",
             Self::CaRefused => "the CA accepts this member's requests again",
             Self::RenewalFailed => "the certificate is up to date",
-            Self::AddressUnreachable => "the CA now reaches this member",
+            Self::AddressUnreachable => "the CA or a peer now reaches this member",
+            Self::AddressUnused => "peers no longer bypass the advertised address",
             Self::NoContacts => "this member no longer lacks contacts",
         }
     }
@@ -400,6 +418,6 @@ pub(super) fn explain_dial_error(error: LinkError) -> String {
     if error == LinkError::TimedOut { MTU_ADVICE.to_owned() } else { error.to_string() }
 }
 
-fn join(addrs: &[SocketAddr]) -> String {
-    Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(", ")
+fn join(addrs: &[impl ToString]) -> String {
+    Vec::from_iter(addrs.iter().map(ToString::to_string)).join(", ")
 }

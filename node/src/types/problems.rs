@@ -285,6 +285,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         | ProblemKind::CaUnreachable
         | ProblemKind::CaRefused
         | ProblemKind::RenewalFailed
+        | ProblemKind::AddressUnused
         | ProblemKind::AddressUnreachable => false,
     }
 }

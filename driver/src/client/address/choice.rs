@@ -8,7 +8,11 @@
 //! | the guess has been proven before | the guess |
 //! | the host still has the last proven address, and the CA has not failed to reach it since | that address |
 //! | otherwise | the guess |
+//!
+//! Peers may be on another interface than the guess, so the addresses that they use are advertised too. Service
+//! lookups return the first address, which is the chosen one unless no peer has ever used it.
 
+use ifrit_core::ADDRS_MAX;
 use std::net::IpAddr;
 
 /// Number of proven addresses to remember. A host rarely moves between more networks.
@@ -20,6 +24,8 @@ pub(super) struct Choice {
     proven: Vec<IpAddr>,
     /// The last proven address, unless it has been refuted.
     working: Option<IpAddr>,
+    /// The chosen address, once a peer on another host has used it.
+    used: Option<IpAddr>,
 }
 
 impl Choice {
@@ -34,6 +40,22 @@ impl Choice {
         self.proven.retain(|proven| *proven != ip);
         self.proven.push(ip);
         self.proven.drain(..self.proven.len().saturating_sub(PROVEN_MAX));
+    }
+
+    /// Returns all addresses to advertise, given those that peers use.
+    pub(super) fn extend(&mut self, chosen: IpAddr, in_use: &[IpAddr]) -> Vec<IpAddr> {
+        if in_use.contains(&chosen) {
+            self.used = Some(chosen);
+        }
+
+        let others = in_use.iter().copied().filter(|ip| *ip != chosen);
+        let mut ips = Vec::from_iter(others.take(ADDRS_MAX - 1));
+        if self.used == Some(chosen) {
+            ips.insert(0, chosen);
+        } else if !chosen.is_loopback() {
+            ips.push(chosen);
+        }
+        ips
     }
 
     pub(super) fn proven(&self) -> &[IpAddr] {
@@ -78,5 +100,17 @@ mod tests {
                 "{case}"
             );
         }
+    }
+
+    #[test]
+    fn peer_on_a_second_interface_adds_an_address_but_displaces_none() {
+        let [guess, other] = [1, 2].map(|n| IpAddr::from([192, 0, 2, n]));
+        let mut choice = Choice::default();
+
+        assert_eq!(choice.extend(guess, &[other]), [other, guess]);
+        assert_eq!(choice.extend(guess, &[other, guess]), [guess, other]);
+        assert_eq!(choice.extend(guess, &[other]), [guess, other], "the other peers are cut off");
+        assert_eq!(choice.extend(guess, &[]), [guess]);
+        assert_eq!(choice.extend([127, 0, 0, 1].into(), &[other]), [other]);
     }
 }
