@@ -1,5 +1,6 @@
 //! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
 
+use crate::host::Host;
 use ifrit_node::Node;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -17,6 +18,16 @@ pub const CALLS_MAX: usize = 256;
 /// The place where an event loop leaves its node while it waits. Whoever takes the node out must put
 /// it back before the loop is polled again.
 pub type NodeSlot = Arc<Mutex<Option<Box<Node>>>>;
+
+/// Returns the default address to listen on: `0.0.0.0`, or the dual-stack `[::]` if the host supports IPv6 and has
+/// no default route for IPv4.
+pub fn all_interfaces(host: &dyn Host) -> IpAddr {
+    // This address is reserved for documentation (RFC 5737), so only a default route covers it.
+    let has_ipv4 = host.source_towards(([192, 0, 2, 1], 9).into()).is_some();
+    let has_ipv6 =
+        host.source_towards((Ipv6Addr::LOCALHOST, 9).into()).is_some_and(|ip| ip.is_ipv6());
+    if has_ipv6 && !has_ipv4 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+}
 
 /// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with
 /// the loopback address.

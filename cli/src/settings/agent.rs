@@ -73,6 +73,8 @@ pub(crate) struct AgentSettings {
     pub(crate) open: Option<PathBuf>,
 
     /// UDP address to listen on; port 0 selects a free port
+    ///
+    /// `[::]` uses both IPv4 and IPv6. It is the default on a host without a default route for IPv4.
     #[arg(long, value_name = "ADDR:PORT", help_heading = "Network",
         default_value_t = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 8301)), value_parser = ip_port)]
     pub(crate) listen: SocketAddr,
@@ -374,6 +376,17 @@ impl AgentSettings {
             }
         }
         Ok(())
+    }
+
+    /// Checks that the socket can receive what peers send to the advertised addresses.
+    pub(crate) fn check_ip_versions(&self) -> Result<(), String> {
+        match self.advertise.iter().find(|addr| addr.ip().to_canonical().is_ipv6()) {
+            Some(addr) if self.listen.is_ipv4() => Err(format!(
+                "--advertise {addr} needs an IPv6 socket: set --listen [::]:{}",
+                self.listen.port()
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn validate_addresses(&self) -> Result<(), String> {

@@ -4,7 +4,7 @@ use super::{
     hosts::{Faults, HUB, ip},
     site::Site,
 };
-use crate::common::{ifrit, wait_with_context};
+use crate::common::{Process, ifrit, wait_with_context};
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, process::Command};
 
@@ -270,4 +270,28 @@ fn peers_outrank_the_probe_of_the_ca() {
     site.agents[2].wait_for_log("event=address-unused");
     let members = site.world.ok(&["members", "--dir", site.agents[1].dir()]);
     assert!(!members.contains("--advertise"), "{members}");
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn hosts_without_ipv4_need_no_settings() {
+    let site = Site::new(2);
+    let _agents = [0, 1].map(|host| {
+        run_on(
+            &site,
+            host,
+            &format!("ip -4 addr flush dev eth0; ip addr add fd77::{}/64 dev eth0 nodad", host + 1),
+        );
+        let name = format!("agent{host}");
+        site.ca.issue(&site.world, &name);
+
+        let mut agent = ifrit();
+        agent.args(["agent", "--seed-addr", "[fd77::1]:8301", "--dir"]).arg(site.world.path(&name));
+        Process::spawn(&site.world, &name, site.lab.on(host, &agent))
+    });
+
+    let dir = site.world.path("agent0");
+    let members = || site.world.run(&["members", "--dir", dir.to_str().unwrap()]).stdout;
+    wait_with_context("both are live", || members().contains("2 live").then_some(()), members);
+    assert!(members().contains("[fd77::2]:8301"));
 }

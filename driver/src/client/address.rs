@@ -26,8 +26,8 @@ use std::{
 /// Addresses reserved for documentation (RFC 3849, RFC 5737), which are routed like any other
 /// remote address. No packets are sent to them.
 const REMOTE_ADDRS: [SocketAddr; 2] = [
-    SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
+    SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
 ];
 /// Interval between routing table checks. The shorter interval applies while the host has no
 /// externally reachable address, or the member is joining.
@@ -232,7 +232,8 @@ impl Targets {
             }
 
             let mut found = self.machine.resolve(name).unwrap_or_default();
-            found.sort_by_key(SocketAddr::is_ipv4); // IPv6 first
+            // IPv4 comes first, because peers that have it do not listen on IPv6 by default.
+            found.sort_by_key(SocketAddr::is_ipv6);
             addrs.extend(found);
         }
 

@@ -19,7 +19,7 @@ use rustls::{
     },
     crypto::CryptoProvider,
 };
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, DnsName, ServerName, UnixTime};
 use std::{
     io::{self, Read, Write},
     sync::Arc,
@@ -52,7 +52,7 @@ pub(super) fn post(
 
     let exchange = || {
         let socket = connect(host, ca, proxy.as_ref())?;
-        let connection = client(host.crypto(), fingerprint, now).map_err(io::Error::other)?;
+        let connection = client(host.crypto(), ca, fingerprint, now).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, socket);
 
         let head = format!(
@@ -113,6 +113,7 @@ fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<Response>
 
 fn client(
     provider: Arc<CryptoProvider>,
+    ca: &str,
     fingerprint: &Hash,
     now: Wall,
 ) -> Result<ClientConnection, rustls::Error> {
@@ -127,8 +128,13 @@ fn client(
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
 
-    let name = ServerName::try_from(SERVICE_NAME).expect("service name is a valid DNS name");
-    ClientConnection::new(Arc::new(config), name)
+    // A proxy in front of the CA may route by this name. The verifier ignores it.
+    let host = ca.rsplit_once(':').and_then(|(host, _)| DnsName::try_from(host.to_owned()).ok());
+    ClientConnection::new(Arc::new(config), host.map_or_else(service_name, ServerName::DnsName))
+}
+
+fn service_name() -> ServerName<'static> {
+    ServerName::try_from(SERVICE_NAME).expect("service name is a valid DNS name")
 }
 
 /// Trusts only the root with the given fingerprint and its successors.
@@ -144,7 +150,7 @@ impl ServerCertVerifier for PinnedRoot {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
+        _server_name: &ServerName<'_>,
         ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
@@ -158,7 +164,7 @@ impl ServerCertVerifier for PinnedRoot {
                 .build()
                 .map_err(|error| rustls::Error::General(error.to_string()))?;
 
-        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, self.now)
+        verifier.verify_server_cert(end_entity, &[], &service_name(), ocsp_response, self.now)
     }
 
     fn verify_tls12_signature(
@@ -243,5 +249,21 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
             };
             EnrolError::Unreachable { ca, source: error }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_hello_names_the_host_of_the_ca() {
+        let provider = crate::host::system().crypto();
+        let mut hello = Vec::new();
+        client(provider, "ca.example:443", &[0; 32], Wall::UNIX_EPOCH)
+            .unwrap()
+            .write_tls(&mut hello)
+            .unwrap();
+        assert!(String::from_utf8_lossy(&hello).contains("ca.example"));
     }
 }

@@ -31,6 +31,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use ifrit_driver::{
     enrol::has_token_of,
+    host,
+    internals::all_interfaces,
     store::{check_unused, load_identity, save_identity},
 };
 use ifrit_node::pki::{IdentityError, Invite, PlatformToken};
@@ -97,9 +99,15 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
     }
 
     warn_about_visible_secrets(&loaded);
-    let settings = loaded.start()?;
+    let has_default_address = loaded.origins["listen"] == settings::DEFAULT;
+    let mut settings = loaded.start()?;
     check_no_ca(settings.dir())?;
     let reload = Reload::new(args.settings.clone(), &settings);
+
+    if has_default_address {
+        settings.listen.set_ip(all_interfaces(&*host::system()));
+    }
+    settings.check_ip_versions().map_err(bad_input)?;
 
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2) // a member needs only its event loop and one task per request

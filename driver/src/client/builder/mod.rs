@@ -35,7 +35,7 @@ pub struct Builder<R> {
     is_announced: bool,
     source: StateSource,
     renew: bool,
-    bind: SocketAddr,
+    bind: Option<SocketAddr>,
     advertise: Vec<SocketAddr>,
     host: Option<String>,
     seeds: Vec<String>,
@@ -66,7 +66,7 @@ impl<R: Runtime> Builder<R> {
             source: StateSource::default(),
             host: None,
             renew: true,
-            bind: SocketAddr::from(([0, 0, 0, 0], 0)),
+            bind: None,
             advertise: Vec::new(),
             seeds: Vec::new(),
             tags: Tags::new(),
@@ -175,12 +175,13 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the UDP address to listen on. Defaults to port 0 on all interfaces.
+    /// Sets the UDP address to listen on. Defaults to `0.0.0.0:0`, or to `[::]:0` on a host without a default
+    /// route for IPv4.
     ///
     /// Port 0 picks a free port; see [`Client::local_addr`]. With a [`Builder::data_dir`], the member first tries
     /// the port that it had before its restart, so that peers find it at the address that they remember.
     pub fn bind(mut self, addr: SocketAddr) -> Self {
-        self.bind = addr;
+        self.bind = Some(addr);
         self
     }
 

@@ -22,7 +22,7 @@ use crate::{
     },
     enrol,
     host::Host,
-    internals::CALLS_MAX,
+    internals::{CALLS_MAX, all_interfaces},
     store::{self, SavedState, Store, StoreError},
 };
 use futures_util::FutureExt;
@@ -101,7 +101,7 @@ impl<R: Runtime> Builder<R> {
 
         let plan = Plan {
             source: self.source,
-            bind: self.bind,
+            bind: self.bind.unwrap_or_else(|| (all_interfaces(&*runtime.host()), 0).into()),
             advertise: self.advertise,
             host_name: self.host,
             seeds: self.seeds.clone(),
