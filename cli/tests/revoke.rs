@@ -207,3 +207,20 @@ fn r18_agents_renew_their_certificates() {
     restarted.wait_for_live(&world, 2);
     b.wait_for_live(&world, 2);
 }
+
+#[test]
+fn revoked_member_is_not_listed_again_after_a_restart() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let (mut reader, retired) = (ca.admit(&world, "reader", &[]), ca.admit(&world, "retired", &[]));
+    reader.wait_for_live(&world, 2);
+    world.ok(&["ca", "revoke", "--dir", &ca.dir, &retired.id]);
+    reader.wait_for_state(&world, &retired.id, "revoked");
+    assert_eq!(reader.query(&world, "members", &[]).len(), 2);
+
+    reader.process.signal("-USR2");
+    assert_eq!(reader.process.wait(), Some(0));
+    let reader = world.agent("reader", &[]).started();
+    assert_eq!(reader.query(&world, "members", &[]).len(), 1);
+    assert_eq!(reader.query(&world, "members", &["--all"]).len(), 2);
+}

@@ -39,7 +39,9 @@ pub(super) fn is_hidden(
     now: Mono,
     hide_after: Duration,
 ) -> bool {
-    member.state.is_gone() && member.id != view.me() && now.since(member.since) >= hide_after
+    let is_old_revocation = member.state == State::Revoked && view.revoked_at(&member.id).is_none();
+    let since = if is_old_revocation { Duration::MAX } else { now.since(member.since) };
+    member.state.is_gone() && member.id != view.me() && since > hide_after
 }
 
 pub(super) async fn members(

@@ -108,8 +108,10 @@ impl Membership {
         self.add_newcomers(now);
 
         for member in members {
+            // A member that is not in the view may have been revoked at any time.
+            let Some(ix) = self.records.roster().ix(&member) else { continue };
             self.revoked_since.entry(member).or_insert(now);
-            if let Some(ix) = self.records.roster().ix(&member).filter(|ix| *ix != me) {
+            if ix != me {
                 self.remove_member(ix, Notification::Revoked { member }, now);
             }
         }

@@ -616,6 +616,12 @@ impl View<'_> {
         matches!(packet, Some(Packet::Probe { target, .. }) if target == self.me().prefix())
     }
 
+    /// Returns the time at which a revocation removed `id` from this view. That is `None` if the member was not in the
+    /// view then, for example because it was revoked before the local member started.
+    pub fn revoked_at(&self, id: &MemberId) -> Option<Mono> {
+        self.0.membership.revoked_since(id)
+    }
+
     fn revoked_member_view(&self, id: MemberId) -> MemberView {
         MemberView {
             id,
