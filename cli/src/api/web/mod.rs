@@ -40,6 +40,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
+use timeline::{Entry, Timeline};
 use tokio::{net::TcpListener, time::timeout};
 use traffic::Log;
 
@@ -132,10 +133,17 @@ impl Site {
         let mut members = queries::members(client, self.agent.hide_after).await?;
         members.sort_by_cached_key(|row| sort_key(&label(row)));
 
+        let now = client.now().mono;
+        let events = client.query(move |node| {
+            let newest = node.history().iter().rev();
+            newest.filter_map(|past| Entry::new(past, node, now)).take(page::EVENTS).collect()
+        });
+
         Ok(Snapshot {
             members,
             problems: queries::problems(client, &catalog).await?,
-            past: queries::history(client).await?,
+            events: events.await?,
+            timeline: client.query(move |node| Timeline::of(node, now)).await?,
             catalog,
             rings,
             all_rings: client.network().rings,

@@ -2,11 +2,12 @@
 
 use super::{
     rings::{self, Ring},
-    timeline, traffic,
+    timeline::{self, Entry, Timeline},
+    traffic,
 };
 use crate::{
     api::model::{
-        MemberRow, PastRow, ProblemRow,
+        MemberRow, ProblemRow,
         text::{Names, label, mark, node, reachability, roles, short, sort_key, tags, tally},
     },
     output::{bytes, format_duration, format_ms},
@@ -20,7 +21,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 /// Maximum number of members, and of service instances, to list. Unhealthy ones come first.
 const MEMBERS_MAX: usize = 500;
 /// Maximum number of events to list.
-const EVENTS: usize = 60;
+pub(super) const EVENTS: usize = 60;
 /// Maximum number of problems to list.
 const PROBLEMS_MAX: usize = 10;
 /// Refresh interval in seconds.
@@ -34,8 +35,9 @@ pub(super) struct Snapshot {
     /// Sorted by name.
     pub(super) members: Vec<MemberRow>,
     pub(super) problems: Vec<ProblemRow>,
-    /// Recent events, oldest first.
-    pub(super) past: Vec<PastRow>,
+    /// Recent events, newest first.
+    pub(super) events: Vec<Entry>,
+    pub(super) timeline: Timeline,
     pub(super) catalog: Catalog,
     pub(super) rings: Vec<Ring>,
     pub(super) all_rings: u8,
@@ -116,7 +118,7 @@ pub(super) fn page(snapshot: &Snapshot, location: Location<'_>) -> String {
                     section { h2 { "Services" } (services(&snapshot.catalog)) }
                     section {
                         h2 { "Accusations and rebuttals" }
-                        figure { (timeline::render(&snapshot.past, |id| names.of(id))) }
+                        figure { (timeline::render(&snapshot.timeline, |id| names.of(id))) }
                         p { (fold("events", "Recent events", has_events, toggled_events)) }
                         @if has_events { (events(snapshot)) }
                     }
@@ -283,8 +285,7 @@ fn services(catalog: &Catalog) -> Markup {
 }
 
 fn events(snapshot: &Snapshot) -> Markup {
-    let events = snapshot.past.iter().rev().take(EVENTS);
-    html! { ol { @for row in events { li { (timeline::describe(row)) } } } }
+    html! { ol { @for event in &snapshot.events { li { (event.text) } } } }
 }
 
 fn ring_diagrams(snapshot: &Snapshot) -> Markup {

@@ -1,9 +1,8 @@
 //! Timeline of accusations and rebuttals, with one row per member.
 
-use crate::{
-    api::model::{EventRow, PastRow, text::sentence},
-    output::format_ms,
-};
+use crate::output::{format_ms, sanitise};
+use ifrit_core::{MemberId, Mono, Notification};
+use ifrit_node::{Event, Node, Transition};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -17,55 +16,101 @@ const MARKS: usize = 400;
 const ROW: f64 = 26.0;
 const FOOT: f64 = 30.0;
 
-/// Returns the marker kind for an event, or `None` if the event is not drawn.
-fn kind(event: &EventRow) -> Option<&'static str> {
-    match event.event.as_str() {
-        "accused" | "accused-myself" => Some("accused"),
-        "rebutted" | "cleared" | "up" => Some("good"),
-        "down" | "revoked" | "expired" => Some("down"),
-        "left" => Some("left"),
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Accused,
+    Good,
+    Down,
+    Left,
+}
+
+/// Returns the member and the marker for a notification, or `None` if it is not drawn.
+fn classify(notification: &Notification) -> Option<(MemberId, Kind)> {
+    use Notification::*;
+
+    match notification {
+        Accused { accusation } | AccusedMyself { accusation } => {
+            Some((accusation.accused, Kind::Accused))
+        }
+        Rebutted { member, .. } | Cleared { member } | Up { member, .. } => {
+            Some((*member, Kind::Good))
+        }
+        Down { member, .. } | Died { member, .. } | Revoked { member } | Expired { member } => {
+            Some((*member, Kind::Down))
+        }
+        Left { member } => Some((*member, Kind::Left)),
         _ => None,
     }
 }
 
+/// A past event in words.
+#[derive(Debug)]
+pub(super) struct Entry {
+    ago_ms: u64,
+    pub(super) text: String,
+}
+
+impl Entry {
+    pub(super) fn new(past: &Transition, node: &Node, now: Mono) -> Option<Self> {
+        let event = Event::at_epoch(&past.notice, &node.view(), past.epoch)?;
+        let ago_ms = now.since(past.at).as_millis() as u64;
+        let text = format!("{} ago: {}", format_ms(ago_ms), sanitise(&event.to_string()));
+        Some(Self { ago_ms, text })
+    }
+}
+
 /// An event that is drawn.
-struct Marker<'a> {
-    row: &'a PastRow,
-    kind: &'static str,
-    member: &'a str,
+#[derive(Debug)]
+struct Marker {
+    entry: Entry,
+    kind: Kind,
+    row: usize,
+}
+
+/// The part of the history that is drawn. Describing all of it would take megabytes.
+#[derive(Debug, Default)]
+pub(super) struct Timeline {
+    /// The index of each member's row. Members with only positive events get none.
+    affected: BTreeMap<MemberId, usize>,
+    marks: Vec<Marker>,
+}
+
+impl Timeline {
+    pub(super) fn of(node: &Node, now: Mono) -> Self {
+        let events =
+            node.history().iter().rev().filter_map(|past| Some((classify(&past.notice)?, past)));
+        Self::select(&Vec::from_iter(events), |past| Entry::new(past, node, now))
+    }
+
+    /// Takes the events newest first, so that the limits omit the oldest.
+    fn select<T>(events: &[((MemberId, Kind), T)], describe: impl Fn(&T) -> Option<Entry>) -> Self {
+        let mut affected = BTreeMap::new();
+        for ((member, _), _) in events.iter().filter(|((_, kind), _)| *kind != Kind::Good) {
+            let row = affected.len();
+            affected.entry(*member).or_insert(row);
+        }
+
+        let marks = events.iter().filter_map(|((member, kind), event)| {
+            let row = *affected.get(member).filter(|row| **row < ROWS)?;
+            Some(Marker { entry: describe(event)?, kind: *kind, row })
+        });
+        Self { marks: marks.take(MARKS).collect(), affected }
+    }
 }
 
 /// Renders the timeline. `name` maps a member id to its display name.
-pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup {
-    // Newest first, so that the limits below omit the oldest.
-    let mut marks = Vec::new();
-    for row in past.iter().rev() {
-        if let (Some(kind), Some(member)) = (kind(&row.event), row.event.member.as_deref()) {
-            marks.push(Marker { row, kind, member });
-        }
-    }
-
-    // The index of each member's row. Members with only positive events get none.
-    let mut affected: BTreeMap<&str, usize> = BTreeMap::new();
-    for marker in &marks {
-        if marker.kind != "good" {
-            let index = affected.len();
-            affected.entry(marker.member).or_insert(index);
-        }
-    }
-
+pub(super) fn render(timeline: &Timeline, name: impl Fn(&str) -> String) -> Markup {
+    let Timeline { affected, marks } = timeline;
     let rows = affected.len().min(ROWS);
-    marks.retain(|marker| affected.get(marker.member).is_some_and(|index| *index < ROWS));
-    marks.truncate(MARKS);
     if marks.is_empty() {
         return html! { p.calm { "No member has been accused, gone down or left since this agent started." } };
     }
 
     // The axis covers at least a minute, and leaves a margin before the oldest marker.
-    let oldest_ms = marks.iter().map(|marker| marker.row.ago_ms).max().unwrap_or(0);
+    let oldest_ms = marks.iter().map(|marker| marker.entry.ago_ms).max().unwrap_or(0);
     let span = oldest_ms.max(60_000) as f64 * 1.05;
     let x = |ago_ms: u64| format!("{:.2}%", 100.0 * (1.0 - ago_ms as f64 / span));
-    let y = |member: &str| ROW * (affected.get(member).copied().unwrap_or(0) as f64 + 0.5);
+    let y = |row: usize| ROW * (row as f64 + 0.5);
     let height = ROW * rows as f64 + FOOT;
 
     let summary =
@@ -76,20 +121,20 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
                 @let middle = ROW * (*index as f64 + 0.5);
                 line.grid x1="0" x2="100%" y1=(middle) y2=(middle) {}
                 text.row-name x="-8" text-anchor="end" y=(middle) dominant-baseline="central" {
-                    (truncate(&name(member), LABEL_CHARS))
+                    (truncate(&name(&member.to_string()), LABEL_CHARS))
                 }
             }
             text.tick x="0" y=(height - 8.0) { (format_ms(span as u64)) " ago" }
             text.tick x="100%" y=(height - 8.0) text-anchor="end" { "now" }
             @for marker in marks.iter().rev() {
-                svg x=(x(marker.row.ago_ms)) aria-label=(describe(marker.row)) {
-                    title { (describe(marker.row)) }
-                    (mark(marker.kind, 0.0, y(marker.member)))
+                svg x=(x(marker.entry.ago_ms)) aria-label=(marker.entry.text) {
+                    title { (marker.entry.text) }
+                    (mark(marker.kind, 0.0, y(marker.row)))
                 }
             }
         }
         p.legend {
-            @for (kind, label) in [("accused", "accused"), ("good", "rebutted, or up again"), ("down", "down"), ("left", "left")] {
+            @for (kind, label) in [(Kind::Accused, "accused"), (Kind::Good, "rebutted, or up again"), (Kind::Down, "down"), (Kind::Left, "left")] {
                 span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { (mark(kind, 13.0, 7.0)) } (label) }
             }
         }
@@ -106,63 +151,48 @@ pub(super) fn truncate(name: &str, max: usize) -> String {
     }
 }
 
-pub(super) fn describe(row: &PastRow) -> String {
-    format!("{} ago: {}", format_ms(row.ago_ms), sentence(&row.event))
-}
-
 /// Renders an event marker. Kinds differ in shape as well as in colour.
-fn mark(kind: &str, x: f64, y: f64) -> Markup {
+fn mark(kind: Kind, x: f64, y: f64) -> Markup {
     let x = (x * 10.0).round() / 10.0;
     let y = (y * 10.0).round() / 10.0;
 
     html! {
         @match kind {
-            "accused" => path.mark.accused d=(format!("M{x} {:.1}l5 9h-10z", y - 5.0)) {},
-            "good" => circle.mark.good cx=(x) cy=(y) r="4.5" {},
-            "left" => circle.mark.left cx=(x) cy=(y) r="4" {},
-            _ => path.mark.down d=(format!("M{:.1} {:.1}l9 9m0 -9l-9 9", x - 4.5, y - 4.5)) {},
+            Kind::Accused => path.mark.accused d=(format!("M{x} {:.1}l5 9h-10z", y - 5.0)) {},
+            Kind::Good => circle.mark.good cx=(x) cy=(y) r="4.5" {},
+            Kind::Left => circle.mark.left cx=(x) cy=(y) r="4" {},
+            Kind::Down => path.mark.down d=(format!("M{:.1} {:.1}l9 9m0 -9l-9 9", x - 4.5, y - 4.5)) {},
         }
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-    use crate::api::model::text::short;
 
-    pub(in crate::api::web) fn past(ago_ms: u64, event: &str, member: char) -> PastRow {
-        let id = format!("m-{}", member.to_string().repeat(52));
-        let message = format!("{}: {event}", short(&id));
-        let row =
-            EventRow { event: event.into(), member: Some(id), message, ..EventRow::default() };
-        PastRow { ago_ms, event: row }
+    fn draw(events: impl IntoIterator<Item = (u8, Kind)>) -> String {
+        let event = |(n, kind)| ((MemberId([n; 32]), kind), format!("member {n}: {kind:?}"));
+        let events = Vec::from_iter(events.into_iter().map(event));
+        let timeline =
+            Timeline::select(&events, |text| Some(Entry { ago_ms: 1, text: text.clone() }));
+        render(&timeline, str::to_owned).into_string()
     }
 
     #[test]
     fn members_with_only_positive_events_get_no_row() {
-        let events = [
-            past(9_000, "up", 'a'),
-            past(8_000, "accused", 'b'),
-            past(7_000, "rebutted", 'b'),
-            past(1, "joined", 'c'),
-        ];
-        let text = render(&events, |id| short(id).to_owned()).into_string();
-        assert!(
-            text.contains("m-bbbbbbbb: accused") && text.contains("m-bbbbbbbb: rebutted"),
-            "{text}"
-        );
-        assert!(!text.contains("m-aaaaaaaa") && !text.contains("m-cccccccc"), "{text}");
-        assert!(render(&events[..1], str::to_owned).into_string().contains("No member"));
+        let text = draw([(2, Kind::Good), (2, Kind::Accused), (1, Kind::Good)]);
+        assert!(text.contains("member 2: Accused") && text.contains("member 2: Good"), "{text}");
+        assert!(!text.contains("member 1"), "{text}");
+        assert!(draw([(1, Kind::Good)]).contains("No member"));
     }
 
     #[test]
-    fn row_count_is_capped() {
-        let all: Vec<_> =
-            (b'a'..=b'z').map(|c| past(u64::from(c) * 100, "down", c.into())).collect();
-        let text = render(&all, str::to_owned).into_string();
-        assert!(
-            text.matches("row-name").count() == ROWS && text.contains("and 14 more members"),
-            "{text}"
+    fn rows_and_markers_are_capped() {
+        let text = draw((0..26).cycle().take(4000).map(|n| (n, Kind::Down)));
+        assert_eq!(
+            (text.matches("row-name").count(), text.matches("<title>").count()),
+            (ROWS, MARKS)
         );
+        assert!(text.contains("and 14 more members"), "{text}");
     }
 }
