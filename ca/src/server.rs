@@ -56,9 +56,7 @@ pub enum ServeError {
     #[error(transparent)]
     Ca(#[from] CaError),
     /// The server failed to bind the address.
-    #[error(
-        "failed to listen on {addr}: {source}; if the port is already in use, choose a different one"
-    )]
+    #[error("failed to listen on {addr}: {source}{}", listen_advice(source))]
     Listen {
         /// The address.
         addr: String,
@@ -70,6 +68,14 @@ pub enum ServeError {
         "{0} is a wildcard address: set an advertised address (HOST:PORT) at which new members can reach the CA"
     )]
     NoAddress(SocketAddr),
+}
+
+fn listen_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => "; stop the other process, or choose a different port",
+        io::ErrorKind::AddrNotAvailable => "; listen on an address of this machine, or on 0.0.0.0",
+        _ => "",
+    }
 }
 
 /// Builder for a [`Server`].

@@ -251,9 +251,17 @@ impl Plan {
         ];
 
         let smaller_sizes = self.tolerance_at_smaller_sizes();
-        if !smaller_sizes.is_empty() {
+        if self.network.byzantine_max() > 0 && !smaller_sizes.is_empty() {
             parts.push(paint(BOLD, "With fewer live members"));
             parts.push(self.tolerance_table(&smaller_sizes));
+        }
+
+        if self.network.byzantine_max() == 0 {
+            let delay = format_duration(self.params.audit_bound(self.members, true));
+            parts.push(format!(
+                "This cluster is too small to promise fast detection with an attacker in it.\n\
+                 At worst, attackers delay the detection of a crash to {delay}."
+            ));
         }
 
         let accuracy = "Two guarantees hold with any number of Byzantine members:\n\
@@ -374,7 +382,7 @@ impl Plan {
             let share = f64::from(attackers) * 100.0 / f64::from(members);
             [
                 members.to_string(),
-                "members tolerate".to_owned(),
+                "members detect crashes quickly despite".to_owned(),
                 attackers.to_string(),
                 format!("Byzantine ({share:.1} %)"),
                 format!("risk {}", parameters::odds(self.network.risk_with(members, attackers))),
@@ -449,7 +457,11 @@ mod tests {
             assert_eq!(plan.json()["attackers"], json!(attackers), "{members}");
         }
         let text = |members| plan(members, 100_000, Preset::Lan).expect("valid plan").text();
-        assert!(text(5).contains("members tolerate") && !text(3).contains("With fewer"));
+        assert!(
+            text(50).contains("quickly despite")
+                && text(5).contains("At worst")
+                && !text(3).contains("With fewer")
+        );
     }
 
     #[test]

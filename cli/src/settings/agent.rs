@@ -6,8 +6,8 @@ use super::{
     service::ServiceSetting,
     tags::{self, Name, Tag},
     values::{
-        Domain, Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode, Secret, Span,
-        ip_port,
+        DEFAULT_PORT, Domain, Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode,
+        Secret, SeedAddr, Span, ip_port,
     },
 };
 use crate::{
@@ -76,7 +76,7 @@ pub(crate) struct AgentSettings {
     ///
     /// `[::]` uses both IPv4 and IPv6. It is the default on a host without a default route for IPv4.
     #[arg(long, value_name = "ADDR:PORT", help_heading = "Network",
-        default_value_t = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 8301)), value_parser = ip_port)]
+        default_value_t = SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)), value_parser = ip_port)]
     pub(crate) listen: SocketAddr,
     /// Address at which peers reach this agent, if different from the listen address; up to 4
     ///
@@ -89,9 +89,9 @@ pub(crate) struct AgentSettings {
     /// repeated
     ///
     /// Each seed is resolved and dialled again until it is a live member. An agent whose only seed is
-    /// its own address starts a cluster by itself.
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = "Network")]
-    pub(crate) seed_addr: Vec<HostPort>,
+    /// its own address starts a cluster by itself. The port defaults to 8301.
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',', help_heading = "Network")]
+    pub(crate) seed_addr: Vec<SeedAddr>,
 
     /// Name that the member declares for itself, such as web-1
     ///

@@ -61,7 +61,7 @@ fn errors_include_file_line_key_and_suggestion() {
             &["ifrit.toml:1: something_else: unknown key; expected one of: dir, join"],
         ),
         ("dns = 1\nlisten = \"here\"", &["ifrit.toml:2: listen: ", "socket address"]),
-        ("seed_addr = [\"here\"]", &["ifrit.toml:1: seed_addr: expected HOST:PORT"]),
+        ("seed_addr = [\"here:there\"]", &["ifrit.toml:1: seed_addr: expected HOST:PORT"]),
         ("log_format = \"jsom\"", &["log_format: ", "`json`"]),
         ("leave_on_stop = 1", &["leave_on_stop: ", "boolean"]),
         ("[service]\nname = \"a\"", &["ifrit.toml:1: service: write [[service]]"]),

@@ -108,6 +108,22 @@ text_value!(
     |addr| addr.0.clone()
 );
 
+/// The UDP port on which an agent listens by default.
+pub(crate) const DEFAULT_PORT: u16 = 8301;
+
+/// Like [`HostPort`], but the port defaults to [`DEFAULT_PORT`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SeedAddr(pub(crate) String);
+text_value!(
+    SeedAddr,
+    |text| {
+        let addr = text.parse().or_else(|_| format!("{}:{DEFAULT_PORT}", text.trim()).parse());
+        addr.ok().map(|HostPort(addr)| SeedAddr(addr))
+    },
+    "expected HOST:PORT or HOST, with an IPv6 address in brackets",
+    |addr| addr.0.clone()
+);
+
 /// A host name without a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostName(pub(crate) String);

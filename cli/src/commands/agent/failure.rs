@@ -29,8 +29,22 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
         StartError::Bind { addr, source } => anyhow::Error::new(source).context(format!(
             "failed to listen on {addr}: --listen must be an address of this machine"
         )),
+        error if is_permission_denied(&error) => anyhow::anyhow!(
+            "{error}: the agent runs as user {uid}, which must own its directory: run `chown -R {uid} {dir}`",
+            uid = rustix::process::geteuid().as_raw()
+        ),
         error if is_bad_input(&error) => bad_input(error.to_string()),
         error => error.into(),
+    }
+}
+
+fn is_permission_denied(error: &StartError) -> bool {
+    match error {
+        StartError::Identity(IdentityError::Io { source, .. })
+        | StartError::Store(
+            StoreError::Io { source, .. } | StoreError::Identity(IdentityError::Io { source, .. }),
+        ) => source.kind() == ErrorKind::PermissionDenied,
+        _ => false,
     }
 }
 
