@@ -48,6 +48,9 @@ impl Site {
                 script.replace(service, &format!("exec {service}"))
             });
         let bin = Path::new(env!("CARGO_BIN_EXE_ifrit")).parent().unwrap();
+        let settings = self.world.path("settings.toml");
+        fs::write(&settings, format!("listen = '127.0.0.1:{}'", self.ca.port)).unwrap();
+
         let mut shell = Command::new("sh");
         shell
             .args(["-euc", &script])
@@ -56,7 +59,7 @@ impl Site {
             .env("CA", &self.ca.dir)
             .env("DIR", self.world.path("member"))
             .env("IFRIT_LISTEN", format!("127.0.0.1:{}", free_port()))
-            .env("IFRIT_CA_LISTEN", format!("127.0.0.1:{}", self.ca.port))
+            .env("SETTINGS", settings)
             .envs(vars.iter().copied());
         Process::spawn(&self.world, "procedure", shell)
     }

@@ -82,8 +82,11 @@ fn etc(namespace: &str) -> PathBuf {
     Path::new("/etc/netns").join(namespace)
 }
 
-/// Removes a namespace and its /etc overrides, ignoring any that do not exist.
+/// Removes a namespace, its processes and its /etc overrides, ignoring any that do not exist.
 fn remove(namespace: &str) {
+    for pid in run("ip", &["netns", "pids", namespace]).unwrap_or_default().lines() {
+        let _ = run("sh", &["-c", &format!("kill -9 {pid}")]);
+    }
     let _ = fs::remove_dir_all(etc(namespace));
     let _ = run("ip", &["netns", "del", namespace]);
 }
@@ -95,9 +98,6 @@ fn remove_leftovers() {
         if pid
             .is_some_and(|pid| pid.parse::<u32>().is_ok() && !Path::new("/proc").join(pid).exists())
         {
-            for pid in run("ip", &["netns", "pids", name]).unwrap_or_default().lines() {
-                let _ = run("sh", &["-c", &format!("kill -9 {pid}")]);
-            }
             remove(name);
         }
     }

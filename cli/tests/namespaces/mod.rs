@@ -6,6 +6,7 @@ mod addresses;
 mod clocks;
 mod hosts;
 mod limits;
+mod production;
 mod relay;
 mod restarts;
 pub(crate) mod site;
