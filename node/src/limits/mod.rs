@@ -41,6 +41,8 @@ pub(crate) const SHED_LIMIT_TIMEOUTS: u32 = 2;
 /// Number of timeouts for which a starved flow shares a limit with others. If the overload lasts, it takes about three
 /// timeouts to find that out again, which costs less than a tenth of the throughput.
 pub(crate) const SHED_POOL_TIMEOUTS: u32 = 32;
+/// Number of timeouts after which a flow is excluded from a shared limit. The first can occur while the link still drains.
+pub(crate) const SHED_POOL_FAILURES: u32 = 3;
 /// Time for which a flow must shed requests before that is reported as a problem.
 pub(crate) const SHED_PROBLEM_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are

@@ -149,6 +149,15 @@ fn members_on_narrow_links_shed_no_requests_to_others() {
     for round in results.chunks(3) {
         assert!(matches!(round, [Ok(_), Err(_), Err(_)]));
     }
+
+    // One of them recovers, although it has shared a limit with the other.
+    net.run_for(SECOND * 80);
+    let call = |to: &Client| members[0].request(to.id(), "").timeout(TIMEOUT);
+    assert!(net.run(join_all(members[2..].iter().map(call))).iter().all(Result::is_err));
+    net.set_member_bandwidth(2, None);
+
+    let results = net.run(offer_to_all(&members[0], &members[2..], &Bytes::new(), 4));
+    assert!(results.iter().step_by(2).all(Result::is_ok));
 }
 
 #[test]

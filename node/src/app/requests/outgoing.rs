@@ -704,7 +704,7 @@ impl OutgoingRequests {
         match request.stage {
             Stage::Resolving => {}
             Stage::Held => self.shedder.remove_held(&key, id, request.fails_at <= now, now),
-            Stage::Admitted(admitted) => self.shedder.on_end(&key, admitted, verdict, now),
+            Stage::Admitted(admitted) => self.shedder.on_end(&key, to, admitted, verdict, now),
         }
 
         while let Some((id, admitted)) = self.shedder.release(&key, now) {

@@ -18,13 +18,14 @@
 //! Flows to many members can also share one bottleneck, such as the sender's uplink. Even one request per flow may
 //! then be too much. A flow is *starved* if a request times out in mid-transfer, and no other has completed meanwhile.
 //! For a while, the starved flows of a topic form a *pool*, to which the rules above apply as to a single flow.
-//! A flow joins only by its own timeout, so a slow or hostile recipient cannot draw others in.
+//! A flow joins only by its own timeout, so a slow or hostile recipient cannot draw others in. A flow that keeps
+//! timing out in the pool has a bottleneck of its own, and is excluded.
 
 use crate::{
     app::api::RequestId,
     limits::{
-        SHED_LIMIT_TIMEOUTS, SHED_POOL_TIMEOUTS, SHED_PROBLEM_DELAY, SHED_QUEUE_SHARE,
-        SHED_SPARE_TIME_SHARE,
+        SHED_LIMIT_TIMEOUTS, SHED_POOL_FAILURES, SHED_POOL_TIMEOUTS, SHED_PROBLEM_DELAY,
+        SHED_QUEUE_SHARE, SHED_SPARE_TIME_SHARE,
     },
     types::{
         flow::{Flow, Size},
@@ -60,8 +61,28 @@ impl FlowKey {
 #[derive(Debug, Default)]
 pub(super) struct Shedder {
     flows: BTreeMap<FlowKey, FlowLoad>,
-    /// The recipients of each pool's starved flows, and the times at which they leave it.
-    pools: BTreeMap<FlowKey, BTreeMap<MemberId, Mono>>,
+    pools: BTreeMap<FlowKey, Pool>,
+}
+
+/// The recipients of the starved flows of one topic.
+#[derive(Debug, Default)]
+struct Pool(BTreeMap<MemberId, Starved>);
+
+#[derive(Debug)]
+struct Starved {
+    until: Mono,
+    /// Number of requests that have timed out in the pool.
+    failures: u32,
+}
+
+impl Pool {
+    fn members(&self) -> impl Iterator<Item = &MemberId> {
+        self.0.keys().filter(|to| self.contains(to))
+    }
+
+    fn contains(&self, to: &MemberId) -> bool {
+        self.0.get(to).is_some_and(|flow| flow.failures < SHED_POOL_FAILURES)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -209,14 +230,19 @@ impl FlowLoad {
 impl Shedder {
     /// Returns `true` if the flow's new requests belong to its [pool](FlowKey::pool).
     pub(super) fn is_pooled(&self, key: &FlowKey) -> bool {
-        let pool = self.pools.get(&key.pool()).filter(|pool| pool.len() > 1);
-        pool.zip(key.to).is_some_and(|(pool, to)| pool.contains_key(&to))
+        let pool = self.pools.get(&key.pool()).filter(|pool| pool.members().nth(1).is_some());
+        pool.zip(key.to).is_some_and(|(pool, to)| pool.contains(&to))
     }
 
     /// Adds a starved flow to its pool, whose limit starts at a single request.
     fn join_pool(&mut self, key: &FlowKey, timeout: Duration, now: Mono) {
         let Some(to) = key.to else { return };
-        self.pools.entry(key.pool()).or_default().insert(to, now + timeout * SHED_POOL_TIMEOUTS);
+        let until = now + timeout * SHED_POOL_TIMEOUTS;
+        let pool = self.pools.entry(key.pool()).or_default();
+        pool.0.entry(to).or_insert(Starved { until, failures: 0 }).until = until;
+        if !self.is_pooled(key) {
+            return;
+        }
 
         let pool = self.flows.entry(key.pool()).or_default();
         if pool.limit.is_none() {
@@ -267,7 +293,14 @@ impl Shedder {
     }
 
     /// Handles the end of an admitted request. [`Shedder::release`] must follow.
-    pub(super) fn on_end(&mut self, key: &FlowKey, request: Admitted, verdict: Verdict, now: Mono) {
+    pub(super) fn on_end(
+        &mut self,
+        key: &FlowKey,
+        to: MemberId,
+        request: Admitted,
+        verdict: Verdict,
+        now: Mono,
+    ) {
         let Some(flow) = self.flows.get_mut(key) else { return };
         flow.in_flight -= request.cost;
 
@@ -282,6 +315,12 @@ impl Shedder {
         if flow.is_idle() {
             self.flows.remove(key);
         }
+
+        if let Verdict::TimedOut { .. } = verdict
+            && let Some(starved) = self.pools.get_mut(key).and_then(|pool| pool.0.get_mut(&to))
+        {
+            starved.failures += 1;
+        }
         if is_starved {
             self.join_pool(key, now.since(request.at), now);
         }
@@ -290,8 +329,8 @@ impl Shedder {
     /// Drops the limits that have expired. Returns the recipients with lasting overload, each with one such topic.
     pub(super) fn review(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
         self.pools.retain(|_, pool| {
-            pool.retain(|_, until| now < *until);
-            !pool.is_empty()
+            pool.0.retain(|_, flow| now < flow.until);
+            !pool.0.is_empty()
         });
         self.flows.retain(|_, flow| {
             flow.expire(now);
@@ -300,7 +339,7 @@ impl Shedder {
 
         let mut overloaded = BTreeMap::new();
         for (key, _) in self.flows.iter().filter(|(_, flow)| flow.is_overloaded()) {
-            let pooled = self.pools.get(key).into_iter().flat_map(BTreeMap::keys);
+            let pooled = self.pools.get(key).into_iter().flat_map(Pool::members);
             overloaded.extend(pooled.chain(&key.to).map(|to| (*to, key.flow.topic.clone())));
         }
         overloaded
