@@ -53,6 +53,8 @@ pub(crate) struct ClockVote {
     /// evidence ends that: another vote, or a jump that corrects the clock. Losing the voters is
     /// no evidence, because a wrong clock breaks links.
     error_ms: Option<i64>,
+    /// Whether several voters have found that error. A single one may be wrong itself, so its verdict leaves with it.
+    is_corroborated: bool,
 }
 
 /// The result of a vote.
@@ -120,6 +122,10 @@ impl ClockVote {
 
     /// Advances the vote, and reports a wrong clock. Returns `true` if the local note needs a new timestamp.
     pub(crate) fn poll(&mut self, has_links: bool, voters: &mut Voters<'_>, now: Mono) -> bool {
+        if !has_links && !self.is_corroborated {
+            self.error_ms = None;
+        }
+
         // A clock can become right without a jump, if it is slewed or the peers' clocks are set.
         if self.is_wrong() && has_links {
             self.on_skew(voters, now);
@@ -238,6 +244,8 @@ impl ClockVote {
         let is_wrong = ahead.is_some();
         let report = if self.is_wrong() { None } else { ahead };
         if has_quorum {
+            self.is_corroborated =
+                self.offsets.len() > 1 || (self.is_corroborated && self.is_wrong());
             self.error_ms = ahead;
         }
 

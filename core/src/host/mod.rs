@@ -108,7 +108,8 @@ impl Host {
         previous: Now,
         now: Now,
     ) -> Option<Unreported> {
-        let overtakes_wake = *input != Input::Wake && deadline.is_some_and(|at| at < previous.mono);
+        let overtakes_wake =
+            *input != Input::Wake && deadline.is_some_and(|at| at <= previous.mono);
         let step = now.mono.since(previous.mono);
 
         let mistakes = [

@@ -471,7 +471,7 @@ impl View<'_> {
     }
 
     /// Returns `true` from [`Notification::ClockWrong`](crate::Notification::ClockWrong) until a
-    /// majority of the peers agree with the local clock again, or there has been no peer to ask for 25 s (R20).
+    /// majority of the peers agree with the local clock again, or the clock is set to their time (R20).
     pub fn is_clock_wrong(&self) -> bool {
         self.0.host.clock().is_wrong()
     }
