@@ -10,7 +10,7 @@ use super::{Stopped, WeakClient};
 use crate::{
     driver::{Runtime, tasks::in_span},
     host::Host,
-    store,
+    store::KnownAddresses,
 };
 use choice::Choice;
 use futures_util::FutureExt;
@@ -59,14 +59,16 @@ struct Targets {
     /// Most recently detected address.
     detected: Option<IpAddr>,
     choice: Choice,
+    /// The addresses that peers have last used. They outlast the peers, which need them to return.
+    in_use: Vec<IpAddr>,
     saved: Option<Saved>,
 }
 
-/// The data directory, and the proven addresses that are saved in it.
+/// The data directory, and the addresses that are saved in it.
 #[derive(Clone, Debug)]
 struct Saved {
     dir: PathBuf,
-    proven: Vec<IpAddr>,
+    known: KnownAddresses,
 }
 
 impl AutoAddress {
@@ -90,6 +92,7 @@ impl AutoAddress {
             seeds,
             detected: None,
             choice: Choice::default(),
+            in_use: Vec::new(),
             saved: None,
         })))
     }
@@ -97,25 +100,25 @@ impl AutoAddress {
     /// Loads the addresses that were proven before the restart. Blocks on disk I/O.
     pub(super) fn resume(&self, dir: PathBuf) {
         let mut targets = self.targets();
-        let proven = store::proven_addresses(&targets.machine, &dir);
+        let known = KnownAddresses::load(&targets.machine, &dir);
 
-        for ip in &proven {
+        for ip in &known.proven {
             if ip.is_ipv4() || targets.is_ipv6 {
                 targets.choice.on_evidence(*ip, true);
             }
         }
-        targets.saved = Some(Saved { dir, proven });
+        targets.in_use = known.in_use.clone();
+        targets.choice.resume(known.in_use.clone());
+        targets.saved = Some(Saved { dir, known });
     }
 
     /// Saves the proven addresses if they have changed. The next check repeats a failed attempt.
     async fn save<R: Runtime>(&self, runtime: &R) {
-        let Targets { machine, choice, saved, .. } = self.targets().clone();
-        let proven = choice.proven().to_vec();
-        let Some(Saved { dir, .. }) = saved.filter(|saved| saved.proven != proven) else { return };
+        let Targets { machine, choice, in_use, saved, .. } = self.targets().clone();
+        let known = KnownAddresses { proven: choice.proven().to_vec(), in_use };
+        let Some(Saved { dir, .. }) = saved.filter(|saved| saved.known != known) else { return };
 
-        let save = move || {
-            store::save_proven_addresses(&machine, &dir, &proven).map(|()| Saved { dir, proven })
-        };
+        let save = move || known.save(&machine, &dir).map(|()| Saved { dir, known });
 
         // Without the box, Rust 1.90 cannot prove that the future is `Send`.
         match runtime.spawn_blocking(save).boxed().await {
@@ -136,7 +139,13 @@ impl AutoAddress {
     pub(super) fn initial(&self, skip_dns: bool) -> Vec<SocketAddr> {
         let targets = self.targets().clone();
         let addrs = targets.resolve_host().unwrap_or(targets.configured);
-        if addrs.is_empty() && targets.is_unspecified { vec![self.detect(skip_dns)] } else { addrs }
+        if !addrs.is_empty() || !targets.is_unspecified {
+            return addrs;
+        }
+
+        let detected = self.detect(skip_dns);
+        let addrs = self.targets().extend(detected.ip(), Vec::new());
+        if addrs.is_empty() { vec![detected] } else { addrs }
     }
 
     /// Stops advertising the host name.
@@ -251,6 +260,18 @@ impl Targets {
             .choose(local_ips(&*self.machine, targets).first().copied(), |ip| self.host_has(ip))
     }
 
+    /// Returns the `chosen` address and those that peers use, with port 0. Omits loopback.
+    fn extend(&mut self, chosen: IpAddr, mut in_use: Vec<IpAddr>) -> Vec<SocketAddr> {
+        if in_use.is_empty() {
+            in_use = self.in_use.clone();
+        }
+        in_use.retain(|ip| self.host_has(*ip) && (ip.is_ipv4() || self.is_ipv6));
+
+        let ips = self.choice.extend(chosen, &in_use);
+        self.in_use = ips.iter().copied().filter(|ip| in_use.contains(ip)).collect();
+        ips.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect()
+    }
+
     /// The host has an address if the kernel selects that address as the source for packets to it. Trying to
     /// bind the address would prove nothing, because the host may allow binding to any address.
     fn host_has(&self, ip: IpAddr) -> bool {
@@ -310,7 +331,7 @@ async fn check<R: Runtime>(
         let view = node.view();
         (own_addrs(&view), node.addrs_in_use(), !view.joined())
     });
-    let (advertised, mut in_use, is_joining) = status.await?;
+    let (advertised, in_use, is_joining) = status.await?;
 
     // An address may have been set explicitly during the lookup, which can take a minute.
     let targets = address.targets().clone();
@@ -318,9 +339,9 @@ async fn check<R: Runtime>(
         return Ok(CHECK_INTERVAL);
     };
 
-    in_use.retain(|ip| targets.host_has(*ip));
     let chosen = targets.choose(&routes.addrs).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let ips = address.targets().choice.extend(chosen, &in_use);
+    let addrs = client.upgrade()?.with_port(address.targets().extend(chosen, in_use));
+    let has_address = !addrs.is_empty();
 
     if Some(chosen) != current && !chosen.is_loopback() {
         address.targets().detected = Some(chosen);
@@ -331,18 +352,18 @@ async fn check<R: Runtime>(
     }
 
     // A host without any address keeps advertising the previous one, since it may return.
-    if !ips.is_empty() && ips != Vec::from_iter(advertised.iter().map(SocketAddr::ip)) {
-        let list = Vec::from_iter(ips.iter().map(IpAddr::to_string)).join(", ");
+    let is_automatic = address.targets().is_automatic;
+    if is_automatic && has_address && addrs != advertised {
+        let list = Vec::from_iter(addrs.iter().map(|addr| addr.ip().to_string())).join(", ");
         tracing::info!("host address changed; now advertising {list}");
 
-        let addrs = ips.iter().map(|ip| SocketAddr::new(*ip, 0)).collect();
         if let Err(error) = client.upgrade()?.publish_addrs(addrs).await {
             tracing::warn!(%error, "failed to advertise the new host address");
         }
     }
 
     address.save(runtime).await;
-    Ok(if ips.is_empty() || is_joining { RETRY_INTERVAL } else { CHECK_INTERVAL })
+    Ok(if !has_address || is_joining { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
 /// Resolves the host name, and advertises its addresses if they have changed.

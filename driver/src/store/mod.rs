@@ -548,26 +548,37 @@ pub(crate) fn previous_port(host: &Arc<dyn Host>, dir: &Path) -> Option<u16> {
     port.try_into().ok().map(u16::from_be_bytes)
 }
 
-/// Saves the detected addresses at which the member in `dir` has been reached, for
-/// [`proven_addresses`].
+/// What a member has learnt about the addresses of its host.
 #[cfg(feature = "driver")]
-pub(crate) fn save_proven_addresses(
-    host: &Arc<dyn Host>,
-    dir: &Path,
-    ips: &[std::net::IpAddr],
-) -> Result<(), StoreError> {
-    let lines: String = ips.iter().map(|ip| format!("{ip}\n")).collect();
-    StateFile::new(host, dir, Kind::Address).write(lines.as_bytes())
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KnownAddresses {
+    /// The detected addresses at which the member has been reached.
+    pub(crate) proven: Vec<std::net::IpAddr>,
+    /// The addresses that peers have last used, in their advertised order.
+    pub(crate) in_use: Vec<std::net::IpAddr>,
 }
 
-/// Returns the addresses at which the member in `dir` has been reached. They are only hints, so
-/// errors are ignored.
 #[cfg(feature = "driver")]
-pub(crate) fn proven_addresses(host: &Arc<dyn Host>, dir: &Path) -> Vec<std::net::IpAddr> {
-    let Ok(StateRead::Current(lines)) = StateFile::new(host, dir, Kind::Address).read() else {
-        return Vec::new();
-    };
-    String::from_utf8_lossy(&lines).lines().filter_map(|line| line.parse().ok()).collect()
+impl KnownAddresses {
+    /// The addresses are only hints, so errors are ignored.
+    pub(crate) fn load(host: &Arc<dyn Host>, dir: &Path) -> Self {
+        let Ok(StateRead::Current(text)) = StateFile::new(host, dir, Kind::Address).read() else {
+            return Self::default();
+        };
+
+        let text = String::from_utf8_lossy(&text);
+        let list = |prefix| {
+            text.lines().filter_map(|line| line.strip_prefix(prefix)?.parse().ok()).collect()
+        };
+        Self { proven: list(""), in_use: list("used ") }
+    }
+
+    pub(crate) fn save(&self, host: &Arc<dyn Host>, dir: &Path) -> Result<(), StoreError> {
+        let proven = self.proven.iter().map(|ip| format!("{ip}\n"));
+        let in_use = self.in_use.iter().map(|ip| format!("used {ip}\n"));
+        StateFile::new(host, dir, Kind::Address)
+            .write(String::from_iter(proven.chain(in_use)).as_bytes())
+    }
 }
 
 /// Checks the directory's owner and format, and locks it.

@@ -81,10 +81,13 @@ impl Node {
         if is_reached { Some(true) } else { self.ca.is_reachable_at(ip) }
     }
 
-    /// Records where a packet from another host has arrived.
+    /// Records where a packet from a live member on another host has arrived.
     pub(super) fn on_arrival(&mut self, from: SocketAddr, local: Option<IpAddr>, packet: &[u8]) {
         let local = local.map(|ip| ip.to_canonical());
-        if from.ip().is_loopback() || local == Some(from.ip()) {
+        if from.ip().is_loopback()
+            || local == Some(from.ip())
+            || !self.transport.acceptor().has_live_member_at(from)
+        {
             return;
         }
 
@@ -92,9 +95,7 @@ impl Node {
             self.advertised = Advertised::Probed;
             self.resolve(ProblemKind::AddressUnreachable);
         }
-        if let Some(local) = local
-            && self.transport.acceptor().has_live_member_at(from)
-        {
+        if let Some(local) = local {
             self.used.insert(local, self.now.mono);
         }
     }

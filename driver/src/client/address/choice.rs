@@ -10,7 +10,8 @@
 //! | otherwise | the guess |
 //!
 //! Peers may be on another interface than the guess, so the addresses that they use are advertised too. Service
-//! lookups return the first address, which is the chosen one unless no peer has ever used it.
+//! lookups return the first address, so they keep the order in which they were first used. No peer can
+//! thus displace an address that another peer uses.
 
 use ifrit_core::ADDRS_MAX;
 use std::net::IpAddr;
@@ -24,8 +25,8 @@ pub(super) struct Choice {
     proven: Vec<IpAddr>,
     /// The last proven address, unless it has been refuted.
     working: Option<IpAddr>,
-    /// The chosen address, once a peer on another host has used it.
-    used: Option<IpAddr>,
+    /// The addresses that peers on other hosts have used, earliest first.
+    used: Vec<IpAddr>,
 }
 
 impl Choice {
@@ -42,17 +43,25 @@ impl Choice {
         self.proven.drain(..self.proven.len().saturating_sub(PROVEN_MAX));
     }
 
+    /// Restores the order in which peers used the addresses before a restart.
+    pub(super) fn resume(&mut self, used: Vec<IpAddr>) {
+        self.used = used;
+    }
+
     /// Returns all addresses to advertise, given those that peers use.
     pub(super) fn extend(&mut self, chosen: IpAddr, in_use: &[IpAddr]) -> Vec<IpAddr> {
-        if in_use.contains(&chosen) {
-            self.used = Some(chosen);
+        for ip in [chosen].iter().chain(in_use).filter(|ip| in_use.contains(ip)) {
+            if !self.used.contains(ip) {
+                self.used.push(*ip);
+            }
+        }
+        if self.used.len() > PROVEN_MAX {
+            self.used.retain(|ip| in_use.contains(ip));
         }
 
-        let others = in_use.iter().copied().filter(|ip| *ip != chosen);
-        let mut ips = Vec::from_iter(others.take(ADDRS_MAX - 1));
-        if self.used == Some(chosen) {
-            ips.insert(0, chosen);
-        } else if !chosen.is_loopback() {
+        let used = self.used.iter().copied().filter(|ip| in_use.contains(ip));
+        let mut ips = Vec::from_iter(used.take(ADDRS_MAX - 1));
+        if !ips.contains(&chosen) && !chosen.is_loopback() {
             ips.push(chosen);
         }
         ips
@@ -107,10 +116,13 @@ mod tests {
         let [guess, other] = [1, 2].map(|n| IpAddr::from([192, 0, 2, n]));
         let mut choice = Choice::default();
 
-        assert_eq!(choice.extend(guess, &[other]), [other, guess]);
         assert_eq!(choice.extend(guess, &[other, guess]), [guess, other]);
-        assert_eq!(choice.extend(guess, &[other]), [guess, other], "the other peers are cut off");
-        assert_eq!(choice.extend(guess, &[]), [guess]);
+        assert_eq!(choice.extend(guess, &[other]), [other, guess], "the first path has died");
+        assert_eq!(choice.extend(guess, &[other, guess]), [guess, other], "it is back");
+
+        let mut choice = Choice::default();
+        assert_eq!(choice.extend(guess, &[other]), [other, guess], "the guess is wrong");
+        assert_eq!(choice.extend(guess, &[guess, other]), [other, guess]);
         assert_eq!(choice.extend([127, 0, 0, 1].into(), &[other]), [other]);
     }
 }
