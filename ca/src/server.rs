@@ -72,7 +72,7 @@ pub enum ServeError {
 
 fn listen_advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::AddrInUse => "; stop the other process, or choose a different port",
+        io::ErrorKind::AddrInUse => "; free the port, or choose a different one",
         io::ErrorKind::AddrNotAvailable => "; listen on an address of this machine, or on 0.0.0.0",
         _ => "",
     }

@@ -82,7 +82,7 @@ fn agent_reports_cause_of_startup_failure() {
         .agent("other", &["--listen", "203.0.113.1:0"])
         .process
         .expect_failure(1, &["203.0.113.1", "this machine"]);
-    world.agent("other", &["--seed-addr", "nonsense"]).process.expect_failure(2, &["HOST:PORT"]);
+    world.agent("other", &["--seed-addr", "non:sense"]).process.expect_failure(2, &["HOST:PORT"]);
     world
         .agent("other", &["--listen", "8301"])
         .process

@@ -90,7 +90,7 @@ fn config_errors_include_line_number() {
         .expect_failure(2, &["ifrit.toml:1: num_rings: network-wide parameter", "ifrit ca init"]);
     write(&world, "node", "");
     world
-        .agent("node", &["--seed-addr", "nonsense"])
+        .agent("node", &["--seed-addr", "non:sense"])
         .process
         .expect_failure(2, &["--seed-addr", "expected HOST:PORT"]);
     world.run(&["agent"]).expect_code(2).expect_stderr(&["no directory specified", "--dir"]);

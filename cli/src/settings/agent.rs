@@ -378,9 +378,10 @@ impl AgentSettings {
         Ok(())
     }
 
-    /// Checks that the socket can receive what peers send to the advertised addresses.
+    /// Checks that the socket can receive what peers send to at least one advertised address.
     pub(crate) fn check_ip_versions(&self) -> Result<(), String> {
-        match self.advertise.iter().find(|addr| addr.ip().to_canonical().is_ipv6()) {
+        let has_ipv4 = self.advertise.iter().any(|addr| addr.ip().to_canonical().is_ipv4());
+        match self.advertise.first().filter(|_| !has_ipv4) {
             Some(addr) if self.listen.is_ipv4() => Err(format!(
                 "--advertise {addr} needs an IPv6 socket: set --listen [::]:{}",
                 self.listen.port()

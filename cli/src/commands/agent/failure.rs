@@ -99,7 +99,8 @@ pub(super) fn transient_message(error: &StartError) -> String {
 pub(super) fn problem(error: &StartError) -> Option<ProblemKind> {
     match error {
         StartError::Enrol(EnrolError::Unreachable { .. }) => Some(ProblemKind::CaUnreachable),
-        StartError::Enrol(EnrolError::ClockSkew { .. }) => Some(ProblemKind::CaClockWrong),
+        // Either clock may be the wrong one.
+        StartError::Enrol(EnrolError::ClockSkew { .. }) => None,
         StartError::Enrol(error) if error.is_refusal() => Some(ProblemKind::CaRefused),
         StartError::Enrol(EnrolError::Expired { .. })
         | StartError::Identity(IdentityError::Expired { .. }) => Some(ProblemKind::RenewalFailed),

@@ -19,7 +19,9 @@ use crate::{
     settings::{
         Settings,
         agent::AgentSettings,
-        directory::{Access, check_socket_path, control_socket_path, remove_stale_temp_dirs},
+        directory::{
+            Access, check_socket_path, connect_socket, control_socket_path, remove_stale_temp_dirs,
+        },
         values::Endpoint,
     },
 };
@@ -56,6 +58,9 @@ impl Servers {
         raise_file_limit();
         if let Some(path) = &settings.control_socket {
             check_socket_path(path)?;
+        } else if connect_socket(&control_socket_path(settings.dir())).is_ok() {
+            // An agent that waits to start holds no lock between its attempts.
+            anyhow::bail!("{} is in use by another process", settings.dir().display());
         }
 
         let (feed, catalog) = Snapshots::new();
