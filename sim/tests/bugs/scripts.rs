@@ -279,7 +279,7 @@ fn skipped_member_signs_notes() -> Result<(), String> {
 /// R20: a note from the future is accepted, so that its owner cannot choose which clocks reject it.
 fn future_note() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
-    let epoch = (harness.world.wall() + harness.world.params().max_clock_skew * 2).0;
+    let epoch = (harness.world.wall() + harness.world.params().max_clock_skew * 2).as_unix_millis();
     let note = harness.world.note(3, 1, |note| note.epoch = epoch);
     harness.send_note(3, &note);
     check(harness.sees(3).epoch == epoch, "future-dated note was rejected")
@@ -476,7 +476,7 @@ fn expired_lease() -> Result<(), String> {
         u64::try_from(world.params().lease.as_millis() * 2).map_err(|_| "lease is too long")?;
     let fields = records::NoteFields {
         id: world.id(GONE),
-        epoch: world.wall().0 - ago,
+        epoch: world.wall().as_unix_millis() - ago,
         leaving: false,
         draining: false,
         rebuttal: false,
