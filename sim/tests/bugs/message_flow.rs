@@ -5,10 +5,7 @@ use crate::{
     isolated::{converged, ms, s},
     scripts::{Script, check},
 };
-use ifrit_core::{
-    Command, Lane, MemberId, Mono, Notification,
-    internals::{FRAME_HELLO, FRAME_RECORDS},
-};
+use ifrit_core::{Command, Lane, MemberId, Mono, Notification, internals::FRAME_RECORDS};
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, hello, read_records},
