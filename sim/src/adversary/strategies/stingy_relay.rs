@@ -18,7 +18,7 @@ const PARAMS: &[Param] = &[
     ("victim", "1", "index of the member whose answers are withheld"),
     (
         "delay",
-        "\"2220ms\"",
+        "\"2370ms\"",
         "delay of a train's third answer, which displaces other relays as the check ends",
     ),
 ];

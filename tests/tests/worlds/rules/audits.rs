@@ -440,7 +440,7 @@ fn r17_member_returns_promptly_after_its_only_relay_has_drained_the_probe_budget
         let mut world = World::converged(shipped(10, seed));
         rely_on(&mut world, 9, 0, 1);
         let strategy = adversary::strategy("stingy-relay").unwrap();
-        let params = "delay = '2220ms'".parse().unwrap();
+        let params = "delay = '2370ms'".parse().unwrap();
         world.corrupt_all(strategy, &[9], &params).unwrap();
 
         separate(&mut world, 1..2, 2..9);

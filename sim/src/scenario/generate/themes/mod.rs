@@ -450,7 +450,7 @@ fn relays(draft: &mut Draft) {
     draft.until_s = pause_at + 40;
 
     let from = draft.rng.pick(&[0, pause_at]);
-    let delay = draft.rng.pick(&[10, 1000, 2100, 2220, 2220, 2250]);
+    let delay = draft.rng.pick(&[10, 1000, 2250, 2370, 2370, 2400]);
     let tables = &mut draft.tables;
     line(tables, format_args!("\n[[adversary]]\nstrategy = \"{STINGY_RELAY}\""));
     line(tables, format_args!("members = {{ ids = [2] }}\nfrom = \"{from}s\""));
