@@ -42,7 +42,8 @@ mod numbers;
 mod report;
 mod rng;
 mod run;
-mod testing;
+#[doc(hidden)]
+pub mod testing;
 
 pub use self::run::{
     CallLatency, CallStats, CrashDetection, Detection, NetworkSummary, Outcome, Rates,
@@ -79,6 +80,5 @@ pub use self::{
     run::{
         Completion, Expectation, Expected, Listener, NOT_EXERCISED, Operation, Options, run_with,
     },
-    testing::{MessageFormat, Transcript, letter, letters},
     world::{Setup, World},
 };

@@ -1,9 +1,9 @@
 //! The `ifrit-sim` command: exit codes, JSON lines, and reproducible digests across processes.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
-mod recorded;
-
-use ifrit_sim::{self, Outcome, Setup, World, run, scenario::Scenario, world::Crypto};
+use ifrit_sim::{
+    self, Outcome, Setup, World, run, scenario::Scenario, testing::recorded, world::Crypto,
+};
 use serde_json::Value;
 use std::{
     path::PathBuf,
@@ -461,4 +461,24 @@ fn output_does_not_overwrite_a_fault_trace() {
 
     assert_eq!(output_in(&dir, "sweep x.toml --csv x.csv").status.code(), Some(2));
     assert_eq!(std::fs::read_to_string(dir.path().join("x.csv")).unwrap(), rows);
+}
+
+/// After an intended change, update the snapshots with `UPDATE=1 cargo test --test sim_command timelines`.
+#[test]
+fn timelines_match_their_snapshots() {
+    for name in ["crash", "rebuttal", "join"] {
+        let path = format!("{}/tests/timelines/{name}", env!("CARGO_MANIFEST_DIR"));
+        let output = ifrit_sim(&["run", &format!("{path}.toml"), "--timeline"]);
+        assert!(output.status.success(), "{output:?}");
+
+        // The summary follows, which has its own snapshot.
+        let output = String::from_utf8(output.stdout).unwrap();
+        let (timeline, _) = output.split_once("\n\n").unwrap();
+
+        let snapshot = format!("{path}.txt");
+        if std::env::var_os("UPDATE").is_some() {
+            std::fs::write(&snapshot, timeline).unwrap();
+        }
+        assert_eq!(timeline, std::fs::read_to_string(snapshot).unwrap(), "{name}");
+    }
 }

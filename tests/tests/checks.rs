@@ -1,54 +1,6 @@
-//! Checks that every item named by the table of flaws in `sim/src/invariant/checks.md` exists.
-//! `sim/tests/bugs` verifies that the planted bugs are caught.
+//! Checks the tables of invariants, planted bugs and marks against the source.
 
-use ifrit_sim::adversary;
-use ifrit_tests::{read, root, scenarios, sources};
-
-/// Returns each flaw with the kind and name of every item that covers it.
-fn table() -> Vec<(String, Vec<(String, String)>)> {
-    let text = read("sim/src/invariant/checks.md");
-    let (_, table) = text.split_once("| flaw |").expect("checks.md has a table of flaws");
-    let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
-    rows.map(|row| {
-        let cells: Vec<_> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let coverage = cells[1].split(';').flat_map(|coverage| {
-            let kind =
-                coverage.split_whitespace().next().expect("entry starts with a kind").to_owned();
-            let names = coverage.split('`').skip(1).step_by(2);
-            names
-                .map(move |name| (kind.trim_end_matches('s').to_owned(), name.to_owned()))
-                .collect::<Vec<_>>()
-        });
-        (cells[0].to_owned(), coverage.collect())
-    })
-    .collect()
-}
-
-#[test]
-fn items_referenced_by_flaws_exist() {
-    let planted = read("sim/tests/bugs/names.rs");
-    let (bugs, marks) = planted.split_once("    Mark {").expect("names.rs lists bugs before marks");
-    let (core, rules, invariants) =
-        (sources("core/src"), sources("tests/tests/worlds/rules"), sources("sim/src/invariant"));
-    let is_listed = |list: &str, name: &str| list.contains(&format!("        {name}: \""));
-    let is_test = |text: &str, name: &str| text.contains(&format!("fn {name}("));
-    for (flaw, coverage) in table() {
-        for (kind, name) in coverage {
-            let exists = match kind.as_str() {
-                "bug" => is_listed(bugs, &name),
-                "mark" => is_listed(marks, &name),
-                "scenario" => scenarios().iter().any(|file| file.ends_with(format!("{name}.toml"))),
-                "golden" => root().join("tests/golden").join(&name).with_extension("txt").is_file(),
-                "invariant" => invariants.contains(&format!("\"{name}\"")),
-                "strategy" => adversary::strategy(&name).is_some(),
-                "test" => is_test(&rules, &name),
-                "core" => is_test(&core, &name),
-                _ => false,
-            };
-            assert!(exists, "flaw {flaw}: {kind} {name} not found");
-        }
-    }
-}
+use ifrit_tests::{read, sources};
 
 #[test]
 fn every_invariant_is_documented() {

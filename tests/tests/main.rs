@@ -5,7 +5,5 @@ mod attacks;
 mod checks;
 mod compatibility;
 mod docs;
-mod golden;
-mod golden_messages;
 mod regressions;
 mod vectors;

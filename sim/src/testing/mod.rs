@@ -1,6 +1,4 @@
-//! Test helpers for signing records with any member's key and producing run transcripts.
+//! Test helpers that sign records with any member's key, and record a member's inputs.
 
+pub mod recorded;
 mod records;
-mod transcript;
-
-pub use transcript::{MessageFormat, Transcript, letter, letters};

@@ -15,8 +15,6 @@ mod hostile;
 mod load;
 mod overload;
 mod promises;
-#[path = "../../../sim/tests/recorded/mod.rs"]
-mod recorded;
 mod replay;
 mod report;
 mod restarts;

@@ -1,13 +1,16 @@
 //! Records simulated members and replays their traces.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
-use crate::recorded::{recorded, take_traces};
 use ifrit_core::{
     Action, Command, Config, Input, LocalIdentity, PersistedState, RngSeed, Seeds, TAGS_MAX,
     crypto::{P256Verifier, PublicKey, Signature, Verifier},
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
 };
-use ifrit_sim::{Setup, World, world::Crypto};
+use ifrit_sim::{
+    Setup, World,
+    testing::recorded::{recorded, take_traces},
+    world::Crypto,
+};
 use sha2::{Digest, Sha256};
 use std::{sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Members whose inputs are recorded, as with `ifrit agent --record`.
 
+use crate::world::{ProcessInit, StateMachine};
 use ifrit_core::{Action, Input, Now, Protocol, Refused, recorder::Recorder};
-use ifrit_sim::world::{ProcessInit, StateMachine};
 use std::{any::Any, cell::RefCell};
 
 thread_local! {
@@ -17,9 +17,8 @@ struct Recorded<const WAITING_MAX: usize> {
     recorder: Recorder,
 }
 
-pub(crate) fn recorded<const WAITING_MAX: usize>(
-    init: ProcessInit,
-) -> Option<Box<dyn StateMachine>> {
+/// Starts a member with a recorder that buffers up to `WAITING_MAX` bytes.
+pub fn recorded<const WAITING_MAX: usize>(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     assert!(init.has_audits, "a recording cannot turn audits off");
     let ProcessInit { index, config, identity, stored, seed, now, .. } = init;
     let started = Recorder::start(config, identity, stored, seed, now, WAITING_MAX);
@@ -49,6 +48,6 @@ impl<const WAITING_MAX: usize> Drop for Recorded<WAITING_MAX> {
 }
 
 /// Returns the traces of the processes that have terminated since the last call.
-pub(crate) fn take_traces() -> Vec<(usize, Vec<u8>)> {
+pub fn take_traces() -> Vec<(usize, Vec<u8>)> {
     TRACES.with_borrow_mut(std::mem::take)
 }
