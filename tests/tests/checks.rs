@@ -32,18 +32,26 @@ fn every_planted_bug_still_applies() {
     }
 }
 
-/// Bugs and marks are matched by name, so one that is not listed would never be checked.
 #[test]
-fn every_planted_bug_and_mark_is_listed() {
-    let listed = read("sim/tests/bugs/names.rs") + &read(".ci/bugs");
-    let code = ["core/src", "node/src", "driver/src", "ca/src"].map(sources).concat();
+fn every_planted_bug_names_its_check() {
     let bugs = planted_bugs();
+    for bug in &bugs {
+        let first = bugs.iter().find(|first| first["name"] == bug["name"]).expect("bug is listed");
+        let has = |key| first.get(key).is_some();
+        assert!(has("about") && has("test") != has("scenario"), "{}", bug["name"]);
+    }
+}
+
+/// Marks are matched by name, so one that is not listed would never be checked.
+#[test]
+fn every_mark_is_listed() {
+    let listed = read("tests/bugs/marks.txt");
+    let code = ["core/src", "node/src", "driver/src", "ca/src"].map(sources).concat();
 
     let uses = [" mark!(", "::mark!("].iter().flat_map(|call| code.split(call).skip(1));
-    let mut names: Vec<&str> = uses.filter_map(|rest| rest.split(')').next()).collect();
-    names.extend(bugs.iter().filter_map(|bug| bug["name"].as_str()));
+    let names: Vec<&str> = uses.filter_map(|rest| rest.split(')').next()).collect();
 
-    assert!(names.len() > 100, "{names:?}");
+    assert!(names.len() > 50, "{names:?}");
     for name in names {
         assert!(listed.contains(&format!("{name}: ")), "{name} is not listed");
     }

@@ -1,8 +1,12 @@
 //! R2, R4: false accusations are rebutted, and the accusers' rings are disabled.
 
-use super::{converged, s};
-use ifrit_core::{Mono, Notification, view::State};
-use ifrit_sim::{World, wire::Bundle};
+use super::{converged, ms, s, without_audits};
+use ifrit_core::{Command, Lane, MemberId, Mono, Notification, view::State};
+use ifrit_sim::{
+    Setup, World,
+    wire::{Bundle, hello, read_records},
+    world::{AdversaryCtx, Interceptor, Message},
+};
 use std::time::Duration;
 
 /// Sends an accusation against `accused` from each (ring, member) in `accusers`, repeating at
@@ -190,4 +194,134 @@ fn r4_rebuttals_forced_by_tolerated_attackers_are_bounded() {
     assert!(rebuttals > 0 && rebuttals <= 2 * t as u64 * u64::from(k), "{rebuttals} rebuttals");
     assert_eq!(attack(&mut world, s(10)), 0, "rebuttals should have stopped");
     assert_eq!(world.removals(Mono::ORIGIN), []);
+}
+
+/// A member renews its note when a peer reports it down. A peer that does so constantly must
+/// not exhaust the renewals available to other peers.
+#[test]
+fn r4_each_peer_has_its_own_limit_on_renewals() {
+    let mut world = without_audits(20, 1);
+    let peers = [1, -1].map(|step| world.along(0, 3, step));
+    let report_down = |world: &mut World, peer: usize| {
+        let epoch = world.sees(3, 3).map_or(0, |view| view.epoch);
+        world.inject_frame(peer, 3, Lane::Urgent, &hello(epoch));
+        world.run_for(s(2));
+        world.sees(3, 3).is_some_and(|view| view.epoch > epoch)
+    };
+    let renewals = (0..5).filter(|_| report_down(&mut world, peers[0])).count();
+    assert!(renewals == 2, "a single attacker triggered {renewals} renewals");
+    assert!(report_down(&mut world, peers[1]), "member did not renew its note for a second peer");
+}
+
+/// Dials one member, and accuses it directly.
+#[derive(Debug)]
+struct DirectAccuser(MemberId);
+
+impl Interceptor for DirectAccuser {
+    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        ctx.wake_at(ctx.now.mono + ms(500));
+        ctx.dial(self.0);
+        if let Some(accusation) = ctx.accuse(self.0, 0) {
+            ctx.send_records(self.0, &[Bundle::of(self.0).accusation(&accusation)]);
+        }
+    }
+}
+
+/// An accused member must also accept accusations from members that are not its neighbours in its
+/// own view, because they may be its neighbours in other views.
+#[test]
+fn r4_accusation_from_a_non_neighbour_is_heard() {
+    let mut world = World::converged(Setup::new(60, 1).rings(3));
+    let neighbours: Vec<_> = world.member(3).view().neighbours().copied().collect();
+    let accuser = (0..60)
+        .find(|node| *node != 3 && !neighbours.contains(&world.id(*node)))
+        .expect("no non-neighbour found");
+    let victim = world.id(3);
+    world.corrupt(accuser, Box::new(DirectAccuser(victim)));
+    world.run_for(s(5));
+    let is_accused = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
+    let is_notified = world
+        .observations_since(Mono::ORIGIN)
+        .iter()
+        .any(|seen| seen.observer == 3 && is_accused(&seen.notice));
+    assert!(is_notified, "accused member was not notified");
+}
+
+/// An accusation that skips live, unaccused members needs no rebuttal and does not disable any
+/// ring.
+#[test]
+fn r4_invalid_accusations_disable_no_ring() {
+    let mut world = without_audits(20, 1);
+    let (far, sender) = (world.along(2, 3, -3), world.along(1, 3, 1));
+    for round in 0..3 {
+        let accusation = world.accuse(far, 3, 2);
+        world.send_records(sender, 3, &[Bundle::of(world.id(3)).accusation(&accusation)]);
+        world.run_for(s(1));
+        world.command(3, Command::SetTags(vec![round])).unwrap();
+        world.run_for(s(5));
+    }
+    let mask = world.own_mask(3).expect("member is not running");
+    assert!(mask.count() == 7, "rings were disabled: {mask:?}");
+    assert!(world.member(3).counters().rebuttals == 0, "member rebutted unnecessarily");
+}
+
+/// No more rings are disabled than the tolerance allows, regardless of the number of accusers.
+#[test]
+fn r4_most_rings_stay_enabled() {
+    let mut world = without_audits(20, 2);
+    for _ in 0..10 {
+        for ring in 0..5 {
+            world.accuse_to_all(world.along(ring, 3, -1), 3, ring);
+        }
+        world.run_for(s(1));
+        let enabled = world.own_mask(3).map(|mask| mask.count());
+        assert!(enabled >= Some(4), "only {enabled:?} of 7 rings are enabled");
+    }
+}
+
+/// A member that is accused once per gossip time rebuts each accusation within that time.
+#[test]
+fn r4_each_rebuttal_spreads_within_the_gossip_time() {
+    let mut world = without_audits(20, 1);
+    for round in 0..5 {
+        let before = world.sees(3, 3).expect("member is not in its own view");
+        let ring = before.mask.rings().next().expect("no ring is enabled");
+        world.accuse_to_all(world.along(ring, 3, -1), 3, ring);
+        world.run_for(world.params().gossip_time);
+        let has_rebutted = world.sees(0, 3).is_some_and(|view| view.epoch > before.epoch);
+        assert!(has_rebutted, "accusation {round} was not rebutted within the gossip time");
+    }
+}
+
+/// Withholds the member's own new notes.
+#[derive(Debug)]
+struct NeverRebuts;
+
+impl Interceptor for NeverRebuts {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        let Message::Frame(_, frame) = message else { return true };
+        let own = |bundle: &Bundle| bundle.id == ctx.id && bundle.note.is_some();
+        !read_records(frame).is_some_and(|bundles| bundles.iter().any(own))
+    }
+}
+
+/// A member that is down but still pinging is notified over its existing links.
+#[test]
+fn r4_skippable_member_is_told_over_its_links() {
+    let mut world = without_audits(20, 1);
+    world.corrupt(3, Box::new(NeverRebuts));
+    let linked = world.linked(3);
+    world.accuse_to_all(world.along(0, 3, -1), 3, 0);
+    let since = world.now();
+    world.record_messages();
+    world.run_for(world.params().rebuttal_timeout * 3);
+    let mut frames = world
+        .journal()
+        .messages_since(since)
+        .iter()
+        .filter(|sent| sent.frame && sent.to == 3 && linked.contains(&sent.from));
+    assert!(
+        frames.any(|sent| sent.bytes[0] == ifrit_core::internals::FRAME_HELLO),
+        "member received no hello",
+    );
 }

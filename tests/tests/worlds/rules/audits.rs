@@ -472,3 +472,63 @@ fn r17_member_returns_through_a_relay_that_neighbours_neither_side() {
     assert!(!world.sees_live(observer, target));
     assert!(world.run_until_condition(s(60), |world| world.sees_live(observer, target)).is_some());
 }
+
+const VICTIM: usize = 0;
+
+/// Returns a world in which nobody forwards a frame, and a member that has no link to the victim.
+fn without_gossip() -> (World, usize) {
+    let mut world = World::converged(Setup::new(12, 1).rings(1));
+    let everybody: Vec<usize> = (0..world.len()).collect();
+    let strategy = adversary::strategy("gossip-dropper").expect("it is bundled");
+    world.corrupt_all(strategy, &everybody, &toml::Table::new()).expect("the defaults are valid");
+
+    let observer = world.along(0, VICTIM, 6);
+    (world, observer)
+}
+
+/// Lets a neighbour of `observer` name the victim in an alarm.
+fn raise_alarm(world: &mut World, observer: usize) {
+    let frame = alarm(&[world.id(VICTIM)]);
+    world.inject_frame(world.along(0, observer, 1), observer, Lane::Records, &frame);
+}
+
+/// Notes that were signed before a crash delay its report only once.
+#[test]
+fn r15_alarm_reports_a_crash_despite_withheld_notes() {
+    let (mut world, observer) = without_gossip();
+    let notes: Vec<_> = (1..=15).map(|index| world.note(VICTIM, index * 20, |_| {})).collect();
+    world.crash(VICTIM);
+    raise_alarm(&mut world, observer);
+
+    for note in notes {
+        world.run_for(s(1));
+        let bundle = Bundle::of(world.id(VICTIM)).note(&note);
+        world.send_records(world.along(0, observer, 1), observer, &[bundle]);
+    }
+    assert!(!world.sees_live(observer, VICTIM), "withheld notes hid the crash");
+}
+
+/// A false alarm does not suppress a later true alarm.
+#[test]
+fn r16_alarm_during_the_cooldown_is_deferred() {
+    let (mut world, observer) = without_gossip();
+    raise_alarm(&mut world, observer);
+    world.run_for(s(1));
+
+    world.crash(VICTIM);
+    raise_alarm(&mut world, observer);
+    world.run_for(world.params().alarm_cooldown(12, true) + s(7));
+    assert!(!world.sees_live(observer, VICTIM), "the second alarm was lost");
+}
+
+/// Two members that cannot reach each other stay live.
+#[test]
+fn r17_audit_of_a_broken_path_passes_through_a_relay() {
+    let mut world = World::converged(Setup::new(12, 1).rings(1));
+    let observer = world.along(0, VICTIM, 6);
+    world.net.conditions.cut(observer, VICTIM);
+    raise_alarm(&mut world, observer);
+
+    world.run_for(s(10));
+    assert!(world.removals(Mono::ORIGIN).is_empty(), "a reachable member was reported down");
+}

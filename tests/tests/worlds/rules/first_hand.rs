@@ -1,6 +1,6 @@
 //! R10 to R14: only an observer's own probes decide what its application sees.
 
-use super::{converged, ms, s};
+use super::{converged, ms, s, without_audits};
 use ifrit_core::{
     Command, MemberId, Mono, Notification, Unreported, internals::TRAIN_ROUNDS, view::State,
 };
@@ -494,4 +494,20 @@ fn r35_outdated_link_is_kept_if_its_peer_responds() {
     let confirmed = observations
         .filter(|seen| matches!(seen.notice, Notification::Sent { result: Ok(()), .. }));
     assert_eq!(confirmed.count(), 300);
+}
+
+/// A member that loses most of its packets stays down, although some of its answers arrive.
+#[test]
+fn r13_single_answer_does_not_bring_a_lossy_member_back() {
+    let mut world = without_audits(12, 1);
+    world.net.conditions.member_loss_ppm[3] = 1_000_000;
+    world.run_for(s(10));
+    assert!(!world.sees_live(0, 3), "silent member is still live");
+
+    world.net.conditions.member_loss_ppm[3] = 800_000;
+    let is_live = |world: &World| (4..12).any(|observer| world.sees_live(observer, 3));
+    assert!(
+        world.run_until_condition(s(60), is_live).is_none(),
+        "lossy member was reported up again"
+    );
 }

@@ -2,13 +2,17 @@
 //! members.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
+mod accusations;
 mod accused;
 mod audits;
 mod crash;
 mod first_hand;
 mod flapping;
+mod gossip;
+mod isolated;
 mod join;
 mod liars;
+mod links;
 mod messages;
 mod notes;
 mod partition;
@@ -37,4 +41,9 @@ fn ms(milliseconds: u64) -> Duration {
 /// Returns a world in which all members have joined and agree on the view.
 fn converged(members: usize, rings: u8, seed: u64) -> World {
     World::converged(Setup::new(members, seed).rings(rings))
+}
+
+/// Like [`converged`] with 7 rings, but without audits, which would conceal a fault of the rings.
+fn without_audits(members: usize, seed: u64) -> World {
+    World::converged(Setup::new(members, seed).rings(7).without_audits())
 }

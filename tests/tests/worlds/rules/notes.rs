@@ -1,6 +1,13 @@
 //! R20, R24, R19: epochs, restarts, leaving and equivocation.
 
-use super::{converged, liars::NeverRebuts, revoked::start_again, s};
+use super::{
+    converged,
+    isolated::{Harness, garbled},
+    liars::NeverRebuts,
+    ms,
+    revoked::start_again,
+    s, without_audits,
+};
 use ifrit_core::{
     ConfigError, Mono, Notification, PersistedState, params::NetworkSpec, records::Note,
     view::State,
@@ -383,4 +390,56 @@ fn r20_clock_that_was_ahead_at_startup_expires_nobody_later() {
     world.run_for(lease);
     let is_expiry = |seen: &&Observation| matches!(seen.notice, Notification::Expired { .. });
     assert_eq!(world.observations_since(Mono::ORIGIN).iter().filter(is_expiry).count(), 0);
+}
+
+/// A note from the future is accepted, so that its owner cannot choose which clocks reject it.
+#[test]
+fn r20_note_from_the_future_is_stored() {
+    let mut harness = Harness::new(20, 1, &[3]);
+    let epoch = (harness.world.wall() + harness.world.params().max_clock_skew * 2).as_unix_millis();
+    let note = harness.world.note(3, 1, |note| note.epoch = epoch);
+    harness.send_note(3, &note);
+    assert!(harness.sees(3).epoch == epoch, "future-dated note was rejected");
+}
+
+/// A copy of a note with an invalid signature neither taints the valid note nor consumes
+/// its owner's rate limit. Several attackers send the observer such copies of a member's next note
+/// before the genuine note arrives.
+#[test]
+fn r22_garbled_copies_do_not_delay_a_note() {
+    let mut world = without_audits(20, 1);
+    let (owner, observer) = (3, world.along(0, 3, 1));
+    let note = world.note(owner, 1, |note| note.tags = b"genuine".to_vec());
+    let bundle = Bundle::of(world.id(owner)).note(&note);
+    let attackers: Vec<_> =
+        world.linked(observer).into_iter().filter(|peer| *peer != owner).take(6).collect();
+    for attacker in attackers {
+        world.send_records(attacker, observer, &[garbled(&bundle)]);
+    }
+    world.run_for(ms(10));
+    world.send_records(owner, observer, &[bundle]);
+    world.run_for(ms(10));
+    let id = world.id(owner);
+    let blamed = |seen: &ifrit_sim::world::Observation| matches!(seen.notice, Notification::Misbehaviour { peer, .. } if peer == id);
+    assert!(!world.observations().iter().any(blamed), "owner was reported for misbehaviour");
+    assert!(
+        world.sees(observer, owner).map(|view| view.epoch) == Some(note.epoch()),
+        "genuine note was not stored",
+    );
+}
+
+/// A certificate with a different key belongs to a different member.
+#[test]
+fn r18_certificate_with_another_key_is_refused() {
+    let mut harness = Harness::new(20, 1, &[3]);
+    let (wall, id) = (harness.world.wall(), harness.world.id(3));
+    let other =
+        harness.world.pki().renew(&harness.world.scalar(5), id, wall, wall + s(3600 * 24 * 400));
+    harness.send(&[Bundle::of(id).certificate(&other)]);
+    let stored =
+        harness.world.member(Harness::OBSERVER).view().certificate(&id).map(<[u8]>::to_vec);
+    assert!(
+        stored.as_deref() == Some(harness.world.certificate(3)),
+        "certificate with a different key was accepted",
+    );
 }

@@ -1,6 +1,6 @@
 //! R18: a member revoked by the CA is removed from every view immediately and permanently.
 
-use super::{converged, s};
+use super::{converged, s, without_audits};
 use ifrit_core::{
     Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused,
     RngSeed,
@@ -520,4 +520,28 @@ fn r18_serving_revocation_lists_is_rate_limited() {
         "{bytes} B in a minute, for lists of {list_len} B"
     );
     assert_eq!(world.removals(Mono::ORIGIN), []);
+}
+
+fn list(world: &World, sequence: u64, member: usize) -> Revocations {
+    world.pki().revoke(sequence, &[world.id(member)])
+}
+
+fn submit(world: &mut World, list: &Revocations) {
+    let command = Command::SetRevocations(list.signed().bytes().to_vec());
+    world.command(0, command).unwrap();
+}
+
+/// An older list never replaces a newer one.
+#[test]
+fn r18_covered_list_is_not_stored() {
+    let mut world = without_audits(12, 1);
+    let newer = world.pki().revoke(9, &[world.id(2), world.id(5)]);
+    submit(&mut world, &newer);
+    world.run_for(s(2));
+    let older = list(&world, 8, 5);
+    let (peer, before) = (world.linked(4)[0], world.member(4).counters().new_records);
+    world.inject_frame(peer, 4, Lane::Urgent, &revocations(&older));
+    world.run_for(s(2));
+    // Check the counter, because peers quickly resend the newer list.
+    assert!(world.member(4).counters().new_records == before, "older list was accepted");
 }

@@ -1,6 +1,6 @@
 //! R26 to R33: values that members publish to the whole network.
 
-use super::{converged, s};
+use super::{converged, s, without_audits};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue, VALUES_MAX,
     internals::{
@@ -620,4 +620,63 @@ fn r26_only_the_owner_can_write_its_tags_and_values() {
         world.run_for(s(1));
         assert_eq!(world.values(0, owner).len(), usize::from(is_owner));
     }
+}
+
+/// A newcomer must not call its values complete while their owner pauses for the patience.
+#[test]
+fn r31_newcomer_waits_for_a_paused_owner() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
+    world.publish(29, "name", Some(b"web"));
+    world.run_for(s(120));
+    world.pause(29, world.params().patience);
+    complete_with_owner(&mut world)
+}
+
+fn complete_with_owner(world: &mut World) {
+    world.set_seeds(30, (0..9).collect());
+    world.start(30);
+    let is_complete = |world: &World| world.member(30).view().has_all_values();
+    world.run_until_condition(s(10), is_complete).expect("never complete");
+    let has_owner = world.sees_live(30, 29) && !world.values(30, 29).is_empty();
+    assert!(has_owner, "complete without the owner's values");
+}
+
+/// A newcomer must not call its values complete while their owner has restarted and cannot sign its
+/// first set yet.
+#[test]
+fn r31_newcomer_waits_for_a_rejoining_owner() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
+    world.run_for(s(120));
+    // Its join waits for the answers of a member that it cannot hear.
+    world.net.conditions.cut(15, 29);
+    world.restart(29);
+    world.publish(29, "name", Some(b"web"));
+    world.run_for(s(1) / 100);
+    // A member that has just started by the newcomer's clock would be reported up without an answer
+    // (R13).
+    world.skew(30, 1000);
+    complete_with_owner(&mut world)
+}
+
+fn all_have(world: &World, owner: usize, value: Option<&[u8]>) -> bool {
+    let has_value = |node| world.values(node, owner).get("a").map(Vec::as_slice) == value;
+    world.correct().into_iter().filter(|node| *node != owner).all(has_value)
+}
+
+/// Members discard the values of an earlier generation.
+#[test]
+fn r32_restart_without_values_raises_their_number() {
+    let mut world = without_audits(12, 1);
+    world.publish(3, "a", Some(b"1"));
+    world.run_for(s(3));
+    assert!(all_have(&world, 3, Some(b"1")), "value did not reach all members");
+
+    let number = |world: &World| world.member(0).view().values_number(&world.id(3));
+    let before = number(&world);
+    world.restart(3);
+    world.run_for(s(30));
+    assert!(all_have(&world, 3, None), "values from the previous generation were not discarded");
+
+    // R33 hides the previous generation's set even if it is never replaced.
+    assert!(number(&world) > before, "the set of the previous generation was not replaced");
 }

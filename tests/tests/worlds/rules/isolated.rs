@@ -1,29 +1,17 @@
-//! A harness that isolates one member, so that it receives only what a script sends it.
+//! A harness that isolates one member, so that it receives only what a test sends it.
 
+use super::{ms, without_audits};
 use ifrit_core::{
     MemberId,
     records::{Accusation, AccusationFields, Note},
     view::{Explanation, MemberView},
 };
 use ifrit_sim::{
-    Setup, World,
+    World,
     wire::Bundle,
     world::{AdversaryCtx, Interceptor, Message},
 };
 use std::time::Duration;
-
-pub(crate) fn s(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
-
-pub(crate) fn ms(milliseconds: u64) -> Duration {
-    Duration::from_millis(milliseconds)
-}
-
-/// Returns a converged network with 7 rings.
-pub(crate) fn converged(members: usize, seed: u64) -> World {
-    World::converged(Setup::new(members, seed).rings(7).without_audits())
-}
 
 /// Returns a copy of the bundle with the last bit of the note's signature flipped.
 pub(crate) fn garbled(bundle: &Bundle) -> Bundle {
@@ -68,7 +56,7 @@ impl Harness {
 
     /// Creates a converged network in which the sender is not in `excluded`.
     pub(crate) fn new(members: usize, seed: u64, excluded: &[usize]) -> Self {
-        let world = converged(members, seed);
+        let world = without_audits(members, seed);
         let linked = world.linked(Self::OBSERVER);
         let sender = linked
             .into_iter()
