@@ -18,7 +18,7 @@ use node::{BUCKET, EMPTY, Entry, Node, Subtree};
 /// A Merkle trie with one leaf hash per member.
 ///
 /// Pass the same `ids` table to every call, as with [`Rings`](crate::internals::Rings). With 1,000
-/// to 10⁵ members, each member takes 38 to 48 bytes, including nodes (`cargo bench --bench trie`).
+/// to 10⁵ members, each member takes 38 to 48 bytes, including nodes.
 /// Clones share all nodes, and an update copies only the path to the modified leaf.
 ///
 /// Each node is identified by an id [`Prefix`]. A node with up to 16 members is a bucket, which

@@ -1,8 +1,7 @@
 //! Requests all records, reads them slowly, and delays its pongs.
 //!
-//! *Goal*: exhaust peers' memory with queued frames, and raise the monitors' failure threshold with
-//! late pongs. *Defence*: each lane to a peer has a bounded queue (R23), and loss on one link does
-//! not affect the threshold for any other member (R1).
+//! *Goal*: exhaust peers' memory with queued frames. *Defence*: each lane to a peer has a bounded
+//! queue (R23).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

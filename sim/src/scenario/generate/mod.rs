@@ -1,7 +1,7 @@
 //! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and
 //! adversaries.
 //!
-//! A seed identifies its scenario only as long as the random draws keep their order.
+//! Any change here can change the scenario of every seed. To keep one, save it as a file.
 
 mod themes;
 
@@ -58,15 +58,12 @@ const PREFIX: &str = "generated:";
 /// members than the rings tolerate, and accuracy does not depend on that bound. Every run must
 /// therefore pass, and a failing seed indicates a bug in the protocol, the simulator or a check.
 pub fn generate(seed: u64) -> String {
-    let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed, None) };
-    if seed % 8 >= 6 {
-        text = text.replacen("[network_params]\n", "[network_params]\naudits = false\n", 1);
-    }
-
-    if seed % 64 == 36 {
-        // Long enough for disabled rings to be enabled again (R4).
-        text = text.replacen("until = \"80s\"", "until = \"700s\"", 1);
-    }
+    let text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed, None) };
+    let text = if seed % 8 >= 6 {
+        text.replacen("[network_params]\n", "[network_params]\naudits = false\n", 1)
+    } else {
+        text
+    };
 
     with_expectations(unordered(&text))
 }
@@ -108,8 +105,10 @@ fn mixed(seed: u64) -> String {
     let rings = rng.pick(&[5, 7, 11, 23]);
     let start = rng.pick(&["converged", "converged", "bootstrap"]);
     let preset = rng.pick(&["lan", "lan", "local"]);
+    // A few runs are long enough for disabled rings to be enabled again (R4).
+    let until = if rng.below(32) == 0 { 700 } else { 80 };
     let mut text = format!(
-        "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"80s\"\n\
+        "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until}s\"\n\
          start = \"{start}\"\npreset = \"{preset}\"\n\n[network_params]\nmembers = {members}\nrings = {rings}\nepsilon = 0.001\n",
     );
 
@@ -125,14 +124,10 @@ fn mixed(seed: u64) -> String {
     // Reserve enough members for the maximum number of Byzantine members, plus one.
     let mut free = members.saturating_sub(gone + max_byzantine(members, rings) + 1);
 
-    // Faults added in later versions use separate random streams, so that most seeds still yield
-    // the same scenario.
-    let stream = |salt: u64| ScenarioRng(rng::mix(seed ^ salt));
-    let budget = add_extras(&mut stream(0x6d6f_7265), &mut text, adversary_budget);
-    let budget =
-        add_blind_spots(&mut stream(0x736b_6577), &mut text, members, rings, budget, &mut free);
-    add_pauses(&mut stream(0x7061_7573), &mut text);
-    add_rare_cases(&mut stream(0x7261_7265), &mut text, budget, free);
+    let budget = add_extras(&mut rng, &mut text, adversary_budget);
+    let budget = add_blind_spots(&mut rng, &mut text, members, rings, budget, &mut free);
+    add_pauses(&mut rng, &mut text);
+    add_rare_cases(&mut rng, &mut text, budget, free);
     text
 }
 
@@ -167,11 +162,7 @@ fn links(rng: &mut ScenarioRng, text: &mut String) {
 fn add_adversaries(rng: &mut ScenarioRng, text: &mut String, members: u64, rings: u64) -> u64 {
     let budget = max_byzantine(members, rings);
     let count = rng.below(budget + 2).min(budget);
-    let strategies: Vec<_> = STRATEGIES
-        .iter()
-        .map(|strategy| strategy.name)
-        .filter(|name| !NEWER_STRATEGIES.contains(name))
-        .collect();
+    let strategies: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
 
     for _ in 0..count {
         let strategy = rng.pick(&strategies);
@@ -188,19 +179,6 @@ fn add_adversaries(rng: &mut ScenarioRng, text: &mut String, members: u64, rings
 fn max_byzantine(members: u64, rings: u64) -> u64 {
     if rings < 11 || members < 7 { 0 } else { members / 7 }
 }
-
-/// Newer strategies, which [`add_adversaries`] skips so that existing seeds yield the same
-/// scenarios.
-const NEWER_STRATEGIES: &[&str] = &[
-    "freezer",
-    "fresh-face",
-    "late-answerer",
-    "outcast",
-    "ring-stripper",
-    "stingy-relay",
-    "twin-jammer",
-    "two-faced",
-];
 
 /// Adds an extra event to one in four scenarios: a new certificate, a new root, or a clock jump
 /// within the maximum clock skew. If the budget allows, also adds a `late-answerer` adversary to

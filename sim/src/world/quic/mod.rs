@@ -53,7 +53,6 @@ pub const SENDING_STRATEGIES: &[&str] = &[
     "epoch-pumper",
     "flooder",
     "heal-drainer",
-    "patience-trainer",
     "relay-flooder",
 ];
 

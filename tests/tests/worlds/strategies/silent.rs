@@ -25,19 +25,6 @@ fn mute_monitor() {
     assert_unharmed(&world);
 }
 
-#[test]
-fn patience_trainer() {
-    let mut world = converged();
-    corrupt(&mut world, "patience-trainer", &ATTACKERS, "train = \"20s\"\ndrop = 0.4");
-    world.run_for(s(21));
-    assert_eq!(world.take_crashed_adversaries().len(), 2, "attackers should have crashed");
-    world.run_for(world.params().detection);
-    for attacker in ATTACKERS {
-        assert!(world.all_see(attacker, State::Down), "{}", world.explain());
-    }
-    assert_unharmed(&world);
-}
-
 /// A newcomer's first contact is Byzantine, and its second is correct.
 #[test]
 fn false_contact() {

@@ -58,39 +58,37 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("twins", twins),
 ];
 
+/// The themes that a seed chooses from, with their relative frequencies.
+const WEIGHTS: &[(usize, Theme)] = &[
+    (9, colluders),
+    (6, small),
+    (6, pauses),
+    (3, churn),
+    (3, regions),
+    (4, cpu),
+    (3, lifecycle),
+    (3, node),
+    (8, sparse),
+    (4, expiry),
+    (4, twins),
+    (2, paths),
+    (2, recovery::cores),
+    (1, recovery::without_packets),
+    (1, recovery::clients),
+    (2, late_rebuttals),
+];
+
 /// Generates a scenario with the given theme, or with one that the seed chooses.
 pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x7468_656d_6573));
-    let themes: [Theme; 12] = [
-        colluders, colluders, colluders, small, small, pauses, pauses, churn, regions, cpu,
-        lifecycle, node,
-    ];
-    let mut theme = rng.pick(&themes);
+    let themes = WEIGHTS.iter().flat_map(|(weight, theme)| std::iter::repeat_n(*theme, *weight));
+    let drawn = rng.pick(&Vec::from_iter(themes));
+    let theme = given.unwrap_or(drawn);
     let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
 
-    // Later additions use a separate random stream, so that most seeds keep their scenario.
-    let mut later = ScenarioRng(rng::mix(seed ^ 0x7370_6172_7365));
-    let mut spec = crate::world::default_spec();
-    if matches!(seed % 16, 9 | 13) {
-        theme = later.pick(&[sparse as Theme, sparse, expiry, twins]);
-        if later.below(3) == 0 {
-            spec = NetworkSpec::default();
-        }
-    } else if seed % 16 == 11 {
-        let (cores, clients) = (recovery::cores, recovery::clients);
-        theme = later.pick(&[
-            paths as Theme,
-            paths,
-            cores,
-            cores,
-            recovery::without_packets,
-            clients,
-            cpu,
-        ]);
-    } else if seed % 64 == 53 {
-        theme = late_rebuttals;
-    }
-    let theme = given.unwrap_or(theme);
+    // The default parameters have many rings, which makes a run slow.
+    let is_default = given.is_none() && rng.below(12) == 0;
+    let spec = if is_default { NetworkSpec::default() } else { crate::world::default_spec() };
 
     let mut draft = Draft {
         seed,
