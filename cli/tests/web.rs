@@ -1,7 +1,7 @@
 //! Tests of the agent's web page: access control, security policy and appearance.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-#[path = "../../tests/tests/worlds/report/browser.rs"]
+#[path = "../../tests/simulator/report/browser.rs"]
 #[expect(dead_code, reason = "the print helpers are not used here")]
 mod browser;
 mod common;

@@ -25,7 +25,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-pub type Error = Box<dyn std::error::Error + Send + Sync>;
+type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum number of entries. A limit is needed because the data comes from untrusted peers.
 const ENTRIES_MAX: usize = 100_000;
@@ -59,13 +59,13 @@ async fn main() -> Result<(), Error> {
 
 /// One member of the cache.
 #[derive(Clone, Debug)]
-pub struct Cache {
-    pub me: Client,
+struct Cache {
+    me: Client,
     shard: Shard,
 }
 
 impl Cache {
-    pub async fn start<R: Runtime>(builder: Builder<R>) -> Result<Self, Error> {
+    async fn start<R: Runtime>(builder: Builder<R>) -> Result<Self, Error> {
         let shard = Shard::default();
         let [commands, moves, peeks] = [(); 3].map(|()| shard.clone());
         let me = builder
@@ -90,7 +90,7 @@ impl Cache {
     }
 
     /// Sends `KEY=VALUE` or `KEY` to the key's owner, which may be this member.
-    pub async fn request(&self, command: &str) -> Result<String, Error> {
+    async fn request(&self, command: &str) -> Result<String, Error> {
         for _ in 0..ATTEMPTS {
             let owner = self.me.owner(key_of(command)).await?.ok_or("this member is not ready")?;
             match self.me.request(owner.id, command.to_owned()).await {
@@ -109,7 +109,7 @@ impl Cache {
     }
 
     /// Gives up all keys, waits until their entries have moved, and leaves.
-    pub async fn leave(&self) -> Result<(), Error> {
+    async fn leave(&self) -> Result<(), Error> {
         self.me.set_draining(true).await?;
 
         while !self.shard.entries().is_empty() {
@@ -285,5 +285,89 @@ impl Shard {
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::future::join_all;
+    use ifrit_sim::app::{Network, Virtual};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    async fn cache(builder: Builder<Virtual>) -> Result<(Client, Cache), Error> {
+        let cache = Cache::start(builder).await?;
+        Ok((cache.me.clone(), cache))
+    }
+
+    #[test]
+    fn cache_keeps_its_entries_through_a_drain_and_a_rolling_restart() {
+        let mut net = Network::new(1);
+        net.set_delay(SECOND / 25, SECOND / 25);
+        net.set_loss(0.02);
+        let mut caches = Vec::from_iter(
+            net.start_with(4, &Default::default(), cache).into_iter().map(|(_, cache)| cache),
+        );
+        net.run_for(SECOND * 5);
+
+        let client = caches[0].clone();
+        let value = |key: usize| format!("{key:01000}");
+        let writes = (0..1000)
+            .map(async |key| client.request(&format!("{key}={}", value(key))).await.unwrap());
+        net.run(join_all(writes));
+
+        // Meanwhile, a client keeps overwriting keys, and reading others.
+        let expected = Arc::new(Mutex::new(Vec::from_iter((0..1000).map(value))));
+        let (writer, written) = (client.clone(), expected.clone());
+        let traffic = async move {
+            for key in 0..200 {
+                writer.request(&format!("{key}=new")).await.unwrap();
+                written.lock().unwrap()[key] = "new".to_owned();
+                assert!(
+                    writer
+                        .request(&(key + 500).to_string())
+                        .await
+                        .unwrap()
+                        .starts_with(&value(key + 500))
+                );
+            }
+        };
+        let mut task = None;
+        net.run(async { task = Some(tokio::spawn(traffic)) });
+
+        for flag in [true, false] {
+            net.run(caches[1].me.set_draining(flag)).unwrap();
+        }
+        for (n, slot) in caches.iter_mut().enumerate().skip(1) {
+            net.run(slot.leave()).unwrap();
+            *slot = net.restart_with(n, cache).1;
+            net.run_for(SECOND);
+        }
+        net.run(task.unwrap()).unwrap();
+        net.run_for(SECOND * 10);
+
+        let replies = net.run(join_all(
+            (0..1000).map(async |key| client.request(&key.to_string()).await.unwrap()),
+        ));
+        for (reply, value) in replies.iter().zip(expected.lock().unwrap().iter()) {
+            assert!(reply.starts_with(value), "{reply}");
+        }
+    }
+
+    #[test]
+    fn cache_keeps_serving_after_a_crash() {
+        let mut net = Network::new(1);
+        let members = net.start_with(3, &Default::default(), cache);
+        let (_, survivor) = &members[0];
+        net.run_for(SECOND * 5);
+
+        net.crash(2);
+        net.run_for(SECOND * 10);
+
+        for key in 0..20 {
+            net.run(survivor.request(&format!("{key}=value"))).unwrap();
+            assert!(net.run(survivor.request(&key.to_string())).unwrap().starts_with("value"));
+        }
     }
 }

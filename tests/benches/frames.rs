@@ -17,19 +17,14 @@
 //! | sync request, 32 nodes | 492 | 10 | 16 | 0.020 |
 
 mod clock;
-#[path = "../tests/attacks/frames.rs"]
-mod frames;
-#[path = "../tests/attacks/victim.rs"]
-#[expect(dead_code, reason = "the rest is used by the attack tests")]
-mod victim;
 
-use crate::{
-    clock::cpu,
+use crate::clock::cpu;
+use ifrit_core::{Input, Lane};
+use ifrit_sim::wire::{Bundle, records};
+use ifrit_tests::{
     frames::kinds,
     victim::{FIRST_EPOCH, TestPeer, Victim},
 };
-use ifrit_core::{Input, Lane};
-use ifrit_sim::wire::{Bundle, records};
 use std::time::Duration;
 
 /// Number of full bursts that the peer sends. Chosen so that each run is long enough to measure on

@@ -5,8 +5,6 @@
 //! skips the join, which is useful for large networks.
 
 mod clock;
-mod counting;
-mod known;
 
 use clock::cpu;
 use ifrit_core::{
@@ -21,8 +19,14 @@ use ifrit_sim::{
     wire::{Bundle, records},
     world::{CounterRng, Credentials, Crypto, Pki},
 };
-use known::{drain, fields, footprint, member, now};
+use ifrit_tests::{
+    counting,
+    known::{drain, fields, footprint, member, now},
+};
 use std::{sync::Arc, time::Duration};
+
+#[global_allocator]
+static ALLOCATOR: counting::Counting = counting::Counting;
 
 /// Maximum bytes per known member, including its certificate but without tags.
 const BYTES_BUDGET: usize = 1_200;

@@ -4,25 +4,10 @@
 //! (10,000), half of which are down. It prints the mean times, and fails if one grows by more than
 //! [`GROWTH_MAX`]. A debug build compares every change with a full recomputation, so it only prints.
 
-#[path = "../../driver/src/client/discovery/catalog.rs"]
-#[allow(dead_code, unreachable_pub, unused_imports, reason = "only the indexer is measured")]
-mod catalog;
-#[path = "../../driver/src/client/discovery/timers.rs"]
-#[allow(unused_imports, reason = "its tests do not run here")]
-mod timers;
-#[path = "../tests/attacks/victim.rs"]
-#[expect(dead_code, reason = "the rest is used by the attack tests")]
-mod victim;
-
-use crate::{
-    catalog::{Indexer, Local, Presence},
-    victim::{DialOutcome, FIRST_EPOCH, TestPeer, Victim, id},
-};
-use ifrit_core::{MemberId, Mono, Now, PersistedState, Wall, internals::Rings, view::State};
-// The included catalog needs `crate::service`.
-use ifrit_driver::service::{self, Health, Instance};
+use ifrit_core::{MemberId, Now, PersistedState, internals::Rings, view::State};
 use ifrit_node::{Node, NodeConfig, NodeInput, NodeOutput, pki::Identity};
 use ifrit_sim::wire::{Bundle, records};
+use ifrit_tests::victim::{DialOutcome, FIRST_EPOCH, TestPeer, Victim, id};
 use std::time::{Duration, Instant};
 
 const SMALL: u32 = 1_000;
@@ -33,8 +18,6 @@ const SAMPLES: usize = 20;
 const GROWTH_MAX: f64 = 3.0;
 /// Number of accusations that are maintained for each crashed member (R6).
 const SUPPORTS: u8 = 3;
-/// Number of instances of each service.
-const INSTANCES: u32 = 100;
 
 /// The mean time of each kind of event.
 type Times = Vec<(&'static str, Duration)>;
@@ -224,7 +207,7 @@ fn drain(node: &mut Node, now: Now) {
     }
 }
 
-fn measure_member(members: u32) -> Times {
+fn measure(members: u32) -> Times {
     let mut cluster = Cluster::new(members);
 
     let (mut node, now) = cluster.isolated_node();
@@ -249,53 +232,8 @@ fn measure_member(members: u32) -> Times {
     ]
 }
 
-fn measure_catalog(members: u32) -> Times {
-    let now = Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH };
-    let hour = Duration::from_secs(3600);
-    let local = Local {
-        has_complete_view: true,
-        has_link: true,
-        ip: None,
-        revocations: 0,
-        outage_window: hour,
-    };
-    let instances = |n: u32, health| {
-        let mut instance = Instance::new(format!("service-{}", n / INSTANCES), id(n), health);
-        instance.addrs = vec![(n.to_be_bytes(), 80).into()];
-        vec![instance]
-    };
-
-    let mut indexer = Indexer::new(id(0), now);
-    indexer.hide_after(hour);
-    for n in 1..=members {
-        indexer.set(id(n), Presence::Live, instances(n, Health::Passing), now.mono);
-    }
-    for n in (1..=members).step_by(2) {
-        let silent = Presence::Silent { is_ephemeral: false };
-        indexer.set(id(n), silent, instances(n, Health::Passing), now.mono);
-    }
-    indexer.commit(local, now);
-
-    let mut update = |sample: usize, presence, health| {
-        let n = 2 * sample as u32 + 2;
-        // The application still holds the previous snapshot.
-        let _snapshot = indexer.catalog().clone();
-        timed(|| {
-            indexer.set(id(n), presence, instances(n, health), now.mono);
-            indexer.commit(local, now);
-        })
-    };
-
-    let accused = Presence::Accused { overdue_at: now.mono + hour };
-    vec![
-        ("catalog: accusation", mean(|sample| update(sample, accused, Health::Passing))),
-        ("catalog: failed check", mean(|sample| update(sample, accused, Health::Critical))),
-    ]
-}
-
 fn main() {
     let large = std::env::args().find_map(|arg| arg.parse().ok()).unwrap_or(10_000);
-    let measure = |members| [measure_member(members), measure_catalog(members)].concat();
 
     println!("{:32} {SMALL:>10} {large:>10}  ratio", "members");
     let mut growing = Vec::new();

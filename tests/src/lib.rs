@@ -1,21 +1,12 @@
-//! Cross-crate tests. No other crate depends on this one.
-//!
-//! ```text
-//!   conformance   each scenario runs over real sockets on both ifrit-tokio and ifrit-smol
-//!   worlds        the protocol's rules and the simulator
-//!   golden        a transcript of a small network for each rule; see tests/golden/*.txt
-//!   vectors       byte-exact test vectors for CA-issued certificates
-//!   attacks       hostile input to one core
-//!   docs          documentation checks: the README example, links, tests named in the rule table
-//!   lint          import cycles, and the dependencies allowed in each crate; not run by default
-//! ```
-//!
-//! `nostd/` is a separate workspace that links ifrit-core without std, and verifies that this check
-//! can fail. `fuzz/` is a separate crate that feeds arbitrary bytes to all parsers and keeps
-//! previously failing inputs. `compare/` is another workspace that compares Ifrit with foca,
-//! chitchat and serf (including under attack) and with quinn and gRPC. See `BENCHMARKS.md` for the
-//! results.
+//! Support for the tests and benchmarks in `tests/`. CONTRIBUTING.md says which folder tests what.
+#![expect(missing_debug_implementations, reason = "harnesses are never printed")]
 
+pub mod counting;
+pub mod frames;
+pub mod known;
+pub mod victim;
+
+use proptest::{prelude::ProptestConfig, test_runner::RngSeed};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -65,6 +56,19 @@ pub fn scenarios() -> Vec<PathBuf> {
 /// Returns the concatenated contents of all Rust files below `dir`.
 pub fn sources(dir: &str) -> String {
     files(dir, "rs").into_iter().map(read).collect()
+}
+
+/// Returns the configuration of a property test that always runs the same cases. Set
+/// `PROPTEST_CASES` to run more.
+pub fn repeatable(cases: u32) -> ProptestConfig {
+    let cases = std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(cases);
+    ProptestConfig {
+        cases,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        max_shrink_iters: 40,
+        ..ProptestConfig::default()
+    }
 }
 
 /// Runs the examples in the crate READMEs as doctests. They are tested here because all crates are

@@ -19,7 +19,7 @@ use std::{
 
 /// An async runtime. A driver crate only needs to implement this trait and [`Socket`].
 ///
-/// To test another runtime, add it to the repository's conformance suite, `tests/tests/conformance`.
+/// To test another runtime, add it to the repository's conformance suite, `tests/drivers`.
 pub trait Runtime: Clone + Send + Sync + 'static {
     /// The runtime's UDP socket type.
     type Socket: Socket;

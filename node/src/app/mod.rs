@@ -10,7 +10,7 @@
 //! QUIC stream limit is the sum of these quotas
 //! ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
 //!
-//! The crate documentation lists the delivery guarantees. `tests/tests/worlds` checks them under packet
+//! The crate documentation lists the delivery guarantees. `tests/library` checks them under packet
 //! loss, partitions and restarts.
 
 mod api;

@@ -82,7 +82,7 @@ const PROBES: u32 = 6;
 /// - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they
 ///   would wait longer than 200 ms.
 ///
-/// `tests/tests/worlds/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer
+/// `tests/simulator/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer
 /// bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and
 /// duplicate packets (which QUIC drops) are not modelled.
 ///

@@ -1,0 +1,206 @@
+//! Work goes only to members that can do it (R37, R38).
+
+use futures_util::future::join;
+use ifrit_driver::{
+    Builder, Change, Client, Handlers, MemberId, Problem,
+    error::StartError,
+    identity::Grant,
+    service::{Health, ServiceDefinition},
+};
+use ifrit_sim::app::{Simulation, Virtual};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const SECOND: Duration = Duration::from_secs(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+async fn member(builder: Builder<Virtual>) -> Result<Client, StartError> {
+    builder.handlers(Handlers::new().on_request(|_, _| async { Ok("") })).start().await
+}
+
+fn cluster(seed: u64, count: usize) -> (Network, Vec<Client>) {
+    let mut net = Network::new(seed);
+    let members = net.start(count, member);
+    net.run_for(SECOND * 20);
+    (net, members)
+}
+
+fn is_draining(net: &mut Network, observer: &Client, member: MemberId) -> bool {
+    net.run(observer.member(member))
+        .expect("the observer runs")
+        .is_some_and(|member| member.is_draining)
+}
+
+/// Returns the members that are draining by their own account.
+fn draining(net: &mut Network, members: &[Client]) -> Vec<usize> {
+    (0..members.len()).filter(|n| is_draining(net, &members[*n], members[*n].id())).collect()
+}
+
+#[test]
+fn r37_draining_and_its_end_are_known_when_the_call_returns() {
+    let (mut net, members) = cluster(1, 12);
+    let mut watch = net.run(members[1].watch()).unwrap();
+    net.run(watch.next());
+
+    for flag in [true, false, true, false] {
+        net.run(members[0].set_draining(flag)).unwrap();
+        assert!(
+            members.iter().all(|observer| is_draining(&mut net, observer, members[0].id()) == flag)
+        );
+
+        let changes = net.run(watch.next()).unwrap().changes;
+        let is_reported = if flag {
+            matches!(changes[..], [Change::Removed(_)])
+        } else {
+            matches!(changes[..], [Change::Added(_)])
+        };
+        assert!(is_reported, "{changes:?}");
+    }
+}
+
+#[test]
+fn r37_member_that_starts_as_draining_knows_its_future_keys() {
+    let (mut net, members) = cluster(1, 3);
+    let me = net.start(1, |builder| builder.draining(true).start()).remove(0);
+    net.run(me.joined()).unwrap();
+    net.run_for(SECOND);
+
+    let keys = || (0..100u8).map(|key| [key]);
+    let owned = |net: &mut Network| -> Vec<_> {
+        keys()
+            .filter(|key| net.run(members[0].owner(key)).unwrap().unwrap().id == me.id())
+            .collect()
+    };
+    assert!(owned(&mut net).is_empty());
+
+    let later =
+        net.run(async { me.watch().await.unwrap().next().await.unwrap() }).as_if_serving(me.id());
+    let expected = Vec::from_iter(keys().filter(|key| later.owner(key).unwrap().id == me.id()));
+    net.run(me.set_draining(false)).unwrap();
+    assert!(!expected.is_empty() && owned(&mut net) == expected);
+}
+
+#[test]
+fn r37_application_cannot_cancel_the_draining_of_a_departure() {
+    let (mut net, members) = cluster(1, 3);
+    let interfere = async {
+        sleep(MILLISECOND * 100).await;
+        members[0].set_draining(false).await.unwrap();
+        members[1].member(members[0].id()).await.unwrap().unwrap()
+    };
+
+    let (left, seen) = net.run(join(members[0].leave(), interfere));
+    assert!(left.is_ok() && (seen.is_draining || !seen.state.is_live()), "{left:?} {seen:?}");
+}
+
+#[test]
+fn r37_only_a_member_that_has_left_drains_until_it_has_joined() {
+    let (mut net, members) = cluster(1, 3);
+
+    net.run(members[1].stop()).unwrap();
+    let restarted = net.restart(1);
+    assert!(!is_draining(&mut net, &restarted, restarted.id()));
+
+    net.run_for(SECOND * 5);
+    net.run(restarted.leave()).unwrap();
+    let returned = net.restart(1);
+    assert!(is_draining(&mut net, &returned, returned.id()));
+
+    net.run(returned.joined()).unwrap();
+    net.run_for(SECOND);
+    assert!(net.run(members[0].peers()).unwrap().iter().any(|peer| peer.id == returned.id()));
+}
+
+#[test]
+fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
+    let (mut net, members) = cluster(1, 8);
+    let lossy = members[3].id();
+
+    for _ in 0..2 {
+        net.set_member_loss(3, 0.5);
+        net.run_for(SECOND * 60);
+        for _ in 0..30 {
+            assert_eq!(draining(&mut net, &members), [3]);
+            assert!(net.run(members[0].peers()).unwrap().iter().all(|peer| peer.id != lossy));
+            net.run_for(SECOND);
+        }
+        let problems = net.run(members[3].problems()).unwrap();
+        assert!(problems.iter().any(|open| open.problem == Problem::SelfDrained));
+
+        net.set_member_loss(3, 0.0);
+        net.run_for(SECOND * 10);
+        assert!(net.run(members[0].peers()).unwrap().iter().any(|peer| peer.id == lossy));
+    }
+}
+
+#[test]
+fn r38_can_be_disabled() {
+    let mut net = Network::new(1);
+    let members = net.start(5, |builder| builder.drain_when_lossy(false).start());
+    net.run_for(SECOND * 20);
+
+    net.set_member_loss(3, 0.5);
+    net.run_for(SECOND * 60);
+    assert_eq!(draining(&mut net, &members), [0; 0]);
+}
+
+#[test]
+fn r38_loss_everywhere_drains_a_tenth() {
+    let (mut net, members) = cluster(1, 8);
+    net.set_loss(0.45);
+    net.run_for(SECOND * 90);
+    assert!(draining(&mut net, &members).len() <= 1);
+}
+
+#[test]
+fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
+    let (mut net, members) = cluster(1, 8);
+    let run = |net: &mut Network, seconds| {
+        for _ in 0..seconds {
+            net.run_for(SECOND);
+            assert_eq!(draining(net, &members), [0; 0]);
+        }
+    };
+
+    for _ in 0..10 {
+        net.pause(0, SECOND * 2);
+        run(&mut net, 3);
+    }
+
+    net.cut(&[0]);
+    run(&mut net, 30);
+    net.heal();
+    run(&mut net, 10);
+
+    // The links' minimum congestion windows alone overflow this uplink's queue.
+    net.set_member_bandwidth(0, Some(100_000));
+    net.run(async {
+        for to in members[1..].iter().map(Client::id) {
+            let me = members[0].clone();
+            tokio::spawn(async move {
+                loop {
+                    _ = me.request(to, vec![0; 256 * 1024]).await;
+                    sleep(MILLISECOND).await;
+                }
+            });
+        }
+    });
+    run(&mut net, 90);
+}
+
+#[test]
+fn instances_of_draining_members_are_returned_only_if_no_other_passes() {
+    let mut net = Network::new(1);
+    let servers = net.start_with(2, &Grant::default().with_role("web"), async |builder| {
+        let me = builder.start().await?;
+        me.services().register(&ServiceDefinition::new("web", 80), Health::Passing).await.unwrap();
+        Ok::<_, StartError>((me, ()))
+    });
+    net.run_for(SECOND * 10);
+
+    for (n, expected) in [(0, 1), (1, 2)] {
+        net.run(servers[n].0.set_draining(true)).unwrap();
+        let catalog = net.run(async { servers[0].0.services().watch().next().await.unwrap() });
+        assert_eq!(catalog.passing("web").count(), expected);
+    }
+}

@@ -1,0 +1,19 @@
+//! What applications see of `Client` and `Node`, in virtual time.
+
+mod app;
+mod broadcast;
+mod current;
+mod diagnosis;
+mod draining;
+mod gossip;
+mod load;
+mod overload;
+mod promises;
+mod restarts;
+
+/// Creates a network for applications that reorders packets, which exposes more races.
+fn network(seed: u64) -> ifrit_sim::app::Network {
+    let mut net = ifrit_sim::app::Network::new(seed);
+    net.set_reordering(true);
+    net
+}

@@ -1,0 +1,210 @@
+//! Checks that the documentation matches the repository.
+
+use ifrit_tests::{files, read, root, sources};
+use std::{path::Path, process::Command};
+
+/// Returns the first Rust code block in a Markdown document.
+fn rust_block(markdown: &str) -> &str {
+    let (_, rest) = markdown.split_once("```rust\n").expect("document has a Rust code block");
+    rest.split_once("```").expect("code block is closed").0
+}
+
+#[test]
+fn readme_example_matches_first_rs() {
+    let first = read("driver-tokio/examples/first.rs");
+    assert_eq!(
+        rust_block(&read("README.md")),
+        first,
+        "README must match driver-tokio/examples/first.rs"
+    );
+}
+
+#[test]
+fn documentation_links_resolve() {
+    let crates = ["core", "node", "driver", "driver-tokio", "driver-smol", "ca", "cli", "sim"];
+    let mut pages = Vec::from(["README.md", "CHANGELOG.md"].map(|name| root().join(name)));
+    pages.extend(crates.map(|name| root().join(name).join("README.md")));
+    pages.extend(["docs", ".github"].into_iter().flat_map(|dir| files(dir, "md")));
+
+    let mut seen = 0;
+    for path in &pages {
+        let page = path.display();
+        let text = read(path);
+        let dir = path.parent().expect("file has a parent directory");
+        for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+            if target.contains("://") {
+                continue;
+            }
+            seen += 1;
+            let (file, anchor) =
+                target.split_once('#').map_or((target, None), |(file, at)| (file, Some(at)));
+            let file = if file.is_empty() { path.clone() } else { dir.join(file) };
+            assert!(file.exists(), "{page}: {target} does not exist");
+            if let Some(anchor) = anchor {
+                assert!(
+                    read(&file).lines().any(|line| is_heading(line, anchor)),
+                    "{page}: #{anchor}"
+                );
+            }
+        }
+    }
+    assert!(seen > 10, "too few links found");
+}
+
+/// Parses the examples in docs/WIRE.md or in the decoder's output into their names and
+/// whitespace-separated fields.
+pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
+    let blocks = page
+        .split("```vector ")
+        .skip(1)
+        .filter_map(|block| block.split("\n```").next()?.split_once('\n'));
+    blocks
+        .map(|(name, lines)| {
+            (name, lines.lines().map(|line| line.split_whitespace().collect()).collect())
+        })
+        .collect()
+}
+
+#[test]
+fn every_wire_tag_has_tested_example() {
+    let page = read("docs/WIRE.md");
+    let examples = examples(&page);
+    let sources = sources("core/src") + &sources("node/src");
+    for (name, _) in &examples {
+        assert!(
+            sources.contains(&format!("\"{name}\"")),
+            "no test compares {name} with the actual encoding"
+        );
+    }
+    // (source file, constant name prefix, example kind, index of the tag byte in the example)
+    let tags = [
+        ("core/src/codes.rs", "FRAME_", "frame", 0),
+        ("core/src/codes.rs", "DATAGRAM_", "datagram", 0),
+        ("core/src/codes.rs", "BODY_", "record", 1),
+        ("node/src/app/stream_type.rs", "REPLY_", "answer", 0),
+        ("node/src/app/stream_type.rs", "", "stream", 0),
+        ("node/src/app/broadcast/frame.rs", "TAG_", "broadcast", 0),
+    ];
+    for (file, prefix, kind, at) in tags {
+        let text = read(file);
+        let numbers =
+            text.lines().filter_map(|line| line.split_once("const ")?.1.split_once(": u8 = "));
+        let numbers: Vec<(&str, &str)> = numbers
+            .filter(|(name, _)| {
+                name.starts_with(prefix) && (!prefix.is_empty() || !name.starts_with("REPLY_"))
+            })
+            .filter(|(name, _)| *name != "FRAME_LATER" && !name.starts_with("BODY_VERSION"))
+            // That signature is never sent.
+            .filter(|(name, _)| *name != "BODY_RESEED")
+            .filter(|(name, _)| !name.starts_with("FLAG_"))
+            .collect();
+        assert!(!numbers.is_empty(), "{file}: no tag begins with {prefix}");
+        for (name, number) in numbers {
+            let tag = number.trim_end_matches(';').parse::<u8>().expect("tag is a number");
+            let has_tag = |(of, lines): &(&str, Vec<Vec<&str>>)| {
+                of.starts_with(&format!("{kind} ")) && lines[at][0] == format!("{tag:02x}")
+            };
+            assert!(examples.iter().any(has_tag), "docs/WIRE.md has no example of {name}");
+        }
+    }
+}
+
+/// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in
+/// docs/WIRE.md.
+#[test]
+#[ignore = "needs python3"]
+fn independent_decoder_reads_wire_format() {
+    let page = root().join("docs/WIRE.md");
+    let output = Command::new("python3")
+        .arg(root().join("tests/wire/decode.py"))
+        .arg(&page)
+        .output()
+        .expect("failed to run python3");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = String::from_utf8(output.stdout).expect("valid UTF-8");
+    assert_eq!(examples(&output), examples(&read(page)));
+}
+
+/// Returns `true` if `line` is a heading with the given anchor.
+fn is_heading(line: &str, anchor: &str) -> bool {
+    let words = line.trim_start_matches('#').trim().to_lowercase();
+    let slug: String = words.chars().filter(|c| c.is_alphanumeric() || " -".contains(*c)).collect();
+    line.starts_with('#') && slug.replace(' ', "-") == anchor
+}
+
+#[test]
+fn rule_table_references_existing_modules_and_tests() {
+    let core = read("docs/RULES.md");
+    let tests = sources("core/src")
+        + &sources("sim/tests")
+        + &sources("tests/protocol")
+        + &sources("tests/library")
+        + &sources("tests/simulator");
+    let rows: Vec<Vec<&str>> = core
+        .lines()
+        .filter(|line| line.starts_with("| R"))
+        .map(|line| line.split('|').collect())
+        .collect();
+    let rules: Vec<&str> = rows.iter().map(|row| row[1].trim()).collect();
+    let all: Vec<String> = (1..=38).map(|rule| format!("R{rule}")).collect();
+    assert_eq!(rules, all, "one row per rule");
+    for row in rows {
+        let modules = row[3].split('`').skip(1).step_by(2);
+        for module in modules {
+            let here = root().join("core/src").join(module.replace("::", "/"));
+            assert!(
+                here.with_extension("rs").exists() || here.join("mod.rs").exists(),
+                "{}: {module}",
+                row[1]
+            );
+        }
+        for test in row[4].split('`').skip(1).step_by(2) {
+            assert!(tests.contains(&format!("fn {test}(")), "{}: test {test} not found", row[1]);
+        }
+    }
+}
+
+#[test]
+fn every_promise_names_an_existing_check() {
+    let page = read("docs/PROMISES.md");
+    for row in page.lines().filter(|line| line.starts_with("| ") && *line != "| promise | check |")
+    {
+        let checks = row.rsplit(" | ").next().expect("row has two cells");
+        assert!(checks.contains("]("), "no check: {row}");
+        for link in checks.split("[`").skip(1) {
+            let (name, rest) = link.split_once("`](").expect("test name is a link");
+            let source = read(Path::new("docs").join(&rest[..rest.find(')').expect("link ends")]));
+            assert!(
+                ["(", "<"].iter().any(|it| source.contains(&format!("fn {name}{it}"))),
+                "{name} not found"
+            );
+        }
+    }
+}
+
+#[test]
+fn readme_comparison_matches_the_benchmarks() {
+    let (readme, benchmarks) = (read("README.md"), read("docs/BENCHMARKS.md"));
+    let row = |page: &str, name: &str| -> Vec<f64> {
+        let row = page.lines().find(|line| line.starts_with(&format!("| {name}"))).expect(name);
+        row.split('|')
+            .skip(2)
+            .filter_map(|cell| cell.split_whitespace().next()?.parse().ok())
+            .collect()
+    };
+    for (summary, source, unit) in [
+        ("crash detection with default", "default timeouts: crash detection", 1.0),
+        ("longest pause", "default timeouts: longest pause", 1.0),
+        ("crash detection with timeouts", "matched timeouts: crash detection", 1.0),
+        ("views that keep", "member with 80 % loss", 1.0),
+        ("median view", "one-minute attack: view size", 1.0),
+        ("idle traffic", "idle: sent", 1.0),
+        ("idle memory", "idle: memory", 1000.0),
+        ("traffic to join", "start and the next 20 s: sent", 1.0),
+    ] {
+        let mut measured = row(&benchmarks, source);
+        measured.remove(measured.len() - 2); // Serf without encryption
+        let measured = measured.iter().map(|value| (value / unit * 10.0).round() / 10.0);
+        assert_eq!(row(&readme, summary), Vec::from_iter(measured), "{summary}");
+    }
+}
