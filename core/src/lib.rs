@@ -34,8 +34,8 @@
 //! connections on which both members have proved their identity.
 //!
 //! * **Over TCP or another byte stream,** use the [`adapter`]. It needs only sockets, TLS and a clock, and
-//!   implements the section on links below. The example `tls` of `ifrit-driver` is a complete member.
-//! * **Over anything else,** drive [`Protocol`] directly. The example `memory` runs three members with
+//!   implements the section on links below. The example `tcp_transport` of `ifrit-driver` is a complete member.
+//! * **Over anything else,** drive [`Protocol`] directly. The example `bare_core` runs three members with
 //!   identities from `TestNetwork` (feature `testing`).
 //!
 //! ## What every event loop must do

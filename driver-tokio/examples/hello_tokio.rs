@@ -5,7 +5,7 @@
 //! ```
 //!
 //! `testing::network_with` (feature `ca`) starts a certificate authority and the members on loopback,
-//! so this needs no set-up. The example `first` joins a real cluster with an invite.
+//! so this needs no set-up. The example `join_with_invite` joins a real cluster with an invite.
 
 use ifrit_tokio::{Event, Handlers, testing};
 use std::error::Error;

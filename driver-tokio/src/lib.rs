@@ -25,11 +25,11 @@
 //!
 //! The following program joins an existing network, and greets each member that comes up. It needs an *invite*,
 //! which is a string that lets a new member obtain a certificate from the CA. Create an invite with
-//! `ifrit ca invite`, put it in the environment variable `IFRIT_JOIN`, and run `cargo run --example first -- DIR`.
+//! `ifrit ca invite`, put it in the environment variable `IFRIT_JOIN`, and run `cargo run --example join_with_invite -- DIR`.
 //! The member keeps its key and its state in the directory `DIR`.
 //!
 //! ```no_run
-#![doc = include_str!("../examples/first.rs")]
+#![doc = include_str!("../examples/join_with_invite.rs")]
 //! ```
 //!
 //! # Sending data

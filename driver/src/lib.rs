@@ -19,7 +19,7 @@
 //! following example is a complete member on mio:
 //!
 //! ```no_run
-#![doc = include_str!("../examples/embed.rs")]
+#![doc = include_str!("../examples/storage_and_renewal.rs")]
 //! ```
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]

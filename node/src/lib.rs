@@ -89,8 +89,8 @@
 //! Send [`NodeInput::Persisted`] only after the data is on disk, so that the member never reuses an
 //! epoch, which is the version number of its signed note (R19).
 //!
-//! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The
-//! example `embed` of `ifrit-driver` adds files, enrolment and renewal.
+//! Start with the example `event_loop`, which runs a node on a plain `UdpSocket` and needs no set-up. The
+//! example `storage_and_renewal` of `ifrit-driver` adds files, enrolment and renewal.
 //!
 //! No packet can make [`Node::handle`] fail, panic, block or exceed the [`NodeLimits`].
 #![forbid(unsafe_code)]

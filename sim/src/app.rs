@@ -31,7 +31,7 @@
 //! A panic in any task or handler fails the test, unless you call [`Network::allow_panics`].
 //!
 //! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the
-//! same way. `tests/examples/shards.rs` uses this approach to find a bug in a sharded service.
+//! same way. `tests/examples/find_a_race.rs` uses this approach to find a bug in a sharded service.
 //!
 //! # Supported APIs
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].

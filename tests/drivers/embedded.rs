@@ -130,7 +130,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     for phase in ["the first start", "after a kill"] {
         drop(running.take());
         let program = Program::start(
-            "embed",
+            "storage_and_renewal",
             &[dir.to_str().expect("valid UTF-8"), "127.0.0.1:0", &seed.to_string()],
         );
         cluster
@@ -152,7 +152,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
     let ((_dir, ca), [own, other]) =
         (start_ca().await, [(); 2].map(|()| tempfile::tempdir().expect("temp dir is created")));
     let args = [own.path().to_str().expect("valid UTF-8"), "127.0.0.1:0"];
-    let program = Program::with_invite("embed", &args, &invite(&ca).await);
+    let program = Program::with_invite("storage_and_renewal", &args, &invite(&ca).await);
     program.wait_for_line("has joined");
     let id = load_identity(own.path()).expect("example has enrolled").id();
     let first = std::fs::read(own.path().join("cert.pem")).expect("certificate was saved");
@@ -184,7 +184,8 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
 fn core_runs_over_tls() {
     let start = |cluster: &Cluster, index: usize, seed: Option<&str>| {
         let dir = cluster.dirs[index].path().to_str().expect("valid UTF-8");
-        let program = Program::start("tls", &[&[dir, "127.0.0.1:0"][..], seed.as_slice()].concat());
+        let program =
+            Program::start("tcp_transport", &[&[dir, "127.0.0.1:0"][..], seed.as_slice()].concat());
         let line = program.wait_for_line("is listening on");
         let (id, addr) = line.split_once(" is listening on ").expect("line matches");
         (program, id.to_owned(), addr.to_owned())
@@ -205,7 +206,7 @@ fn core_runs_over_tls() {
     // A member that is its own only seed starts alone, although its saved view has other members.
     drop((first, second));
     let dir = cluster.dirs[0].path().to_str().expect("valid UTF-8");
-    let founder = Program::start("tls", &[dir, &seed, &seed]);
+    let founder = Program::start("tcp_transport", &[dir, &seed, &seed]);
     founder.wait_for_line("has joined");
 
     let index = foreign.enrol();
@@ -227,7 +228,7 @@ async fn core_over_tls_is_a_complete_member() {
         let start = |index: usize, seed: Option<&str>| {
             let dir = paths[index].to_str().expect("valid UTF-8");
             let args = [&[dir, "127.0.0.1:0"][..], seed.as_slice()].concat();
-            let program = Program::with_invite("tls", &args, &invites[index]);
+            let program = Program::with_invite("tcp_transport", &args, &invites[index]);
             let line = program.wait_for_line("is listening on");
             let (id, addr) = line.split_once(" is listening on ").expect("line matches");
             (program, id.to_owned(), addr.to_owned())

@@ -11,11 +11,11 @@ fn rust_block(markdown: &str) -> &str {
 
 #[test]
 fn readme_example_matches_first_rs() {
-    let first = read("driver-tokio/examples/first.rs");
+    let first = read("driver-tokio/examples/join_with_invite.rs");
     assert_eq!(
         rust_block(&read("README.md")),
         first,
-        "README must match driver-tokio/examples/first.rs"
+        "README must match driver-tokio/examples/join_with_invite.rs"
     );
 }
 

@@ -183,7 +183,7 @@ pub(crate) async fn serve(
     names: Vec<String>,
 ) {
     let is_local = |ip: IpAddr| ip.to_canonical().is_loopback();
-    let hosts = listener.ip().map(|ip| Arc::new(Hosts { is_local: is_local(ip), names }));
+    let hosts = listener.ip().map(|ip| Arc::new(AllowedHosts { is_local: is_local(ip), names }));
 
     accept_loop(listener, policy.connections, |stream, permit, connection| {
         let (router, hosts) = (router.clone(), hosts.clone());
@@ -217,7 +217,7 @@ async fn converse(
     connection: &Connection,
     router: Router,
     policy: Policy,
-    hosts: Option<&Hosts>,
+    hosts: Option<&AllowedHosts>,
 ) {
     let router = &TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| async move {
@@ -284,13 +284,13 @@ fn with_guard<B: Body, G>(body: B, guard: G) -> impl Body<Data = B::Data, Error 
 
 /// The host names that requests may use. Otherwise any web page could read the responses, through a
 /// name that resolves to this server (DNS rebinding).
-struct Hosts {
+struct AllowedHosts {
     /// Whether the server is on loopback.
     is_local: bool,
     names: Vec<String>,
 }
 
-impl Hosts {
+impl AllowedHosts {
     fn check<B>(&self, request: &Request<B>) -> Result<(), ApiError> {
         let header =
             |name| request.headers().get(name).map(|value| value.to_str().unwrap_or_default());
@@ -382,8 +382,10 @@ mod tests {
     #[test]
     fn requests_must_name_a_known_host() {
         let names = vec!["node1.example".to_owned()];
-        let (local, open) =
-            (Hosts { is_local: true, names: vec![] }, Hosts { is_local: false, names });
+        let (local, open) = (
+            AllowedHosts { is_local: true, names: vec![] },
+            AllowedHosts { is_local: false, names },
+        );
         let own =
             ["localhost", "localhost:1", "127.0.0.1:8391", "127.0.0.2", "[::1]:8391", "[::1]"];
         let known = ["10.0.0.1:8390", "[2001:db8::1]:8390", "Node1.Example:8390", "node1.example"];

@@ -41,10 +41,10 @@
 //!   Pass the peer's first certificate to [`on_authenticated`] before any of its bytes.
 //! - `ifrit_driver::store::Store` loads the identity and saves the state. Each variant of [`Persist`]
 //!   corresponds to the variant of `ifrit_node::Save` with the same name. For tests without a CA, the
-//!   example `udp` of `ifrit-node` creates identities in memory.
+//!   example `event_loop` of `ifrit-node` creates identities in memory.
 //! - A message can arrive before this member has joined, and before its sender is reported up.
 //!
-//! The example `tls` of `ifrit-driver` is a complete member, which also renews its certificate and leaves.
+//! The example `tcp_transport` of `ifrit-driver` is a complete member, which also renews its certificate and leaves.
 //!
 //! # Limitations
 //!

@@ -15,7 +15,7 @@ enum Segment {
     Fin,
 }
 
-struct Host {
+struct TestMember {
     adapter: StreamAdapter,
     deadline: Option<Mono>,
     notifications: Vec<Notification>,
@@ -24,7 +24,7 @@ struct Host {
 /// Members on a network that keeps each connection in order, and interleaves them at random.
 struct World {
     network: TestNetwork,
-    hosts: BTreeMap<u8, Host>,
+    hosts: BTreeMap<u8, TestMember>,
     /// The other end of each open connection.
     remote: BTreeMap<End, End>,
     in_flight: BTreeMap<End, VecDeque<Segment>>,
@@ -82,7 +82,7 @@ impl World {
         let protocol = Protocol::new(config, identity, PersistedState::default(), seed, self.now);
 
         let adapter = StreamAdapter::new(protocol.unwrap());
-        self.hosts.insert(n, Host { adapter, deadline: None, notifications: Vec::new() });
+        self.hosts.insert(n, TestMember { adapter, deadline: None, notifications: Vec::new() });
         self.turn(n);
     }
 

@@ -31,7 +31,7 @@ use watchdog::{ClockWatchdog, LinkWatchdog, WakeWatchdog};
 
 /// What the member knows about its own machine and event loop.
 #[derive(Debug)]
-pub(crate) struct Host {
+pub(crate) struct HostHealth {
     clock: ClockVote,
     slowdown: Slowdown,
     persistence: Persistence,
@@ -44,7 +44,7 @@ pub(crate) struct Host {
     is_started: bool,
 }
 
-impl Host {
+impl HostHealth {
     pub(crate) fn new(now: Mono) -> Self {
         Self {
             clock: ClockVote::default(),
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn r25_lateness_counts_once_the_event_loop_runs() {
         let lateness_after = |input: Input<'_>| {
-            let mut host = Host::new(Mono(0));
+            let mut host = HostHealth::new(Mono(0));
             host.on_input(&input);
             host.lateness(Some(now(100).mono), now(0), now(2100)).as_secs()
         };

@@ -1,4 +1,4 @@
-//! Routes the passing of time and the peers' clocks to the [`Host`](crate::host::Host) (R20, R25).
+//! Routes the passing of time and the peers' clocks to the [`HostHealth`](crate::host::HostHealth) (R20, R25).
 
 use super::Protocol;
 use crate::{

@@ -39,7 +39,7 @@ use crate::{
     bootstrap::Bootstrap,
     crypto::Signature,
     dissemination::{Dissemination, Push},
-    host::Host,
+    host::HostHealth,
     intake::{
         Intake,
         trust::{Trust, root_notification},
@@ -102,7 +102,7 @@ pub struct Protocol {
     bootstrap: Bootstrap,
     values: Values,
     messages: Messages,
-    host: Host,
+    host: HostHealth,
 
     // What the components share.
     me: MemberId,
@@ -229,7 +229,7 @@ impl Protocol {
             bootstrap: Bootstrap::new(id, seeds, &membership, mono),
             values: Values::default(),
             messages: Messages::new(id),
-            host: Host::new(mono),
+            host: HostHealth::new(mono),
             membership,
             me: id,
             has_packets,

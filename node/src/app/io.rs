@@ -57,7 +57,7 @@ pub(crate) enum Owner {
     Unidentified(MemberId),
     Out(RequestId),
     In(RequestToken),
-    Messages(StreamId),
+    MessageStreams(StreamId),
     /// Carries broadcasts to or from this neighbour.
     Broadcast(MemberId),
     /// Carries flow-control grants to or from this peer.
@@ -90,7 +90,7 @@ impl StreamTable {
     /// Like [`StreamTable::insert`], but also records that the link to `peer` is in use.
     pub(super) fn assign(&mut self, key: StreamKey, peer: MemberId, owner: Owner) {
         self.insert(key, owner);
-        if let Owner::Out(_) | Owner::In(_) | Owner::Messages(_) = owner {
+        if let Owner::Out(_) | Owner::In(_) | Owner::MessageStreams(_) = owner {
             self.used.insert(peer);
         }
     }

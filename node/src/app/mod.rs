@@ -44,7 +44,7 @@ use self::{
     io::{Io, Owner, StreamTable},
     requests::{Gossip, IncomingRequests, OutgoingRequests},
     stream_type::Header,
-    streams::{Framing, LocalStreams, Messages},
+    streams::{Framing, LocalStreams, MessageStreams},
 };
 use crate::{
     diagnostics::{
@@ -81,7 +81,7 @@ struct Parts {
     incoming: IncomingRequests,
     local_streams: LocalStreams,
     gossip: Gossip,
-    messages: Messages,
+    messages: MessageStreams,
     framing: Framing,
     disseminator: Disseminator,
     /// Whether the node has stopped, in which case new operations fail.
@@ -137,7 +137,7 @@ impl App {
             incoming: IncomingRequests::new(limits.response_bytes),
             local_streams: LocalStreams::new(limits.outgoing_bytes),
             gossip: Gossip::new(signer.network(), gossip_interval),
-            messages: Messages::new(limits.outgoing_bytes),
+            messages: MessageStreams::new(limits.outgoing_bytes),
             framing: Framing::default(),
             disseminator: Disseminator::new(signer.clone(), limits.broadcast_bytes),
             is_closed: false,
@@ -421,8 +421,8 @@ impl<'a> Session<'a> {
                     io.transport.stream(key).abandon(Reset::Dropped);
                     parts.incoming.release(token, io);
                 }
-                Owner::Messages(id) if parts.messages.keep_if_finished(id, io) => {}
-                Owner::Messages(id) => {
+                Owner::MessageStreams(id) if parts.messages.keep_if_finished(id, io) => {}
+                Owner::MessageStreams(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);
                     parts.messages.abort(id, io);
@@ -514,7 +514,7 @@ impl<'a> Session<'a> {
             LinkEvent::Readable { stream } => io.streams.mark_readable(stream),
             LinkEvent::Writable { stream } => self.on_writable(stream),
             LinkEvent::Finished { stream } => match io.streams.owner(stream) {
-                Some(Owner::Messages(id)) => parts.messages.on_delivered(id, io),
+                Some(Owner::MessageStreams(id)) => parts.messages.on_delivered(id, io),
                 None => parts.incoming.on_delivered(stream),
                 Some(_) => self.on_writable(stream),
             },
@@ -543,7 +543,7 @@ impl<'a> Session<'a> {
             Some(Owner::Unidentified(from)) => self.accept(key, from, budget),
             Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
             Some(Owner::In(token)) => parts.incoming.read(token, key, budget, io),
-            Some(Owner::Messages(id)) => {
+            Some(Owner::MessageStreams(id)) => {
                 parts.messages.on_readable(id, key, io);
                 0
             }
@@ -610,7 +610,7 @@ impl<'a> Session<'a> {
             Some(Owner::In(token)) => parts.incoming.on_writable(token, io),
             Some(Owner::Broadcast(to)) => parts.disseminator.flush_to(to, io),
             Some(Owner::Out(id)) => parts.outgoing.on_writable(id, io),
-            Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
+            Some(Owner::MessageStreams(id)) => parts.messages.on_writable(id, io),
             Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
             None if io.transport.stream(key).stopped().is_some() => {
                 parts.incoming.on_delivered(key)
@@ -627,8 +627,8 @@ impl<'a> Session<'a> {
                 Owner::Unidentified(_) | Owner::Broadcast(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
                 Owner::In(token) => parts.incoming.release(token, io),
-                Owner::Messages(id) if parts.messages.keep_if_finished(id, io) => {}
-                Owner::Messages(id) => {
+                Owner::MessageStreams(id) if parts.messages.keep_if_finished(id, io) => {}
+                Owner::MessageStreams(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);
                     parts.messages.on_lost(id, StreamError::Lost, io);

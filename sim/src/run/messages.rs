@@ -6,7 +6,7 @@ use ifrit_core::{Mono, Refused, SendError};
 use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Debug, Default)]
-pub(super) struct Messages {
+pub(super) struct MessageLog {
     /// State per sender and recipient.
     pairs: BTreeMap<(usize, usize), Pair>,
     /// The messages that their senders have rejected after leaving, until they are counted.
@@ -58,7 +58,7 @@ fn stopped((from, to): (usize, usize), began: Mono, ended: Mono) -> Completion {
     Completion { operation: Operation::Message, from, to: Some(to), began, ended, result }
 }
 
-impl Messages {
+impl MessageLog {
     pub(super) fn send(
         &mut self,
         world: &mut World,

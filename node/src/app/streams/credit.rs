@@ -227,7 +227,7 @@ impl Credit {
         for grant in complete.chunks_exact(GRANT_LEN) {
             let (stream, granted) = decode(grant);
             let owner = key.on_same_link(stream).and_then(|stream| io.streams.owner(stream));
-            if let Some(Owner::Messages(id)) = owner {
+            if let Some(Owner::MessageStreams(id)) = owner {
                 grants.push((id, granted));
             }
         }

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::messages::{Messages, StreamRead};
+use super::messages::{MessageStreams, StreamRead};
 use crate::{
     app::{
         api::{StreamError, StreamId},
@@ -120,7 +120,7 @@ impl Framing {
     pub(super) fn flush(
         &mut self,
         id: StreamId,
-        streams: &mut Messages,
+        streams: &mut MessageStreams,
         io: &mut Io<'_>,
     ) -> Result<Sent, StreamError> {
         let Some(message) = self.outgoing.get_mut(&id) else {
@@ -159,7 +159,7 @@ impl Framing {
         &mut self,
         id: StreamId,
         budget: &mut usize,
-        streams: &mut Messages,
+        streams: &mut MessageStreams,
         io: &mut Io<'_>,
     ) -> Result<Received, StreamError> {
         let result = self.read_message(id, budget, streams, io);
@@ -173,7 +173,7 @@ impl Framing {
         &mut self,
         id: StreamId,
         budget: &mut usize,
-        streams: &mut Messages,
+        streams: &mut MessageStreams,
         io: &mut Io<'_>,
     ) -> Result<Received, StreamError> {
         let peer = streams.peer(id, io)?;
@@ -221,7 +221,7 @@ impl Framing {
         id: StreamId,
         peer: MemberId,
         len: usize,
-        streams: &mut Messages,
+        streams: &mut MessageStreams,
         io: &mut Io<'_>,
     ) -> bool {
         let reserved = self.reserved.get(&peer).copied().unwrap_or(0);
@@ -259,7 +259,7 @@ impl Framing {
     /// Evicts the largest partial message of the peer with the most reserved memory. Otherwise a
     /// few peers that never complete a message could starve all others. Returns `false` if there is
     /// nothing to evict.
-    fn evict(&mut self, streams: &mut Messages, io: &mut Io<'_>) -> bool {
+    fn evict(&mut self, streams: &mut MessageStreams, io: &mut Io<'_>) -> bool {
         let Some((&peer, _)) = self.reserved.iter().max_by_key(|(_, bytes)| **bytes) else {
             return false;
         };

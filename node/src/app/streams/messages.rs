@@ -114,7 +114,7 @@ impl AppStream {
         self.sending == HalfState::Closed && self.receiving == HalfState::Closed
     }
 
-    /// Returns `true` if the stream counts towards [`Messages::unfinished`].
+    /// Returns `true` if the stream counts towards [`MessageStreams::unfinished`].
     fn is_unfinished(&self) -> bool {
         match self.sending {
             HalfState::Open => self.initiator == LinkUse::RemoteStream,
@@ -125,7 +125,7 @@ impl AppStream {
 }
 
 #[derive(Debug)]
-pub(crate) struct Messages {
+pub(crate) struct MessageStreams {
     next: u64,
     streams: BTreeMap<StreamId, AppStream>,
     deadlines: BTreeSet<(Mono, StreamId)>,
@@ -139,7 +139,7 @@ pub(crate) struct Messages {
     pub(crate) credit: Credit,
 }
 
-impl Messages {
+impl MessageStreams {
     pub(crate) fn new(outgoing_bytes: usize) -> Self {
         Self {
             next: 0,
@@ -259,7 +259,9 @@ impl Messages {
     pub(crate) fn offer(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
         let header = Header::of(stream.flow.clone());
-        let Some(key) = io.open_stream(to, &header, Owner::Messages(id)) else { return false };
+        let Some(key) = io.open_stream(to, &header, Owner::MessageStreams(id)) else {
+            return false;
+        };
 
         stream.offered = Some(key);
         io.dials.on_opened(to, &Class::Streams(header.flow), Waiter::Stream(id));
@@ -304,7 +306,7 @@ impl Messages {
         }
     }
 
-    /// Queues an incoming stream for [`Messages::accept_waiting`]. Returns `None` to refuse it.
+    /// Queues an incoming stream for [`MessageStreams::accept_waiting`]. Returns `None` to refuse it.
     pub(crate) fn enqueue(
         &mut self,
         key: StreamKey,
@@ -318,7 +320,7 @@ impl Messages {
         }
 
         io.uses.begin(key.link, LinkUse::Request, io.transport);
-        Some(Owner::Messages(id))
+        Some(Owner::MessageStreams(id))
     }
 
     /// Accepts the incoming streams whose peer and topic have a share of the limit.

@@ -15,7 +15,7 @@ mod messages;
 #[cfg(test)]
 pub(super) use self::credit::encode as encode_grant;
 pub use self::framing::{Received, Sent};
-pub(super) use self::{framing::Framing, local::LocalStreams, messages::Messages};
+pub(super) use self::{framing::Framing, local::LocalStreams, messages::MessageStreams};
 
 use super::{
     Session,

@@ -21,7 +21,7 @@ use std::{
 const LONG: Duration = Duration::from_secs(30);
 
 /// A full node running as a host in the test network.
-pub(crate) struct NodeHost {
+pub(crate) struct TestNode {
     n: u8,
     node: Node,
     pub(crate) events: Vec<NodeEvent>,
@@ -39,13 +39,13 @@ pub(crate) struct Environment {
     names: BTreeMap<String, Vec<SocketAddr>>,
 }
 
-impl NodeHost {
+impl TestNode {
     pub(crate) fn app(&self) -> &App {
         &self.node.app
     }
 }
 
-impl Deref for NodeHost {
+impl Deref for TestNode {
     type Target = Node;
 
     fn deref(&self) -> &Node {
@@ -53,13 +53,13 @@ impl Deref for NodeHost {
     }
 }
 
-impl DerefMut for NodeHost {
+impl DerefMut for TestNode {
     fn deref_mut(&mut self) -> &mut Node {
         &mut self.node
     }
 }
 
-impl Host for NodeHost {
+impl Participant for TestNode {
     type Shared = Environment;
 
     fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8], _: &mut Environment) {
@@ -132,7 +132,7 @@ impl Host for NodeHost {
     }
 }
 
-pub(crate) type World = Network<NodeHost>;
+pub(crate) type World = Network<TestNode>;
 
 fn seed_name(n: u8) -> String {
     addr(n).to_string()
@@ -175,7 +175,7 @@ impl World {
     fn start_as(&mut self, identity: Identity, n: u8, seeds: &[u8]) {
         let config = self.config(identity, n, seeds);
         let node = Node::new(config, self.origin, self.at()).expect("the configuration is valid");
-        self.ends.insert(n, NodeHost { n, node, events: Vec::new(), deadline: None });
+        self.ends.insert(n, TestNode { n, node, events: Vec::new(), deadline: None });
         self.settle();
     }
 
@@ -309,7 +309,7 @@ fn different_minor_versions_interoperate() {
             world.ends.keys().filter(|peer| **peer != n).all(|peer| minor(*peer) == Some(LATER))
         });
         world.until(|world| world.all_live(3));
-        let tags = |node: &NodeHost| node.view().member(&id(n)).map(|member| member.tags);
+        let tags = |node: &TestNode| node.view().member(&id(n)).map(|member| member.tags);
         world.until(|world| world.ends.values().all(|node| tags(node) == Some(tags_for(n))));
         world.run(Duration::from_secs(10));
         assert!(world.all_live(3));
@@ -557,7 +557,7 @@ fn unreported_ca_request_causes_one_warning() {
     let config = world.config(identity(&world.authority, 1), 1, &[]);
     let config = NodeConfig { ca: Some("192.0.2.1:8400".into()), ..config };
     let node = Node::new(config, world.origin, world.at()).expect("the configuration is valid");
-    world.ends.insert(1, NodeHost { n: 1, node, events: Vec::new(), deadline: None });
+    world.ends.insert(1, TestNode { n: 1, node, events: Vec::new(), deadline: None });
     world.settle();
     world.run(LONG * 40);
     let warnings = world.ends[&1].events.iter().filter_map(|event| match event {

@@ -1,5 +1,5 @@
 //! Simulated network for all tests in this directory: virtual time, latency, reproducible loss and
-//! corruption, and test identities. Each kind of test supplies its own [`Host`].
+//! corruption, and test identities. Each kind of test supplies its own [`Participant`].
 
 use crate::pki::{Authority, Identity};
 use ifrit_core::{
@@ -77,7 +77,7 @@ pub(crate) fn origin() -> Instant {
 }
 
 /// The code under test at one address.
-pub(crate) trait Host {
+pub(crate) trait Participant {
     /// State that is shared by all hosts and survives their restarts.
     type Shared: Default;
     /// Maximum virtual time that [`Network::until`] waits.
@@ -93,7 +93,7 @@ pub(crate) trait Host {
     fn describe(&self) -> String;
 }
 
-pub(crate) struct Network<H: Host> {
+pub(crate) struct Network<H: Participant> {
     pub(crate) now: Mono,
     pub(crate) origin: Instant,
     pub(crate) wall_ahead: Duration,
@@ -125,7 +125,7 @@ pub(crate) struct Network<H: Host> {
     pub(crate) proxied_pair: Option<[u8; 2]>,
 }
 
-impl<H: Host> Network<H> {
+impl<H: Participant> Network<H> {
     pub(crate) fn empty() -> Self {
         Self {
             now: Mono::ORIGIN,

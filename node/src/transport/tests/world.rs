@@ -112,7 +112,7 @@ impl End {
     }
 }
 
-impl Host for End {
+impl Participant for End {
     type Shared = ();
     const TIMEOUT: Duration = Duration::from_secs(600);
 

@@ -3,7 +3,7 @@
 
 use super::*;
 pub(super) use crate::node::tests::network::id;
-use crate::node::tests::network::{Host, Network, addr};
+use crate::node::tests::network::{Network, Participant, addr};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 pub(super) const MS: u64 = 1_000_000;
@@ -144,7 +144,7 @@ fn other_end((a, b): (u8, u8), n: u8) -> Option<u8> {
     (a == n).then_some(b).or_else(|| (b == n).then_some(a))
 }
 
-impl Host for End {
+impl Participant for End {
     type Shared = Topology;
 
     fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8], topology: &mut Topology) {

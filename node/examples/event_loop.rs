@@ -2,12 +2,12 @@
 //! own event loop: [`Node`] brings QUIC and TLS, so you only pass on packets and the time.
 //!
 //! ```sh
-//! cargo run --example udp
+//! cargo run --example event_loop
 //! ```
 //!
 //! Three members run on loopback, one per thread, and greet each other. Then one crashes, and the
 //! others detect that and leave. They get their certificates from an in-memory [`Authority`], and keep no state.
-//! The example `embed` adds what a member needs in production: files, enrolment and renewal.
+//! The example `storage_and_renewal` adds what a member needs in production: files, enrolment and renewal.
 #![expect(clippy::disallowed_types, reason = "this program owns the sockets")]
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
 
@@ -41,10 +41,10 @@ fn main() -> Result<(), Error> {
 
     // A member without a seed starts a new cluster, which the others then join. With only one seed,
     // they report their join as unconfirmed, because that seed could have hidden members from them.
-    let mut alice = Host::start(issue(&ca, "alice", 1)?, None)?;
+    let mut alice = EventLoop::start(issue(&ca, "alice", 1)?, None)?;
     let seed = alice.socket.local_addr()?;
-    let mut bob = Host::start(issue(&ca, "bob", 2)?, Some(seed))?;
-    let mut carol = Host::start(issue(&ca, "carol", 3)?, Some(seed))?;
+    let mut bob = EventLoop::start(issue(&ca, "bob", 2)?, Some(seed))?;
+    let mut carol = EventLoop::start(issue(&ca, "carol", 3)?, Some(seed))?;
 
     let threads = [
         thread::spawn(move || alice.leave_after_a_crash()),
@@ -76,7 +76,7 @@ fn issue(ca: &Authority, name: &str, serial: u64) -> Result<Identity, Error> {
 }
 
 /// A node, and everything that it does not own itself: the socket, the clock and the application.
-struct Host {
+struct EventLoop {
     node: Node,
     socket: UdpSocket,
     clock: Clock,
@@ -85,7 +85,7 @@ struct Host {
     has_stopped: bool,
 }
 
-impl Host {
+impl EventLoop {
     fn start(identity: Identity, seed: Option<SocketAddr>) -> Result<Self, Error> {
         let socket = UdpSocket::bind("127.0.0.1:0")?;
         let clock = Clock::new();

@@ -2,8 +2,8 @@
 //! worker at a time. If a worker goes down, its job is reassigned.
 //!
 //! ```sh
-//! cargo run --example jobs -- DIR          # starts a worker
-//! cargo run --example jobs -- DIR FILE...  # starts a boss
+//! cargo run --example work_queue -- DIR          # starts a worker
+//! cargo run --example work_queue -- DIR FILE...  # starts a boss
 //! ```
 //!
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [dir, files @ ..] = &args[..] else { return Err("usage: jobs DIR [FILE...]".into()) };
+    let [dir, files @ ..] = &args[..] else { return Err("usage: work_queue DIR [FILE...]".into()) };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
     let is_worker = files.is_empty();

@@ -2,7 +2,7 @@ use ifrit_tokio::{Event, Handlers, builder};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = std::env::args().nth(1).ok_or("usage: first DIR")?;
+    let dir = std::env::args().nth(1).ok_or("usage: join_with_invite DIR")?;
     // The invite is needed only on the first start. After that, the identity is in DIR.
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 

@@ -1,7 +1,7 @@
 //! A replicated register. Enter `KEY=VALUE` to write or `KEY` to read, on any member.
 //!
 //! ```sh
-//! cargo run --example register -- DIR
+//! cargo run --example replicated_register -- DIR
 //! ```
 //!
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
@@ -26,7 +26,7 @@ const KEYS_MAX: usize = 10_000;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [dir] = &args[..] else { return Err("usage: register DIR".into()) };
+    let [dir] = &args[..] else { return Err("usage: replicated_register DIR".into()) };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
     let register = Register::default();

@@ -2,7 +2,7 @@
 //! it to the member that owns the visitor's counter.
 //!
 //! ```sh
-//! cargo run --example web -- DIR 127.0.0.1:8080
+//! cargo run --example request_forwarding -- DIR 127.0.0.1:8080
 //! curl http://127.0.0.1:8080/visit/alice
 //! curl http://127.0.0.1:8080/members
 //! ```
@@ -33,7 +33,9 @@ const VISITORS_MAX: usize = 100_000;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [dir, addr] = &args[..] else { return Err("usage: web DIR ADDR:PORT".into()) };
+    let [dir, addr] = &args[..] else {
+        return Err("usage: request_forwarding DIR ADDR:PORT".into());
+    };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
     let me = builder()

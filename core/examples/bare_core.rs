@@ -2,7 +2,7 @@
 //! crashes, and the others detect that.
 //!
 //! ```sh
-//! cargo run --example memory
+//! cargo run --example bare_core
 //! ```
 //!
 //! Every event loop around the core does the same three things:
@@ -13,7 +13,7 @@
 //!
 //! In your own project, the test identities need `cargo add --path CHECKOUT/core --features testing`.
 //! The crate's documentation lists everything that a transport must do. For TCP, its `adapter` does most
-//! of that, as in the example `tls` of `ifrit-driver`.
+//! of that, as in the example `tcp_transport` of `ifrit-driver`.
 
 use ifrit_core::{
     Action, Command, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState,
@@ -58,7 +58,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// A machine that runs one member.
-struct Host {
+struct Process {
     name: &'static str,
     addr: SocketAddr,
     certificate: Vec<u8>,
@@ -72,7 +72,7 @@ struct Host {
 /// The hosts, and a transport between them that has neither latency nor loss.
 #[derive(Default)]
 struct Network {
-    hosts: BTreeMap<MemberId, Host>,
+    hosts: BTreeMap<MemberId, Process>,
     /// The member that all others contact in order to join.
     seed: Option<MemberId>,
     links: BTreeSet<Link>,
@@ -112,7 +112,7 @@ impl Network {
         let protocol = Protocol::new(config, identity, stored, RngSeed([n; 32]), self.now())?;
 
         let id = protocol.view().me();
-        let host = Host {
+        let host = Process {
             name,
             addr,
             certificate,
@@ -261,7 +261,7 @@ impl Network {
         self.queue.push_back((to, input.into_owned()));
     }
 
-    fn host(&mut self, id: MemberId) -> &mut Host {
+    fn host(&mut self, id: MemberId) -> &mut Process {
         self.hosts.get_mut(&id).expect("hosts are never removed")
     }
 

@@ -1,8 +1,8 @@
 //! File transfer over a stream, with a check that the file has arrived intact.
 //!
 //! ```sh
-//! cargo run --example file -- DIR              # receives files, and prints its id
-//! cargo run --example file -- DIR MEMBER FILE  # sends FILE to the member with that id
+//! cargo run --example file_transfer -- DIR              # receives files, and prints its id
+//! cargo run --example file_transfer -- DIR MEMBER FILE  # sends FILE to the member with that id
 //! ```
 //!
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
@@ -37,7 +37,7 @@ async fn main() -> Result<(), Error> {
     let (dir, transfer) = match &args[..] {
         [dir] => (dir, None),
         [dir, member, file] => (dir, Some(Transfer { to: member.parse()?, path: file.into() })),
-        _ => return Err("usage: file DIR [MEMBER FILE]".into()),
+        _ => return Err("usage: file_transfer DIR [MEMBER FILE]".into()),
     };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 

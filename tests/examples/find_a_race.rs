@@ -1,7 +1,7 @@
 //! A sharded service with a timing-dependent bug, and a search for a seed that reproduces it.
 //!
 //! ```sh
-//! cargo run --example shards
+//! cargo run --example find_a_race
 //! ```
 //!
 //! Each counter is stored on the member that owns its key. When members join, counters are handed

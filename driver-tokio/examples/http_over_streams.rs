@@ -2,8 +2,8 @@
 //! authenticated by certificate, so no login is needed.
 //!
 //! ```sh
-//! cargo run --example hyper -- DIR         # runs a server, and prints its id
-//! cargo run --example hyper -- DIR MEMBER  # sends a request to the member with that id
+//! cargo run --example http_over_streams -- DIR         # runs a server, and prints its id
+//! cargo run --example http_over_streams -- DIR MEMBER  # sends a request to the member with that id
 //! ```
 //!
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
@@ -28,7 +28,7 @@ async fn main() -> Result<(), Error> {
     let (dir, member) = match &args[..] {
         [dir] => (dir, None),
         [dir, member] => (dir, Some(member.parse::<MemberId>()?)),
-        _ => return Err("usage: hyper DIR [MEMBER]".into()),
+        _ => return Err("usage: http_over_streams DIR [MEMBER]".into()),
     };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 

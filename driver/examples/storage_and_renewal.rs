@@ -3,11 +3,11 @@
 //! restarted at any time.
 //!
 //! ```sh
-//! cargo run --example embed -- DIR IP:PORT [SEED]...
+//! cargo run --example storage_and_renewal -- DIR IP:PORT [SEED]...
 //! ```
 //!
 //! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN`
-//! to an invite from `ifrit ca invite`. The example `udp` is a simpler form of this event loop.
+//! to an invite from `ifrit ca invite`. The example `event_loop` is a simpler form of this event loop.
 
 use ifrit_driver::{
     Clock,
@@ -53,15 +53,15 @@ fn main() {
 fn run() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().collect();
     let [_, dir, listen, seeds @ ..] = &args[..] else {
-        return Err("usage: embed DIR IP:PORT [SEED]...".into());
+        return Err("usage: storage_and_renewal DIR IP:PORT [SEED]...".into());
     };
     let listen = listen.parse().map_err(|_| "IP:PORT is not a socket address")?;
 
-    Host::start(Path::new(dir), listen, seeds)?.run()
+    EventLoop::start(Path::new(dir), listen, seeds)?.run()
 }
 
 /// A node, and everything that it does not own itself: the files, the socket and the clock.
-struct Host {
+struct EventLoop {
     node: Node,
     store: Store,
     socket: UdpSocket,
@@ -75,7 +75,7 @@ struct Host {
     has_stopped: bool,
 }
 
-impl Host {
+impl EventLoop {
     fn start(dir: &Path, listen: SocketAddr, seeds: &[String]) -> Result<Self, Error> {
         let poll = Poll::new()?;
         let mut socket = UdpSocket::bind(listen)?;

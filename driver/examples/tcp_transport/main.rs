@@ -2,7 +2,7 @@
 //! leaves on Ctrl-C or `SIGTERM`. It greets every member that comes up with a message.
 //!
 //! ```sh
-//! cargo run --example tls -- DIR IP:PORT [SEED]...
+//! cargo run --example tcp_transport -- DIR IP:PORT [SEED]...
 //! ```
 //!
 //! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN` to an
@@ -62,17 +62,17 @@ fn main() {
 fn run() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().collect();
     let [_, dir, listen, seeds @ ..] = &args[..] else {
-        return Err("usage: tls DIR IP:PORT [SEED]...".into());
+        return Err("usage: tcp_transport DIR IP:PORT [SEED]...".into());
     };
     let listen = listen.parse().map_err(|_| "IP:PORT is not a socket address")?;
     let seeds: Result<_, _> = seeds.iter().map(|seed| seed.parse()).collect();
     let seeds = seeds.map_err(|_| "each SEED must be an IP:PORT")?;
 
-    Host::start(Path::new(dir), listen, seeds)?.run()
+    EventLoop::start(Path::new(dir), listen, seeds)?.run()
 }
 
 /// The core, and everything that it does not own itself: the sockets, the clock and the files.
-struct Host {
+struct EventLoop {
     adapter: StreamAdapter,
     clock: Clock,
     store: Store,
@@ -88,7 +88,7 @@ struct Host {
     is_signalled: Arc<AtomicBool>,
 }
 
-impl Host {
+impl EventLoop {
     fn start(dir: &Path, listen: SocketAddr, seeds: Vec<SocketAddr>) -> Result<Self, Error> {
         let poll = Poll::new()?;
         let (mut udp, mut listener) = bind(listen)?;
