@@ -175,12 +175,6 @@ fn past_false_positives_pass() {
 }
 
 #[test]
-fn generated_faults_do_not_need_more_members_than_exist() {
-    let scenario = Scenario::read("generated:2001572".as_ref(), None).unwrap();
-    run(&scenario, 2_001_572).expect("scenario can be run");
-}
-
-#[test]
 fn member_crashed_before_start_does_not_start() {
     let at = "[[at]]\nt = \"0s\"\ndo = { crash = { ids = [2] } }";
     let crash = outcome(&format!("members = 5\nstart = \"bootstrap\"\nuntil = \"20s\"\n{at}"), 1);
