@@ -295,3 +295,17 @@ fn hosts_without_ipv4_need_no_settings() {
     wait_with_context("both are live", || members().contains("2 live").then_some(()), members);
     assert!(members().contains("[fd77::2]:8301"));
 }
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn peers_correct_each_other_if_only_the_ca_is_on_the_first_interface() {
+    let mut site = Site::new(2);
+    for host in 0..2 {
+        run_on(&site, host, &format!("ip addr add 10.1.0.{}/24 dev eth0", host + 1));
+        site.lab.filter(host, &format!("ip saddr {} drop", ip(1 - host)));
+        site.join(host, &["--seed-addr", "10.1.0.1"]);
+    }
+
+    wait_for_addr(&site, 0, "10.1.0.1:8301");
+    wait_for_addr(&site, 1, "10.1.0.2:8301");
+}

@@ -84,10 +84,10 @@ impl Node {
     /// Records where a packet from a live member on another host has arrived.
     pub(super) fn on_arrival(&mut self, from: SocketAddr, local: Option<IpAddr>, packet: &[u8]) {
         let local = local.map(|ip| ip.to_canonical());
-        if from.ip().is_loopback()
-            || local == Some(from.ip())
-            || !self.transport.acceptor().has_live_member_at(from)
-        {
+        // The peer's own advertised address may be just as wrong.
+        let is_peer =
+            self.linked_addrs.contains(&from) || self.transport.acceptor().has_live_member_at(from);
+        if from.ip().is_loopback() || local == Some(from.ip()) || !is_peer {
             return;
         }
 
@@ -102,6 +102,8 @@ impl Node {
 
     /// Warns if peers have long exchanged packets with this member, but never at an advertised address.
     pub(super) fn review_addrs(&mut self, now: Mono) {
+        self.linked_addrs = self.transport.remote_addrs().collect();
+
         let addrs = own_addrs(&self.view());
         let in_use = self.addrs_in_use();
         let is_bypassed =

@@ -53,8 +53,8 @@ use ifrit_core::{
 };
 use rustls::crypto::CryptoProvider;
 use std::{
-    collections::{BTreeMap, VecDeque},
-    net::IpAddr,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -144,6 +144,8 @@ pub struct Node {
     /// Where the probes and handshakes of live members have arrived.
     reached: RecentAddrs,
     advertised: Advertised,
+    /// The remote addresses of the links, as of the last review.
+    linked_addrs: BTreeSet<SocketAddr>,
 }
 
 impl Node {
@@ -312,6 +314,7 @@ impl Node {
             used: RecentAddrs::default(),
             reached: RecentAddrs::default(),
             advertised: Advertised::Unknown,
+            linked_addrs: BTreeSet::new(),
         };
 
         node.index_member_addrs();

@@ -480,6 +480,12 @@ impl Transport {
         links.any(|link| link.stage() == Stage::Up && link.local_ip() == Some(local))
     }
 
+    /// Returns the remote addresses of the active links.
+    pub(crate) fn remote_addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        let links = self.connections.iter().map(|(_, link)| link);
+        links.filter(|link| link.stage() == Stage::Up).map(Link::remote_addr)
+    }
+
     /// Returns the member whose active link has this remote address.
     pub(crate) fn member_at(&self, addr: SocketAddr) -> Option<MemberId> {
         let mut links = self.connections.iter().map(|(_, link)| link);
