@@ -93,7 +93,7 @@
 //!   On a shared socket, they could fill that buffer.
 //!
 //! # Logging
-//! With the default feature `tracing`, the filter `RUST_LOG=ifrit_core=debug` shows the reason for each
+//! With the default feature `tracing`, the filter `RUST_LOG=info,ifrit_core=debug` shows the reason for each
 //! suspicion, verdict, dial, closed link and refused record, and the phases of a join. The log contains no
 //! secrets, and does not affect the actions.
 //!

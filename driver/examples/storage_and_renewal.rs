@@ -87,8 +87,9 @@ impl EventLoop {
 
         let mut store = Store::open(dir)?;
         let invite = std::env::var("IFRIT_JOIN").ok();
-        obtain_identity(invite.as_deref(), &mut store, &addrs, clock.now().wall)
-            .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
+        obtain_identity(invite.as_deref(), &mut store, &addrs, clock.now().wall).map_err(
+            |error| format!("failed to obtain an identity from DIR or IFRIT_JOIN: {error}"),
+        )?;
 
         let mut config = store.node_config(clock.now().wall)?;
         config.addrs = addrs;

@@ -61,7 +61,7 @@ impl Api<'_> {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
                 anyhow::anyhow!(
                     "no agent runs with {at}: start one with `ifrit agent --dir {at}`, or, if it has another --control-socket, use \
-                     that path as --dir"
+                     that path as --dir. If it has exited, its log says why (under systemd: `journalctl -u ifrit-agent`)"
                 )
             }
             ErrorKind::PermissionDenied => {

@@ -99,8 +99,9 @@ impl EventLoop {
         let clock = Clock::system();
         let mut store = Store::open(dir)?;
         let invite = std::env::var("IFRIT_JOIN").ok();
-        obtain_identity(invite.as_deref(), &mut store, &[addr], clock.now().wall)
-            .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
+        obtain_identity(invite.as_deref(), &mut store, &[addr], clock.now().wall).map_err(
+            |error| format!("failed to obtain an identity from DIR or IFRIT_JOIN: {error}"),
+        )?;
         let saved = store.node_config(clock.now().wall)?;
 
         let config = Config {

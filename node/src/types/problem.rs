@@ -340,7 +340,7 @@ impl fmt::Display for Problem {
                     write!(f, " (check-ins arrive from {source})")?;
                 }
 
-                f.write_str(": set --advertise to an address at which UDP packets reach it")?;
+                f.write_str(": check the listen address, set --advertise (or the library's advertised addresses) to an address and port at which UDP packets reach it")?;
                 match addrs.first() {
                     Some(addr) => write!(f, ", or open port {} in the firewall", addr.port()),
                     None => Ok(()),
@@ -368,7 +368,8 @@ impl fmt::Display for Problem {
             Self::SendFailed { to, reason, is_too_large: false } => write!(
                 f,
                 "this host cannot send any packet, for example to {to} ({reason}): check its \
-                 interfaces, routes and firewall"
+                 interfaces, routes and firewall, and the listen address, which must be [::] to reach \
+                 IPv6, and not loopback to reach other hosts"
             ),
         }
     }
