@@ -1,4 +1,20 @@
-//! Requests records that peers announce or list, each record from one peer at a time (R7).
+//! Fetches the records that peers have announced, or have listed in a sync (R7).
+//!
+//! Several peers usually offer the same records. Asking all of them wastes traffic, but relying on one lets
+//! an attacker withhold what it has offered. One peer is therefore asked first, and ring neighbours that make
+//! an offer while that request is in flight are remembered as *fallbacks*. A request covers the records of
+//! one member, and is keyed by the prefix of that member's id.
+//!
+//! For example, with a gossip time of 0.9 s:
+//!
+//! 1. Bob announces a new note from Erin, and Alice requests it from him.
+//! 2. Alice's neighbours Carol and Dave announce it too, and become fallbacks.
+//! 3. If Bob's response gives Alice what Carol and Dave announced, she is done.
+//! 4. If he sends something else, or nothing for 0.11 s, she asks both Carol and Dave. If Erin were unknown
+//!    to her, the response would include a certificate, so she would ask one at a time, in random order.
+//!
+//! Without a fallback, Alice gives up on Bob after 1.8 s, and leaves the note to a later announcement or
+//! sync.
 
 use super::frames::{summary, want_newer};
 use crate::{
@@ -21,6 +37,7 @@ use core::time::Duration;
 pub(crate) struct Requests {
     /// Peers with queued or in-flight requests.
     peers: BTreeMap<MemberId, Queue>,
+    /// The requests that await a response, by the member whose records they ask for.
     pending: BTreeMap<IdPrefix, Pending>,
     /// Pending requests whose peer will not respond. Listed separately so that a peer cannot
     /// trigger a full scan.
@@ -83,8 +100,8 @@ fn retry_delay(members: &Membership) -> Duration {
     members.slow_gossip_time() / 8
 }
 
-/// Returns `true` if the records arrived from another source: the hashes now match, or an unknown
-/// member is now known.
+/// Returns `true` if the view already has what a peer offered. Without an `advertised` hash to compare, that
+/// is certain only if the request was for an unknown member, and that member is now known.
 fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) -> bool {
     let Some(ix) = members.ix_by_prefix(&want.id) else { return false };
     match advertised {
@@ -108,7 +125,7 @@ impl Requests {
         advertised: Option<IdPrefix>,
         members: &Membership,
     ) {
-        // The peer may not know about the revocation yet (R18).
+        // A revoked member's records would be rejected. The peer may not know of the revocation yet (R18).
         if members.revocations().contains_prefix(&want.id) {
             return;
         }
@@ -121,6 +138,8 @@ impl Requests {
         }
 
         let queue = self.peers.entry(from).or_default();
+        // Look for a duplicate only in one announcement's worth of entries. The peer controls the queue's
+        // length, so a full search would let it make every call expensive.
         let mut recent = queue.waiting.iter().rev().take(ANNOUNCE_MAX);
         if queue.waiting.len() < WANTS_WAITING && !recent.any(|(queued, _)| queued.id == want.id) {
             queue.waiting.push_back((want, advertised));
@@ -224,8 +243,8 @@ impl Requests {
             && let Some((want, advertised)) = queue.waiting.pop_front()
         {
             if let Some(pending) = self.pending.get_mut(&want.id) {
-                // A sync is not complete until the records of the unknown members that it found
-                // have arrived (R9).
+                // This peer listed an unknown member in a sync. While it is a fallback, a join does not count
+                // that sync as complete, so the peer that was asked first cannot hide the member (R9).
                 if want.certificate && advertised.is_none() && pending.from != peer {
                     pending.fallbacks.insert(peer, None);
                 }
@@ -296,10 +315,12 @@ impl Requests {
         }
 
         mark!(R7Another);
+        // Choose at random, so that attackers gain nothing by announcing first or by having low ids.
         let index = rng.below(fallbacks.len() as u64) as usize;
         let Some(from) = fallbacks.keys().nth(index).copied() else { return };
         fallbacks.remove(&from);
 
+        // Some records may have arrived since the first attempt, so ask only for what is still missing.
         let want = match members.ix_by_prefix(&pending.want.id) {
             Some(ix) => want_newer(members, ix),
             None => pending.want,
@@ -311,6 +332,7 @@ impl Requests {
             core::mem::take(&mut fallbacks).into_keys().collect()
         };
 
+        // Only the request to `from` is tracked, even if other peers are asked as well.
         self.peers.entry(from).or_default().in_flight.insert(want.id);
         self.pending.insert(want.id, Pending { from, want: want.clone(), sent: now, fallbacks });
         self.next = self.next.or_else(|| Some(now + retry_delay(members)));
@@ -325,6 +347,7 @@ impl Requests {
     pub(crate) fn poll(&mut self, requester: &mut Requester<'_>, now: Mono) -> Vec<MemberId> {
         let mut unanswered = Vec::new();
         for (peer, id) in core::mem::take(&mut self.abandoned) {
+            // The request may have been answered or passed to another peer since it was abandoned.
             if self.pending.get(&id).is_some_and(|pending| pending.from == peer) {
                 unanswered.push(peer);
                 self.reassign(&id, requester, now);
@@ -343,6 +366,7 @@ impl Requests {
             .map(|(id, pending)| (*id, pending.from, pending.sent))
             .collect();
         for (id, peer, sent) in overdue {
+            // Missing the short retry delay is no failure, because a correct peer may simply be far away.
             if now.since(sent) >= request_timeout(members) {
                 unanswered.push(peer);
             }

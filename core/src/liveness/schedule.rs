@@ -1,12 +1,22 @@
-//! The timing of one liveness check (R11).
+//! Decides when a liveness check sends its probes, and when it gives up (R11).
 //!
-//! A check consists of two *probe trains*, each with [`TRAIN_ROUNDS`] rounds of probes. Each round
-//! of the second train follows the corresponding round of the first train by at least the patience
-//! plus the max round-trip time. A single tolerated pause therefore touches at most one of those two
+//! A healthy member must pass despite packet loss, and despite a pause as long as the patience. Against loss,
+//! the observer sends a *train* of [`TRAIN_ROUNDS`] rounds of probes. Against a pause, it repeats each round
+//! in a second train, at least the patience plus the max round-trip time later. One pause cannot touch both
 //! round trips, so it does not matter whether the paused member's socket keeps the probes.
 //!
-//! A slow observer spreads the rounds out, and waits longer for answers (R25). Otherwise, the
-//! probes of all observers would overflow the socket of a member that is equally slow.
+//! For example, Alice checks Carol with a patience of 2 s and a max round-trip time of 150 ms:
+//!
+//! ```text
+//!    0,   10, ...,  130 ms    first train
+//! 2150, 2160, ..., 2280 ms    second train
+//!                  2430 ms    the check fails, unless Carol has answered
+//! ```
+//!
+//! If Carol is paused for the first 2 s, she still has all 14 rounds of the second train to answer.
+//!
+//! An observer that is short of CPU time stretches these intervals by a factor, its *slowdown* (R25).
+//! Otherwise, the probes of all observers would overflow the socket of a member that is equally slow.
 
 use crate::{
     Mono,
@@ -18,8 +28,10 @@ use core::time::Duration;
 
 #[derive(Clone, Debug)]
 pub(super) struct Schedule {
-    /// The time at which each round was actually sent.
+    /// The time at which each round was actually sent. Later steps are timed from these, so that a late
+    /// observer does not shorten the time that the member has to answer.
     sent: Vec<Mono>,
+    /// The time of the next poll. During a slowdown, this may be before the next step is due.
     next: Mono,
     /// The time allowed for the answer to the latest probe.
     timeout: Duration,
@@ -83,8 +95,8 @@ impl Schedule {
             return None;
         }
 
-        // A stalled observer may have lost the answers to a full socket buffer, so it repeats the
-        // second train, but only once.
+        // A stalled observer may have lost the answers to a full socket buffer, so it repeats the second
+        // train. It does so only once, or an observer that is always late would never detect a crash.
         let is_late = now.since(self.next) > self.timeout;
         let has_sent_all = self.sent.len() == 2 * TRAIN_ROUNDS;
         let step = if has_sent_all && is_late && !self.has_repeated {
@@ -92,6 +104,7 @@ impl Schedule {
             self.sent.truncate(TRAIN_ROUNDS);
             Some(Step::Send)
         } else if now < self.due(params) {
+            // This is one of the early polls scheduled below, or the slowdown has risen since the last poll.
             None
         } else if has_sent_all {
             Some(Step::Failed)
@@ -106,7 +119,7 @@ impl Schedule {
 
         self.next = self.due(params);
         if params.slowdown > 1 {
-            // The slowdown may fall before then.
+            // Poll early, because the step becomes due sooner if the slowdown falls in the meantime.
             self.next = self.next.min(now + params.gossip_time / 2);
         }
         step
@@ -120,8 +133,8 @@ impl Schedule {
         let spacing = params.probe_spacing.as_nanos() as u64;
         let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
 
-        // The difference is the patience. While the CA changes the patience, it is the longer of
-        // the old and the new value (R18).
+        // Unlike `params.patience`, this difference keeps the longer value while the CA changes the patience.
+        // The checked member may not have seen the change yet (R18).
         let patience = params.rebuttal_timeout - params.push_time;
         let pause = (patience + params.max_round_trip) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
         let tick =
@@ -132,6 +145,7 @@ impl Schedule {
             None => tick,
             // Both trains have been sent, and the last round awaits its answer.
             Some(TRAIN_ROUNDS) => *last + params.max_round_trip * params.slowdown,
+            // The second train is being sent. No tolerated pause may cover both a round and its repetition.
             Some(counterpart) => tick.max(self.sent[counterpart] + pause),
         }
     }

@@ -1,4 +1,19 @@
-//! Determines a member's monitoring targets, gossip peers and pending accusations (R1, R6).
+//! Works out from the rings whom the local member pings, gossips with and must accuse (R1, R6).
+//!
+//! Each ring is scanned outwards from the local member. Skippable members are passed over. A suspected
+//! member, which is validly accused but still has time to rebut, is included but does not end the scan: if it
+//! has crashed, nobody else on that ring is monitoring its successor.
+//!
+//! For example, Alice scans a ring on which these members follow her:
+//!
+//! ```text
+//! Bob     skippable     not pinged, but accused if he has too few valid accusations
+//! Carol   suspected     pinged, and a neighbour for gossip
+//! Dave    not accused   pinged, and a neighbour for gossip; the scan ends here
+//! Erin    not accused   not visited
+//! ```
+//!
+//! The backward scan follows the same rule, so Dave also counts Alice as a neighbour.
 
 use crate::{
     MemberId,
@@ -13,7 +28,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 pub(super) struct Survey {
     /// The members to monitor.
     pub(super) monitored: BTreeMap<Ix, Assignment>,
-    /// The accusations that this member must sign (R6), as (accused, ring) pairs.
+    /// The accusations to sign so that crashed members stay skippable (R6), as (accused, ring) pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
     /// The closest predecessors and successors that are not skippable, and any accused members in
     /// between, sorted.
@@ -31,7 +46,8 @@ pub(super) struct Survey {
 pub(super) struct Assignment {
     /// The enabled rings on which the member is monitored.
     pub(super) rings: Mask,
-    /// Whether it follows an accused or skippable member on one of those rings.
+    /// Whether the member follows an accused or skippable member on one of those rings. It may then have gone
+    /// unmonitored, so its first ping is brought forward.
     pub(super) follows_suspect: bool,
 }
 
@@ -55,7 +71,7 @@ impl Survey {
         let is_gossip_ring = ring < members.params().gossip_rings();
         // Whether an accused or skippable member has been passed.
         let mut follows_suspect = false;
-        // Whether the local member is still the closest predecessor that is not skippable.
+        // Whether all members passed so far are skippable. Only then would an accusation be valid (R2).
         let mut is_closest = true;
 
         for ix in members.successors(ring, me) {
@@ -81,10 +97,11 @@ impl Survey {
                 assignment.follows_suspect |= follows_suspect;
             }
 
-            // If a member is accused, the next one is also pinged immediately (R1).
             if !members.is_suspected(ix) {
                 return;
             }
+            // The suspect may have crashed together with its successor. Pinging that successor now finds the
+            // second crash without waiting for the suspect's rebuttal timeout (R1).
             mark!(R1Past);
             follows_suspect = true;
             is_closest = false;
@@ -114,9 +131,12 @@ impl Survey {
     }
 }
 
-/// Returns `true` if a member must be accused on `ring` by its monitor (R6). If a member is
-/// skippable and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the
-/// first enabled rings that have none.
+/// Returns `true` if a skippable member needs another accusation, and `ring` is to supply it (R6).
+///
+/// A newcomer that lands between accuser and accused invalidates an accusation, so the cluster keeps
+/// [`SUPPORTS`] of them. The missing ones go on the lowest enabled rings that have none, which lets the
+/// monitors agree without messages. If Bob has enabled all rings and is validly accused only on ring 4, his
+/// monitors on rings 0 and 1 accuse him.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     let Some(suspicion) = members.suspicion(ix) else { return false };
     let mask = members.peer(ix).note.mask();
@@ -126,6 +146,7 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
 
     let is_valid = |ring: u8| suspicion.slot(ring).is_some_and(|slot| slot.valid);
     let valid = suspicion.slots.iter().filter(|slot| slot.valid).count();
+    // The monitors on these lower rings apply the same rule, so count on their accusations.
     let missing_before =
         mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();
     !is_valid(ring) && valid + missing_before < SUPPORTS

@@ -1,8 +1,22 @@
-//! Fair sharing of a budget, and round-robin scheduling of access to a resource.
+//! Shares a resource fairly: [`Budget`] decides who may take more, and [`RoundRobin`] and [`PeerQueue`]
+//! decide who is next among those that wait.
 //!
-//! A party may take more of a budget only while it holds less than remains free. This is the dynamic threshold
-//! of Choudhury and Hahne (1998). It needs no knowledge of how many parties there are, and a party that never
-//! releases anything leaves capacity for all others.
+//! A party may take more of a budget only while it holds less than remains free. This is the dynamic
+//! threshold of Choudhury and Hahne (1998). It needs no knowledge of how many parties there are, and a party
+//! that never releases anything leaves capacity for all others.
+//!
+//! [`Budget`] applies the rule to *flows* within *groups*, by adding what a flow holds to what its whole
+//! group holds. For example, let the groups be topics, and the flows be the peers that send requests on them.
+//! One after another, three peers take single units from a budget of 96 until they are refused:
+//!
+//! ```text
+//! topic    peer    takes   group + flow   free
+//! upload   Alice   32      32 + 32 = 64   64
+//! upload   Bob     11      43 + 11 = 54   53
+//! search   Carol   18      18 + 18 = 36   35
+//! ```
+//!
+//! Carol comes last but gets more than Bob, because she does not share a topic with Alice.
 
 use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
@@ -112,8 +126,11 @@ impl<G: Ord + Clone, F: Ord + Clone> Budget<G, F> {
     pub fn admits(&self, group: &G, flow: &F) -> bool {
         let free = self.capacity.saturating_sub(self.used);
         match (self.held_by_group(group), self.held(group, flow)) {
-            // Half of the reserve is left for groups that hold nothing.
+            // A flow gets its first item even if its group has used up its share, or the group's other flows
+            // could lock it out. It must leave half of the reserve for groups that hold nothing.
             (1.., 0) => free > self.capacity / RESERVE_DIVISOR / 2,
+            // `by_group` includes `by_flow`. Counting it twice stops a lone flow at a third of the budget,
+            // which leaves part of the group's half for its other flows.
             (by_group, by_flow) => has_share(by_group + by_flow, self.used, self.capacity),
         }
     }
@@ -145,7 +162,7 @@ pub struct RoundRobin<F, T> {
     /// The flows that have items, in the order of their turns.
     turns: BTreeMap<u64, F>,
     next_turn: u64,
-    /// The last turn that a search has tried without success, or 0.
+    /// The turn after which the second part of [`Self::find`] resumes, or 0 to start over.
     cursor: u64,
 }
 
@@ -222,6 +239,9 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
         Some((flow, item))
     }
 
+    /// Tries the flows that have waited longest, and then a batch further back that moves on with each
+    /// search. With 100 blocked flows, every search tries flows 1 to 32. The first also tries 33 to 64, the
+    /// second 65 to 96, and the third 97 to 100.
     fn find(&mut self, admits: &mut impl FnMut(&F) -> bool) -> Option<F> {
         for (turn, flow) in self.turns.iter().take(SCAN_MAX) {
             if admits(flow) {
@@ -265,7 +285,7 @@ impl<G: Ord + Clone, T> RoundRobin<(G, MemberId), T> {
 pub(crate) struct PeerQueue<F, T> {
     turns: RoundRobin<MemberId, ()>,
     peers: BTreeMap<MemberId, RoundRobin<F, T>>,
-    /// The same queues, by flow.
+    /// An index of the peers that have items in each flow, so that finding one needs no scan.
     by_flow: BTreeSet<(F, MemberId)>,
 }
 
@@ -317,6 +337,8 @@ impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
         admits_peer: impl Fn(&MemberId) -> bool,
         admits_flow: impl Fn(&MemberId, &F) -> bool,
     ) -> Option<T> {
+        // Whether a peer can be served is known only after searching its flows. The predicate therefore also
+        // takes the item, and leaves it in `next`.
         let mut next = None;
         let mut take_from = |peer: &MemberId| {
             let flows = self.peers.get_mut(peer).filter(|_| admits_peer(peer));
@@ -325,6 +347,7 @@ impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
         };
         let peer = match self.turns.next_admitted(&mut take_from) {
             Some((peer, ())) => peer,
+            // The bounded search may have missed the peer that is most likely to have room now.
             None => take_from(&released).then_some(released)?,
         };
 

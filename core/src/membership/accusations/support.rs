@@ -1,18 +1,32 @@
-//! Determines which skippable members stay skippable (R3).
+//! Prevents accused members from keeping each other skippable in a cycle (R3).
 //!
-//! R3 requires the least fixpoint: a member is skippable only for reasons that can be derived from
-//! a state in which no member is skippable. This module maintains the fixpoint incrementally. Each
-//! skippable member has a *rank*, its position in the derivation order. Its *support* is a valid
-//! accusation that skips only members of lower rank, so two members cannot keep each other
-//! skippable. If a member loses its support, the fixpoint is recomputed for that member and for
-//! those whose support rested on it.
+//! A member stays skippable while an accusation against it is valid, which in turn requires the members that
+//! the accusation skips to be skippable. To rule out circular reasoning, members are numbered in the order in
+//! which they become skippable. That number is the member's *rank*. A valid accusation *supports* its accused
+//! only if all members that it skips have a lower rank or have left.
+//!
+//! For example, these accusations arrive one after another, and the first two time out:
+//!
+//! ```text
+//! ring 0:  Alice accuses Carol, skipping nobody    Carol gets rank 1
+//! ring 1:  Bob accuses Dave, skipping Carol        Dave gets rank 2
+//! ring 2:  Erin accuses Carol, skipping Dave       valid, but does not support Carol
+//! ```
+//!
+//! A newcomer now lands between Alice and Carol on ring 0, which invalidates Alice's accusation. The other
+//! two would keep each other valid, although a member that received only those two would accept neither, so
+//! views would disagree. The ranks expose the cycle: Carol has no support, and Dave's depended on hers. Both
+//! cease to be skippable.
+//!
+//! If Dave also had an accusation against him that skips nobody, he would keep rank 2. Carol would then stay
+//! skippable with the new rank 3, supported by Erin's accusation.
 
 use super::{Accusations, Context, Suspicion, skips::skipped_by};
 use crate::membership::{Ix, records::Records};
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// Rank of a member whose support is not known yet. It is the highest, so the member supports no
-/// other.
+/// The provisional rank of a member whose support is in doubt. The member still counts as skippable, but no
+/// rank is higher, so an accusation that skips it supports nobody.
 pub(super) const UNSUPPORTED: u64 = u64::MAX;
 
 impl Accusations {
@@ -26,12 +40,14 @@ impl Accusations {
         !is_supported(ix, suspicion, |other| rank_of(other) < Some(rank), records)
     }
 
-    /// Recomputes the least fixpoint for the members that may have lost their support. Those outside
-    /// it are no longer skippable.
+    /// Gives new ranks to the members whose support is in doubt, in an order in which each has support. Those
+    /// that fit into no such order cease to be skippable.
     pub(super) fn recompute_support(&mut self, ctx: &mut Context<'_>) {
         mark!(R3Refound);
         let mut unsupported = self.withdraw_support(ctx.records);
 
+        // Each pass ranks the members that depend on nobody who is still in doubt, which may unblock others
+        // for the next pass. Members that depend only on each other are never reached.
         loop {
             let may_skip = |other| !unsupported.contains(&other);
             let has_support =
@@ -43,6 +59,7 @@ impl Accusations {
 
             for ix in supported {
                 unsupported.remove(&ix);
+                // A new rank is above those of all members that the supporting accusation skips.
                 self.rank += 1;
                 if let Some(suspicion) = self.suspicions.get_mut(&ix) {
                     suspicion.rank = Some(self.rank);
@@ -52,6 +69,7 @@ impl Accusations {
 
         for ix in unsupported {
             mark!(R3Unsupported);
+            // This queues the accusations that skip the member, which the caller then re-evaluates.
             self.set_rank(ix, None, ctx);
         }
     }
@@ -66,7 +84,8 @@ impl Accusations {
             let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
             withdrawn.insert(ix);
 
-            // A join assigns this rank itself, and then judges every accusation.
+            // Only `end_joining` sets this rank in advance. It has every accusation re-evaluated, so the
+            // members that depend on this one have been found already.
             let previous = suspicion.rank.replace(UNSUPPORTED);
             if previous == Some(UNSUPPORTED) {
                 continue;
