@@ -22,6 +22,7 @@ pub use crate::{
     transport::provider,
     types::{
         addr::{canonical, host_of, own_addrs},
+        event::EventKind,
         tags::{escaped, is_unprintable},
         text::{format_duration, format_offset, some_of},
     },

@@ -6,12 +6,15 @@ use crate::{
         client::member_path,
         model::{
             AccusationRow, ExplainRow, MonitorRow, PastRow,
-            text::{protocol_fields, ring_list, roles, sentence, short, style_of, tags},
+            text::{
+                event_style, member_style, protocol_fields, ring_list, roles, sentence, short, tags,
+            },
         },
     },
     output::{BAD, BOLD, DIM, Out, error::exit_code, format_ms, paint, warn},
 };
 use clap::Args;
+use ifrit_core::view::State;
 use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Number of events that are printed without `--verbose`.
@@ -59,7 +62,7 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
 /// Returns the conclusion, the findings, and then the facts about the member.
 fn describe(row: &ExplainRow, is_verbose: bool) -> String {
     let member = &row.member;
-    let mut lines = vec![paint(style_of(&member.state).bold(), &row.conclusion)];
+    let mut lines = vec![paint(member_style(member).bold(), &row.conclusion)];
     lines.extend(row.findings.iter().map(|finding| format!("  {finding}")));
     lines.push(String::new());
 
@@ -74,7 +77,7 @@ fn describe(row: &ExplainRow, is_verbose: bool) -> String {
         fields.push(("timer", timer));
     }
 
-    let is_known = !["forgotten", "revoked"].contains(&&*member.state);
+    let is_known = member.state().is_some_and(|state| state != State::Revoked);
     if is_verbose && is_known {
         fields.push(("epoch", member.epoch.to_string()));
         fields.push(("rings", rings(row)));
@@ -176,7 +179,7 @@ fn accusation(row: &AccusationRow) -> String {
 fn past_event(row: &PastRow, is_verbose: bool) -> String {
     let ago = paint(DIM, format!("{:>12} ago", format_ms(row.ago_ms)));
     let fields = if is_verbose { protocol_fields(&row.event) } else { String::new() };
-    format!("{ago} {}{fields}", paint(style_of(&row.event.event), sentence(&row.event)))
+    format!("{ago} {}{fields}", paint(event_style(&row.event), sentence(&row.event)))
 }
 
 #[cfg(test)]

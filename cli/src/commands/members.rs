@@ -6,7 +6,7 @@ use crate::{
         client::escape,
         model::{
             AboutRow, MemberRow,
-            text::{self, Names, short, style_of},
+            text::{self, Names, member_style, short},
         },
     },
     output::{BOLD, Out, format_ms, paint, table},
@@ -100,7 +100,7 @@ fn describe(mut rows: Vec<MemberRow>, about: &AboutRow, is_full: bool, is_verbos
             id.to_owned(),
             if is_verbose { row.epoch.to_string() } else { String::new() },
         ];
-        (cells, if row.state == "live" { Style::new() } else { style_of(&row.state) })
+        (cells, if row.is_healthy() { Style::new() } else { member_style(row) })
     };
 
     let epoch = if is_verbose { "EPOCH" } else { "" };

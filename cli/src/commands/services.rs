@@ -7,7 +7,7 @@ use crate::{
         client::escape,
         model::{
             AboutRow, InstanceRow,
-            text::{node, sort_key, style_of, warnings},
+            text::{health_style, node, sort_key, warnings},
         },
     },
     output::{BOLD, Out, format_ms, paint, sanitise, table, warn},
@@ -92,8 +92,7 @@ fn table_row(row: &InstanceRow, about: &AboutRow, own: &[LocalService]) -> ([Str
         Vec::from_iter(row.tags.iter().map(String::as_str)).join(" "),
         local.map(|local| sanitise(&local.output)).unwrap_or_default(),
     ];
-    let style =
-        if row.health == Health::Passing { Style::new() } else { style_of(row.health.as_str()) };
+    let style = if row.health == Health::Passing { Style::new() } else { health_style(row.health) };
     (cells, style)
 }
 

@@ -34,7 +34,24 @@ use strum::{IntoStaticStr, VariantNames};
 ///     }
 /// }
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
+#[derive(
+    Clone,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    IntoStaticStr,
+    VariantNames,
+    strum::EnumDiscriminants,
+)]
+#[strum_discriminants(
+    name(EventKind),
+    doc = "An [`Event`] without its details.",
+    derive(strum::EnumString),
+    strum(serialize_all = "kebab-case"),
+    cfg_attr(all(), non_exhaustive)
+)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]

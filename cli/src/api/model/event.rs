@@ -3,6 +3,7 @@
 use super::{ids::node, service::InstanceRow};
 use crate::output::timestamp;
 use ifrit_core::Mono;
+use ifrit_node::internals::EventKind;
 use ifrit_tokio::{
     DownReason, Event, MemberId, Notice,
     diagnostics::{Evidence, OpenProblem, PastEvent},
@@ -181,8 +182,13 @@ impl CatalogProblem {
 
 impl EventRow {
     /// Kind of the first event sent to a subscriber.
-    const WATCHING: &str = "watching";
+    pub(crate) const WATCHING: &str = "watching";
     const SERVICE_CHANGED: &str = "service-changed";
+
+    /// Returns the kind of event, or `None` for a problem, a notice, or an event of the agent itself.
+    pub(crate) fn kind(&self) -> Option<EventKind> {
+        self.event.parse().ok()
+    }
 
     /// Returns all possible values of [`EventRow::event`].
     pub(crate) fn kinds() -> Vec<&'static str> {

@@ -67,6 +67,15 @@ pub(crate) struct MemberRow {
 }
 
 impl MemberRow {
+    /// Returns the state, or `None` if the member has been forgotten.
+    pub(crate) fn state(&self) -> Option<State> {
+        State::ALL.into_iter().find(|state| state.as_str() == self.state)
+    }
+
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.state() == Some(State::Live)
+    }
+
     pub(crate) fn new(member: &MemberView, view: &View<'_>, now: Mono) -> Self {
         let Member { name, declared_name, roles, tags, addrs, .. } = Member::new(member.clone());
         let reachability = view.reachability(&member.id);

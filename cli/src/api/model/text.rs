@@ -5,7 +5,9 @@ pub(crate) use super::ids::{node, short};
 use super::{agent::AboutRow, event::EventRow, member::MemberRow};
 use crate::output::{BAD, DIM, GOOD, WARN, format_ms, paint, sanitise};
 use anstyle::Style;
-use ifrit_node::internals::some_of;
+use ifrit_core::view::State;
+use ifrit_node::internals::{EventKind, some_of};
+use ifrit_tokio::discovery::Health;
 use std::{
     collections::BTreeMap,
     time::{Duration, UNIX_EPOCH},
@@ -92,7 +94,7 @@ pub(crate) fn tally(rows: &[MemberRow]) -> String {
     let mut states = BTreeMap::<_, Vec<String>>::new();
     for row in rows {
         // The flag in the key sorts the live members first.
-        let is_notable = row.state != "live";
+        let is_notable = !row.is_healthy();
         states.entry((is_notable, &row.state)).or_default().push(label(row));
     }
 
@@ -124,22 +126,44 @@ pub(crate) fn warnings(about: &AboutRow) -> String {
 }
 
 /// Returns a symbol for the state, so that states are distinguishable without colour.
-pub(crate) fn mark(state: &str) -> char {
+pub(crate) fn mark(state: State) -> char {
     match state {
-        "live" => '●',
-        "accused" => '◐',
-        "left" => '○',
-        _ => '✗',
+        State::Live => '●',
+        State::Accused => '◐',
+        State::Left => '○',
+        State::Down | State::Expired | State::Revoked | State::Remembered => '✗',
     }
 }
 
-pub(crate) fn style_of(state: &str) -> Style {
-    match state {
-        "passing" | "live" | "up" | "rebutted" | "cleared" | "joined" | "resolved" => GOOD,
-        "left" | "updated" | "timing-changed" | "values-changed" | "watching" | "restarted" => DIM,
-        "pending" | "stale" | "maintenance" | "accused" | "expired" | "slow" | "note-flood"
-        | "lagged" | "seeds-unreachable" => WARN,
-        _ => BAD,
+pub(crate) fn member_style(row: &MemberRow) -> Style {
+    match row.state() {
+        Some(State::Live) => GOOD,
+        Some(State::Left) => DIM,
+        Some(State::Accused | State::Expired) => WARN,
+        Some(State::Down | State::Revoked | State::Remembered) | None => BAD,
+    }
+}
+
+pub(crate) fn health_style(health: Health) -> Style {
+    match health {
+        Health::Passing => GOOD,
+        Health::Pending | Health::Stale | Health::Maintenance => WARN,
+        Health::Critical | Health::Down | Health::Unknown => BAD,
+    }
+}
+
+pub(crate) fn event_style(row: &EventRow) -> Style {
+    use EventKind::*;
+
+    if let Some(instance) = row.instance.as_ref().filter(|_| row.removed != Some(true)) {
+        return health_style(instance.health);
+    }
+    match row.kind() {
+        Some(Joined | Up | Rebutted | Cleared | Resolved) => GOOD,
+        Some(Left | Updated | ValuesChanged | Restarted) => DIM,
+        Some(Down | Revoked) => BAD,
+        _ if row.event == EventRow::WATCHING => DIM,
+        _ => WARN,
     }
 }
 
@@ -153,8 +177,7 @@ pub(crate) fn event(row: &EventRow, is_verbose: bool) -> String {
     let at = row.at_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     let at = at.map(|at| humantime::format_rfc3339_millis(at).to_string()).unwrap_or_default();
 
-    let instance = row.instance.as_ref().filter(|_| row.removed != Some(true));
-    let style = style_of(instance.map_or(&row.event, |instance| instance.health.as_str()));
+    let style = event_style(row);
     let fields = if is_verbose { protocol_fields(row) } else { String::new() };
     let kind = paint(DIM, format!("event={}{fields}", row.event));
 

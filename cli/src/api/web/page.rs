@@ -169,8 +169,7 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
             }
             ul.tiles {
                 @for (state, count) in State::ALL.into_iter().zip(sample.states) {
-                    @let state = state.as_str();
-                    @if count > 0 || state == "live" || state == "down" {
+                    @if count > 0 || state == State::Live || state == State::Down {
                         li class={ "tile " (state) } {
                             span.count { (count) } " "
                             span.what { (mark(state)) " " (state) }
@@ -192,7 +191,7 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
 
 fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
     let by_liveness =
-        |is_live: bool| snapshot.members.iter().filter(move |row| (row.state == "live") == is_live);
+        |is_live: bool| snapshot.members.iter().filter(move |row| row.is_healthy() == is_live);
     let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
     let shows_declared_name =
         shown.clone().any(|row| row.name.is_none() && row.declared_name.is_some());
@@ -208,7 +207,7 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
                 @for row in shown {
                     tr {
                         td { (label(row)) @if row.me { " (this agent)" } }
-                        td class={ "state " (row.state) } { (mark(&row.state)) " " (names.state(row)) }
+                        td class={ "state " (row.state) } { (mark(row.state().unwrap_or(State::Down))) " " (names.state(row)) }
                         td.n { (format_ms(row.state_age_ms)) }
                         @for cell in reachability(row) { td.n { (cell) } }
                         td { @for addr in &row.addrs { (addr) " " } }
@@ -243,10 +242,10 @@ fn services(catalog: &Catalog) -> Markup {
 
     // Each health borrows the colour and symbol of a member state.
     let state = |health| match health {
-        Health::Passing => "live",
-        Health::Pending | Health::Stale => "accused",
-        Health::Maintenance => "left",
-        Health::Critical | Health::Down | Health::Unknown => "down",
+        Health::Passing => State::Live,
+        Health::Pending | Health::Stale => State::Accused,
+        Health::Maintenance => State::Left,
+        Health::Critical | Health::Down | Health::Unknown => State::Down,
     };
 
     html! {
@@ -297,7 +296,7 @@ fn ring_diagrams(snapshot: &Snapshot) -> Markup {
             p.soft { "Each ring orders the members differently. A live member pings the next live member, clockwise." }
             div.rings { @for ring in &snapshot.rings { figure { (ring.render(&me)) } } }
             p.legend {
-                @for state in ["live", "accused", "down", "left"] {
+                @for state in [State::Live, State::Accused, State::Down, State::Left] {
                     span.key { span class={ "sign " (state) } { (mark(state)) } (state) }
                 }
             }

@@ -33,7 +33,7 @@ pub(super) struct Ring {
 struct Point {
     id: String,
     name: Option<String>,
-    state: &'static str,
+    state: State,
     /// Whether the member accepts accusations on this ring (R4).
     enabled: bool,
 }
@@ -48,7 +48,7 @@ impl Point {
     }
 
     fn is_live(&self) -> bool {
-        matches!(self.state, "live" | "accused")
+        self.state.is_live()
     }
 }
 
@@ -57,7 +57,7 @@ impl Ring {
         let spot = |(id, state, enabled): (MemberId, State, bool)| Point {
             id: id.to_string(),
             name: view.member(&id).and_then(|member| Member::new(member).label()),
-            state: state.as_str(),
+            state,
             enabled,
         };
         Self { number, spots: view.ring(number).map(spot).collect() }
@@ -140,9 +140,9 @@ fn at(angle: f64, radius: f64) -> (f64, f64) {
 fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Markup {
     html! {
         @match spot.state {
-            "live" => circle.dot.live cx=(x) cy=(y) r=(r) {},
-            "accused" => circle.dot.accused cx=(x) cy=(y) r=(r) {},
-            "left" => circle.dot.left cx=(x) cy=(y) r=(r) {},
+            State::Live => circle.dot.live cx=(x) cy=(y) r=(r) {},
+            State::Accused => circle.dot.accused cx=(x) cy=(y) r=(r) {},
+            State::Left => circle.dot.left cx=(x) cy=(y) r=(r) {},
             _ => path.dot.down d=(format!("M{:.1} {:.1}l{d:.1} {d:.1}m0 -{d:.1}l-{d:.1} {d:.1}", x - r, y - r, d = 2.0 * r)) {},
         }
     }
@@ -167,8 +167,8 @@ fn label(spot: &Point, angle: f64, me: bool) -> Markup {
 mod tests {
     use super::*;
 
-    fn ring(states: &[&'static str]) -> Ring {
-        let spot = |(n, state): (usize, &&'static str)| Point {
+    fn ring(states: &[State]) -> Ring {
+        let spot = |(n, &state): (usize, &State)| Point {
             id: format!("m-{n:052}"),
             name: None,
             state,
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn only_live_members_monitor_and_are_monitored() {
-        let mut ring = ring(&["live", "down", "accused", "live", "left"]);
+        let mut ring = ring(&[State::Live, State::Down, State::Accused, State::Live, State::Left]);
         assert_eq!(ring.edges(), [(0, 2), (2, 3), (3, 0)]);
         ring.spots[2].enabled = false;
         assert_eq!(ring.edges(), [(2, 3), (3, 0)]);
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn labels_prefer_names() {
-        let mut ring = ring(&["live", "live", "live"]);
+        let mut ring = ring(&[State::Live, State::Live, State::Live]);
         ring.spots[0].name = Some("db-1".into());
         ring.spots[1].name = Some("a-very-long-host-name".into());
         let labels: Vec<_> = ring.spots.iter().map(Point::label).collect();
@@ -196,12 +196,12 @@ mod tests {
 
     #[test]
     fn single_member_ring_has_no_edges() {
-        assert!(ring(&["live"]).edges().is_empty() && ring(&["down"]).edges().is_empty());
+        assert!(ring(&[State::Live]).edges().is_empty() && ring(&[State::Down]).edges().is_empty());
     }
 
     #[test]
     fn diagram_includes_every_member_and_arrow() {
-        let ring = ring(&["live", "down", "accused", "live", "left"]);
+        let ring = ring(&[State::Live, State::Down, State::Accused, State::Live, State::Left]);
         let text = ring.render("").into_string();
         assert_eq!(text.matches("class=\"watches\"").count(), ring.edges().len());
         assert!(
