@@ -13,10 +13,10 @@ use super::{
     uptime::Uptime,
 };
 use ifrit_core::{
-    Mono, NetworkId, Now, Wall,
+    ClusterId, Mono, Now, Wall,
     certificate::{Grant, Root},
     crypto::P256Signer,
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 use ifrit_driver::{
     host::{self, FileKind, Host},
@@ -48,7 +48,7 @@ pub(crate) const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
 /// the certificate for one more max clock skew, so the CA can forget it within an hour.
 const EPHEMERAL_SKEWS: u32 = 5;
 
-/// Minimum lifetime of an ephemeral certificate, for networks that allow almost no clock skew.
+/// Minimum lifetime of an ephemeral certificate, for clusters that allow almost no clock skew.
 const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
 
 /// Maximum number of audit log entries. The oldest entries are deleted first.
@@ -134,13 +134,13 @@ impl Health {
 }
 
 impl Ca {
-    /// Creates a new network, with its key, root and database in `dir`. The directory is created
+    /// Creates a new cluster, with its key, root and database in `dir`. The directory is created
     /// with mode 0700 if it does not exist.
     ///
     /// # Errors
     /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other
     /// errors, and a crash, leave either a complete CA behind or none.
-    pub fn init(dir: &Path, spec: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
+    pub fn init(dir: &Path, spec: &ClusterSpec, now: Wall) -> Result<Self, CaError> {
         Self::init_on(host::system(), dir, spec, now, |_| Ok(()))
     }
 
@@ -151,17 +151,17 @@ impl Ca {
     pub fn init_on(
         host: Arc<dyn Host>,
         dir: &Path,
-        spec: &NetworkSpec,
+        spec: &ClusterSpec,
         now: Wall,
         configure: impl FnOnce(&Self) -> Result<(), CaError>,
     ) -> Result<Self, CaError> {
-        let network = NetworkId(host.random());
+        let cluster = ClusterId(host.random());
         let not_after = now + ROOT_VALIDITY;
         let authority =
-            Authority::create(host.generate_key(), network, spec, backdated(now, 600), not_after)?;
+            Authority::create(host.generate_key(), cluster, spec, backdated(now, 600), not_after)?;
 
         host.check_trusted(dir, &[DATABASE_FILE])?;
-        // Check for the root file too, because an open network has a root but no database.
+        // Check for the root file too, because an open cluster has a root but no database.
         let path = dir.join(DATABASE_FILE);
         if host.exists(&dir.join(ROOT_FILE)) || host.exists(&path) {
             return Err(CaError::Exists(dir.into()));
@@ -485,7 +485,7 @@ impl Ca {
             && self.is_in_future(root.not_before, now)
         {
             return Ok(Some(format!(
-                "the network's root is dated in the future, and the previous key is accepted for another {}: if this \
+                "the cluster's root is dated in the future, and the previous key is accepted for another {}: if this \
                  machine's clock is correct and that is too long, repeat `ifrit ca rotate --overlap`",
                 format_duration(former.until.since(now))
             )));
@@ -503,7 +503,7 @@ impl Ca {
             format!("expires in {}", format_duration(left))
         };
         Ok(Some(format!(
-            "the network's root {when} by this machine's clock, and no certificate outlasts it: replace it with \
+            "the cluster's root {when} by this machine's clock, and no certificate outlasts it: replace it with \
              `ifrit ca rotate --overlap 30d`"
         )))
     }
@@ -513,7 +513,7 @@ impl Ca {
         self.step_guard().checked_time()
     }
 
-    /// Returns the network's root. After a rotation, the result includes the previous root.
+    /// Returns the cluster's root. After a rotation, the result includes the previous root.
     pub fn root(&self) -> Root {
         self.authority().root().clone()
     }
@@ -547,7 +547,7 @@ impl Ca {
     /// Sets the lifetime of certificates issued from now on. The default is 365 days.
     ///
     /// # Errors
-    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock
+    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the cluster's clock
     /// skew, or a database error. The database is left unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
         let min = self.root().params.certificate_lifetime_min();
@@ -625,7 +625,7 @@ fn find(host: &dyn Host, dir: &Path) -> Result<PathBuf, CaError> {
     }
 }
 
-/// Fails if the root file shows that `dir` has held another network, or a later key than `root`'s. Members would
+/// Fails if the root file shows that `dir` has held another cluster, or a later key than `root`'s. Members would
 /// refuse such a CA.
 fn check_root_file(host: &dyn Host, dir: &Path, root: &Root) -> Result<(), CaError> {
     // The file is only a copy, and is written again if it is missing or damaged.

@@ -33,7 +33,7 @@ pub enum CaError {
     },
     /// The database was written by an older version of Ifrit, in an unsupported format.
     #[error("the CA in {} was written by an older version of Ifrit (format {format}) and is no longer supported: run that \
-             version, or create a new network in another directory; nothing was changed", dir.display())]
+             version, or create a new cluster in another directory; nothing was changed", dir.display())]
     Older {
         /// The CA's directory.
         dir: PathBuf,
@@ -59,8 +59,8 @@ pub enum CaError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The database has been replaced by that of another network, or by a backup from before a rotation.
-    #[error("the database in {} belongs to another network than {ROOT_FILE}, or has an earlier key, so members would refuse \
+    /// The database has been replaced by that of another cluster, or by a backup from before a rotation.
+    #[error("the database in {} belongs to another cluster than {ROOT_FILE}, or has an earlier key, so members would refuse \
              this CA: restore a backup that has the latest key, or remove {ROOT_FILE} if no member uses that root; nothing \
              was changed", .0.display())]
     WrongKey(PathBuf),
@@ -118,8 +118,8 @@ pub enum CaError {
     },
     /// The certificate lifetime is shorter than this minimum.
     #[error(
-        "the certificate lifetime must be at least {} s, because the clocks of this network's members may differ by a \
-         quarter of that; a network with a shorter `--lease` allows less clock skew", .0.as_secs()
+        "the certificate lifetime must be at least {} s, because the clocks of this cluster's members may differ by a \
+         quarter of that; a cluster with a shorter `--lease` allows less clock skew", .0.as_secs()
     )]
     ShortLifetime(Duration),
     /// Another local user controls the directory or the database.
@@ -133,7 +133,7 @@ pub enum CaError {
     ShortOverlap,
     /// The root has expired, so only a rotation is possible.
     #[error(
-        "the network's root has expired by this machine's clock: replace it with `ifrit ca rotate --overlap 30d`"
+        "the cluster's root has expired by this machine's clock: replace it with `ifrit ca rotate --overlap 30d`"
     )]
     RootExpired,
     /// The key belongs to a revoked member.

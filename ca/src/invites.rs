@@ -142,7 +142,7 @@ impl Ca {
         let root = self.root();
         Ok(Invite {
             ca: ca.into(),
-            network: root.params.id.prefix(),
+            cluster: root.params.id.prefix(),
             fingerprint: root.fingerprint,
             secret,
             members,

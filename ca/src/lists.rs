@@ -118,7 +118,7 @@ impl Ca {
         .collect()
     }
 
-    /// Returns the time at which a certificate from this network expires, or stops being accepted
+    /// Returns the time at which a certificate from this cluster expires, or stops being accepted
     /// because its root was replaced.
     pub(super) fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
         let end = match Certificate::parse(der, &self.root()) {

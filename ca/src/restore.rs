@@ -24,7 +24,7 @@ use std::{
 };
 
 /// Time after a restore for which the number of members is reported as unknown, so that a newcomer
-/// does not found a second network. On average, at least two members check in every ten seconds.
+/// does not found a second cluster. On average, at least two members check in every ten seconds.
 const WAIT: Duration = Duration::from_secs(30);
 /// Time after a restore by which every running member has checked in, with a wide margin.
 const RECOVERY: Duration = Duration::from_secs(86_400);

@@ -615,20 +615,20 @@ pub fn lists_from_pem(text: &str) -> Option<Vec<Vec<u8>>> {
 mod tests {
     use super::*;
     use ifrit_core::{
-        NetworkId,
-        params::{NetworkParams, NetworkSpec},
+        ClusterId,
+        params::{ClusterParams, ClusterSpec},
     };
     use ifrit_node::pki::generate_key;
 
     #[test]
     fn pem_round_trip_ignores_surrounding_text() {
-        let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default())
+        let cluster = ClusterParams::new(ClusterId([3; 32]), &ClusterSpec::default())
             .expect("default parameters are valid");
         let entries = (0..9)
             .map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall::from_unix_millis(7) })
             .collect();
         let list = RevocationFields { sequence: 5, entries, succession: vec![] }
-            .sign(&network, &mut generate_key())
+            .sign(&cluster, &mut generate_key())
             .expect("list is within the size limit");
         let text =
             format!("revoked on Monday\r\n{}\nthanks", list_to_pem(&list).replace('\n', "\r\n"));

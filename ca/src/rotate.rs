@@ -1,4 +1,4 @@
-//! Replaces the root of a running network: with a new key, or only with new parameters.
+//! Replaces the root of a running cluster: with a new key, or only with new parameters.
 
 use super::{
     OVERLAP_MIN,
@@ -12,7 +12,7 @@ use super::{
 use ifrit_core::{
     Wall,
     certificate::Root,
-    params::{NetworkParams, ParamsChange},
+    params::{ClusterParams, ParamsChange},
     records::Revocations,
 };
 use ifrit_driver::enrol::protocol::LINEAGE_MAX;
@@ -39,7 +39,7 @@ pub struct Rotated {
 }
 
 impl Ca {
-    /// Rotates the network's root and key. The old root signs the new one, and the old key is
+    /// Rotates the cluster's root and key. The old root signs the new one, and the old key is
     /// deleted. Certificates from both roots are accepted for `overlap`, or until the old root
     /// expires if that is sooner. Members receive the new root with the revocation list and renew
     /// during the overlap. A member that is offline for the entire overlap renews when it returns.
@@ -130,7 +130,7 @@ impl Ca {
         Ok(Rotated { root, until, list })
     }
 
-    /// Changes the network's preset or patience, and returns the revocation list that announces
+    /// Changes the cluster's preset or patience, and returns the revocation list that announces
     /// the change.
     ///
     /// The root is reissued with the same key, so certificates and invites stay valid, and this is
@@ -218,7 +218,7 @@ impl Ca {
 }
 
 /// Describes the parameters that can change, for the audit log.
-fn describe(params: &NetworkParams) -> String {
-    let NetworkParams { patience_ms, preset, .. } = params;
+fn describe(params: &ClusterParams) -> String {
+    let ClusterParams { patience_ms, preset, .. } = params;
     format!("the patience is {patience_ms} ms, and the preset is {preset:?}").to_lowercase()
 }

@@ -6,7 +6,7 @@
 use super::{Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::Acceptor, tokens::Trust};
 use crate::connections::{ConnectionLimiter, ConnectionPermit};
 use futures_channel::oneshot;
-use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
+use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::ClusterSpec};
 use ifrit_driver::{
     enrol::protocol::CHECK_IN_PATH,
     host::{TimedStream, check_trusted},
@@ -82,7 +82,7 @@ fn listen_advice(error: &io::Error) -> &'static str {
 #[derive(Clone, Debug)]
 pub struct ServerBuilder {
     dir: PathBuf,
-    network: Option<NetworkSpec>,
+    cluster: Option<ClusterSpec>,
     listen: String,
     advertise: Option<String>,
     trust: Trust,
@@ -90,7 +90,7 @@ pub struct ServerBuilder {
 }
 
 /// Runs a CA on `listen` (`host:port`; port 0 picks a free port). If `dir` contains no CA, a new
-/// network is created with the default [`NetworkSpec`]: 1000 members in one data centre, of which
+/// cluster is created with the default [`ClusterSpec`]: 1000 members in one data centre, of which
 /// up to 10 % may be Byzantine.
 ///
 /// The directory contains the CA's key, so keep it private and back it up. See [`builder`] for more
@@ -109,7 +109,7 @@ pub struct ServerBuilder {
 /// # Cancel safety
 /// If cancelled, the CA's files may have been created, but no server keeps running.
 pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Server, ServeError> {
-    builder(dir).network(NetworkSpec::default()).listen(listen).start().await
+    builder(dir).cluster(ClusterSpec::default()).listen(listen).start().await
 }
 
 /// Returns a builder for a server that runs the CA in `dir`. By default, the server listens on a
@@ -124,7 +124,7 @@ pub fn builder(dir: impl Into<PathBuf>) -> ServerBuilder {
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).to_string();
     ServerBuilder {
         dir: dir.into(),
-        network: None,
+        cluster: None,
         listen,
         advertise: None,
         trust: Trust::default(),
@@ -133,11 +133,11 @@ pub fn builder(dir: impl Into<PathBuf>) -> ServerBuilder {
 }
 
 impl ServerBuilder {
-    /// Sets the parameters used to create a network if the directory contains no CA. They cannot be
+    /// Sets the parameters used to create a cluster if the directory contains no CA. They cannot be
     /// changed later.
     #[must_use]
-    pub fn network(mut self, spec: NetworkSpec) -> Self {
-        self.network = Some(spec);
+    pub fn cluster(mut self, spec: ClusterSpec) -> Self {
+        self.cluster = Some(spec);
         self
     }
 
@@ -174,7 +174,7 @@ impl ServerBuilder {
     /// Starts the server. If another process has the CA open, waits briefly for it to be released.
     ///
     /// # Errors
-    /// Returns a [`ServeError`] if the server fails to start. Unless [`ServerBuilder::network`] was
+    /// Returns a [`ServeError`] if the server fails to start. Unless [`ServerBuilder::cluster`] was
     /// called, the directory must already contain a CA.
     ///
     /// # Cancel safety
@@ -184,7 +184,7 @@ impl ServerBuilder {
     }
 
     pub(crate) fn start_blocking(self) -> Result<Server, ServeError> {
-        let Self { dir, network, listen, advertise, trust, contacts } = self;
+        let Self { dir, cluster, listen, advertise, trust, contacts } = self;
 
         let bound =
             TcpListener::bind(&listen).and_then(|listener| Ok((listener.local_addr()?, listener)));
@@ -195,7 +195,7 @@ impl ServerBuilder {
         }
 
         let address = advertise.unwrap_or_else(|| local_addr.to_string());
-        let ca = open(&dir, network.as_ref())?;
+        let ca = open(&dir, cluster.as_ref())?;
         ca.set_address(&address)?;
 
         let shared = Arc::new(Shared {
@@ -225,11 +225,11 @@ impl ServerBuilder {
 }
 
 /// Opens or creates the CA. Retries while another process has it open.
-fn open(dir: &Path, network: Option<&NetworkSpec>) -> Result<Ca, CaError> {
+fn open(dir: &Path, cluster: Option<&ClusterSpec>) -> Result<Ca, CaError> {
     check_trusted(dir, &[DATABASE_FILE])?;
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
-        match (Ca::open(dir), network) {
+        match (Ca::open(dir), cluster) {
             (Err(CaError::Busy(_)), _) if Instant::now() < deadline => {
                 thread::park_timeout(BUSY_RETRY)
             }

@@ -1,9 +1,9 @@
-//! An in-process network for testing applications.
+//! An in-process cluster for testing applications.
 
 use crate as ca;
 use crate::{ServeError, Server};
 use futures_util::future::{Either, join_all, select, try_join_all};
-use ifrit_core::params::{NetworkSpec, Preset};
+use ifrit_core::params::{ClusterSpec, Preset};
 use ifrit_driver::{
     Builder, Client,
     driver::Runtime,
@@ -20,45 +20,45 @@ use tempfile::TempDir;
 /// Generates the functions of a driver's `testing` module for the given runtime.
 #[doc(hidden)]
 #[macro_export]
-macro_rules! networks_for {
+macro_rules! clusters_for {
     ($runtime:ident) => {
         #[doc(inline)]
-        pub use $crate::testing::{LocalNetwork, NetworkError};
+        pub use $crate::testing::{ClusterError, LocalCluster};
 
         /// Starts a CA and `count` members, and waits until all members see each other. The members
-        /// run entirely on the calling runtime, so they follow its clock even if that is paused. The network
+        /// run entirely on the calling runtime, so they follow its clock even if that is paused. The cluster
         /// has the preset `local`, whose timers are about twice as fast as the default.
         ///
         /// # Errors
-        /// Returns [`NetworkError`] if the network fails to start.
+        /// Returns [`ClusterError`] if the cluster fails to start.
         ///
         /// # Cancel safety
         /// If cancelled, everything that was started stops in the background.
-        pub async fn network(count: usize) -> Result<LocalNetwork, NetworkError> {
-            network_with(count, |_, builder| builder).await
+        pub async fn cluster(count: usize) -> Result<LocalCluster, ClusterError> {
+            cluster_with(count, |_, builder| builder).await
         }
 
-        /// Like [`network`], but calls `with` to configure each member, passing the member's
+        /// Like [`cluster`], but calls `with` to configure each member, passing the member's
         /// zero-based index.
         ///
         /// # Errors
-        /// Returns [`NetworkError`] if the network fails to start.
+        /// Returns [`ClusterError`] if the cluster fails to start.
         ///
         /// # Cancel safety
         /// If cancelled, everything that was started stops in the background.
-        pub async fn network_with(
+        pub async fn cluster_with(
             count: usize,
             with: impl FnMut(
                 usize,
                 ::ifrit_driver::Builder<$runtime>,
             ) -> ::ifrit_driver::Builder<$runtime>,
-        ) -> Result<LocalNetwork, NetworkError> {
-            $crate::testing::network(Default::default(), count, with).await
+        ) -> Result<LocalCluster, ClusterError> {
+            $crate::testing::cluster(Default::default(), count, with).await
         }
     };
 }
 
-/// Lower bound on the network size used to derive the test network's parameters.
+/// Lower bound on the cluster size used to derive the test cluster's parameters.
 const MEMBERS_MIN: u32 = 8;
 /// Lifetime of the invite used to enrol the members.
 const INVITE_LIFETIME: Duration = Duration::from_secs(600);
@@ -67,16 +67,16 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A CA and members on the loopback interface, with their files in a temporary directory.
 #[derive(Debug)]
-pub struct LocalNetwork {
+pub struct LocalCluster {
     members: Vec<Client>,
     ca: Server,
     _dir: TempDir,
 }
 
-/// Error starting a test network.
+/// Error starting a test cluster.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum NetworkError {
+pub enum ClusterError {
     /// The temporary directory could not be created.
     #[error("failed to create a temporary directory: {0}; is TMPDIR writable?")]
     Directory(#[from] io::Error),
@@ -98,23 +98,23 @@ pub enum NetworkError {
 /// configure each member, passing the member's index.
 ///
 /// # Errors
-/// Returns [`NetworkError`] if the network fails to start.
+/// Returns [`ClusterError`] if the cluster fails to start.
 ///
 /// # Cancel safety
 /// If cancelled, everything that was started stops in the background.
-pub async fn network<R: Runtime>(
+pub async fn cluster<R: Runtime>(
     runtime: R,
     count: usize,
     mut with: impl FnMut(usize, Builder<R>) -> Builder<R>,
-) -> Result<LocalNetwork, NetworkError> {
+) -> Result<LocalCluster, ClusterError> {
     let dir = tempfile::tempdir()?;
     let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
-    let spec = NetworkSpec {
+    let spec = ClusterSpec {
         members: uses.max(MEMBERS_MIN),
         preset: Preset::Local,
-        ..NetworkSpec::default()
+        ..ClusterSpec::default()
     };
-    let ca = ca::builder(dir.path().join("ca")).network(spec).start().await?;
+    let ca = ca::builder(dir.path().join("ca")).cluster(spec).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
 
     let mut starts = (0..count).map(|index| {
@@ -134,13 +134,13 @@ pub async fn network<R: Runtime>(
     members.extend(try_join_all(starts).await?);
 
     wait_for_convergence(&runtime, &members).await?;
-    Ok(LocalNetwork { members, ca, _dir: dir })
+    Ok(LocalCluster { members, ca, _dir: dir })
 }
 
 async fn wait_for_convergence(
     runtime: &impl Runtime,
     members: &[Client],
-) -> Result<(), NetworkError> {
+) -> Result<(), ClusterError> {
     let count = members.len();
     let waits = members
         .iter()
@@ -150,11 +150,11 @@ async fn wait_for_convergence(
 
     match select(converged, timeout).await {
         Either::Left((result, _)) => Ok(result.map(drop)?),
-        Either::Right(_) => Err(NetworkError::JoinTimeout),
+        Either::Right(_) => Err(ClusterError::JoinTimeout),
     }
 }
 
-impl LocalNetwork {
+impl LocalCluster {
     /// Returns the members, ordered by index.
     pub fn members(&self) -> &[Client] {
         &self.members

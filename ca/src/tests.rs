@@ -2,7 +2,7 @@
 
 use crate as ca;
 use crate::{Server, wall};
-use ifrit_core::{Wall, certificate::Root, params::NetworkSpec};
+use ifrit_core::{Wall, certificate::Root, params::ClusterSpec};
 use ifrit_driver::{
     enrol::*,
     store::{ROOT_FILE, Store, load_identity, save_identity},
@@ -36,7 +36,7 @@ impl TestCa {
     fn start() -> Self {
         let dir = tempfile::tempdir().expect("failed to create temp dir");
         let server = ca::builder(dir.path())
-            .network(NetworkSpec::default())
+            .cluster(ClusterSpec::default())
             .start_blocking()
             .expect("failed to start CA");
         Self { dir, server }

@@ -27,7 +27,7 @@ const LOAD: Duration = Duration::from_secs(5);
 const CLIENTS: usize = 4;
 
 /// A running cluster. Agent 0 is the reader.
-struct Cluster {
+struct DiscoveryBench {
     _agents: Vec<Process>,
     http: u16,
     dns: (u16, &'static str),
@@ -37,7 +37,7 @@ struct Cluster {
     pids: Vec<Vec<String>>,
 }
 
-fn start_ifrit(world: &World) -> Cluster {
+fn start_ifrit(world: &World) -> DiscoveryBench {
     let dir = world.path("ca").to_str().unwrap().to_owned();
     world.ok(&["ca", "init", "--dir", &dir, "--members", "8"]);
     let ca = Ca { dir, port: free_port(), process: None }.serve(world);
@@ -65,7 +65,7 @@ fn start_ifrit(world: &World) -> Cluster {
         .iter()
         .enumerate()
         .map(|(n, agent)| vec![read(n, "lock"), agent.child.id().to_string()]);
-    Cluster {
+    DiscoveryBench {
         pids: pids.collect(),
         _agents: agents,
         http,
@@ -83,7 +83,7 @@ fn start_ifrit(world: &World) -> Cluster {
     }
 }
 
-fn start_consul(world: &World) -> Cluster {
+fn start_consul(world: &World) -> DiscoveryBench {
     let (dns, seed, apis) = (free_port(), free_port(), [(); BACKENDS + 1].map(|()| free_port()));
     let start = |n: usize| {
         let mut config = consul::config(world, &format!("n{n}"), seed, n == 0);
@@ -100,7 +100,7 @@ fn start_consul(world: &World) -> Cluster {
         consul::start(world, &config)
     };
     let agents: Vec<Process> = (0..=BACKENDS).map(start).collect();
-    Cluster {
+    DiscoveryBench {
         pids: agents.iter().map(|agent| vec![agent.child.id().to_string()]).collect(),
         _agents: agents,
         http: apis[0],
@@ -113,7 +113,7 @@ fn start_consul(world: &World) -> Cluster {
     }
 }
 
-impl Cluster {
+impl DiscoveryBench {
     /// Follows blocking queries until `count` instances are passing.
     fn wait_for_count(&self, count: usize) {
         let mut index = "0".to_owned();
@@ -209,7 +209,7 @@ fn http_load(port: u16, stop: &AtomicBool) -> u64 {
     count
 }
 
-fn measure(cluster: &Cluster) -> Vec<(&'static str, f64)> {
+fn measure(cluster: &DiscoveryBench) -> Vec<(&'static str, f64)> {
     use rustix::process::Signal;
     (1..=BACKENDS).for_each(|n| (cluster.report)(n, true));
     cluster.wait_for_count(BACKENDS);

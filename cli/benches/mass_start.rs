@@ -1,4 +1,4 @@
-//! Starts all agents of a `lan` network at once, with one seed: `cargo bench --bench
+//! Starts all agents of a `lan` cluster at once, with one seed: `cargo bench --bench
 //! mass_start -- [MEMBERS] [serf]`. Fails if the views stay incomplete or a member is reported down.
 //! With `serf`, it starts Serf's agents instead, with encryption.
 

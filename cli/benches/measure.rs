@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// Interval between traffic samples.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-fn network(world: &World, members: usize, more: &[&str]) -> Vec<Agent> {
+fn cluster(world: &World, members: usize, more: &[&str]) -> Vec<Agent> {
     let ca = Ca::init(world, "ca").serve(world);
     let invite = ca.invite(world, &["--uses", &members.to_string()]);
     let args = [&["--join", &*invite][..], more].concat();
@@ -27,7 +27,7 @@ fn network(world: &World, members: usize, more: &[&str]) -> Vec<Agent> {
 /// detect the crash themselves, as after a machine failure.
 fn measure_kill_detection(members: usize, supervisor_flag: &str) {
     let world = World::new();
-    let mut agents = network(&world, members, &[supervisor_flag]);
+    let mut agents = cluster(&world, members, &[supervisor_flag]);
     // Wait for the wills, which are written with the first view snapshot.
     pause(INTERVAL);
     for _ in 0..3 {
@@ -86,7 +86,7 @@ fn wait_for_event(monitor: &Process, event: &str, member: Option<&str>) -> Value
 fn measure_idle_traffic() {
     for members in [8, 32] {
         let world = World::new();
-        let agents = network(&world, members, &[]);
+        let agents = cluster(&world, members, &[]);
         // Wait for the join traffic to subside.
         pause(5 * INTERVAL);
         let before: Vec<f64> = agents.iter().map(|agent| sent(&world, agent)).collect();

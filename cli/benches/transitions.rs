@@ -23,7 +23,7 @@ const SETTLE: Duration = Duration::from_secs(3);
 const TOKEN: &str = "0123456789abcdef";
 
 /// A cluster of either system. Both take their ports from Consul's settings.
-struct Cluster {
+struct ProxiedCluster {
     hosts: BTreeMap<&'static str, (Value, Option<Process>)>,
     /// `None` for Consul.
     ca: Option<Ca>,
@@ -31,7 +31,7 @@ struct Cluster {
     world: World,
 }
 
-impl Cluster {
+impl ProxiedCluster {
     /// Writes a host's settings, which may define an instance with a check of the given path.
     fn configure(&mut self, name: &'static str, instance: Option<(&App, &str)>) {
         let new = || (consul::config(&self.world, name, self.seed, name == "server"), None);
@@ -131,7 +131,7 @@ fn measure(is_ifrit: bool) -> Vec<(&'static str, [Count; 2])> {
         world.ok(&["ca", "init", "--dir", &dir]);
         Ca { dir, port: free_port(), process: None }.serve(&world)
     });
-    let mut cluster = Cluster { hosts: BTreeMap::new(), ca, seed: free_port(), world };
+    let mut cluster = ProxiedCluster { hosts: BTreeMap::new(), ca, seed: free_port(), world };
     let [first, moved, old, new, extra] = [(); 5].map(|()| App::start());
     for (name, instance) in [("server", None), ("proxy", None), ("a", Some((&first, "health")))] {
         cluster.configure(name, instance);

@@ -59,14 +59,14 @@ fn main() {
 }
 
 fn upgrade(order: Order) {
-    let mut cluster = Cluster::new();
+    let mut cluster = UpgradeBench::new();
     let proxies = Proxy::start_both(&cluster.world, cluster.consul_port, cluster.dns_port);
     for proxy in &proxies {
         cluster.backends.iter().for_each(|backend| proxy.wait_until_routed(backend));
     }
 
     let meters = proxies.each_ref().map(Proxy::meter);
-    let verify = |cluster: &mut Cluster, step: &str| {
+    let verify = |cluster: &mut UpgradeBench, step: &str| {
         cluster.wait_until_all_are_live();
         pause(SETTLE);
 
@@ -119,7 +119,7 @@ fn upgrade(order: Order) {
 }
 
 /// The field order determines the drop order.
-struct Cluster {
+struct UpgradeBench {
     agents: Vec<Agent>,
     /// For each agent, the length of the part of its log that has been searched for reports.
     searched: Vec<usize>,
@@ -132,7 +132,7 @@ struct Cluster {
     world: World,
 }
 
-impl Cluster {
+impl UpgradeBench {
     /// Starts a cluster that runs the previous version throughout.
     fn new() -> Self {
         let mut cluster = Self {

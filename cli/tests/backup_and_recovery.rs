@@ -241,14 +241,14 @@ fn r18_timing_changes_and_key_is_replaced_while_a_member_is_offline() {
 }
 
 #[test]
-fn hosts_move_to_a_new_network() {
+fn hosts_move_to_a_new_cluster() {
     let (mut site, member) = Site::new(Ca::init);
     site.lose_ca();
     site.ca.process = Some(site.spawn("Replace a lost or abused CA", &[]).serving());
     stop(member);
     let invite = site.ca.invite(&site.world, &[]);
     let mut unmoved = site.world.agent("member", &["--join", &invite]);
-    unmoved.process.expect_failure(2, &["holds a member of network", "use a new directory"]);
+    unmoved.process.expect_failure(2, &["holds a member of cluster", "use a new directory"]);
     let member = site.start_agent("Readmit a revoked host", &[]);
     member.wait_for_log("joined");
     assert_eq!(site.state_at_ca(&member.id).as_deref(), Some("current"));

@@ -1,7 +1,7 @@
 //! Tests that invalid input yields a clear error and the right exit code, and leaves state intact.
 
 use crate::common::{self, Ca, World, free_port, wait_with_context};
-use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer, params::NetworkSpec};
+use ifrit_core::{ClusterId, MemberId, Wall, crypto::Signer, params::ClusterSpec};
 use ifrit_driver::store::{load_root, save_identity};
 use ifrit_node::pki::{Authority, Identity, generate_key, pem};
 use std::{
@@ -111,8 +111,8 @@ fn agent_waits_for_valid_certificate() {
     let now = Wall::default() + SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let ca = Authority::create(
         generate_key(),
-        NetworkId([1; 32]),
-        &NetworkSpec::default(),
+        ClusterId([1; 32]),
+        &ClusterSpec::default(),
         Wall::UNIX_EPOCH,
         now + DAY * 90,
     );
@@ -283,7 +283,7 @@ fn directory_of_another_version_is_not_modified() {
 
     for (format, message) in [
         ("4\n", &["written by a newer version of Ifrit", "format 4", "expected 3"][..]),
-        ("2\n", &["written by an older version of Ifrit", "new network"]),
+        ("2\n", &["written by an older version of Ifrit", "new cluster"]),
     ] {
         fs::write(&version, format).unwrap();
         let before = contents(&dir);
@@ -341,7 +341,7 @@ fn running_ca_of_an_older_version_gets_no_command() {
 }
 
 #[test]
-fn open_network_is_not_created_beside_a_restored_database() {
+fn open_cluster_is_not_created_beside_a_restored_database() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     let root = world.path("ca").join("root.pem");

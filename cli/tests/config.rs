@@ -68,7 +68,7 @@ fn sighup_applies_live_settings_and_logs_deferred_ones() {
     wait_for_log(&a, "DEBUG");
     send_sighup(&a, "setting log_format");
 
-    // With the new setting, the agent leaves the network when stopped.
+    // With the new setting, the agent leaves the cluster when stopped.
     a.process.signal("-TERM");
     assert_eq!(a.process.wait(), Some(0));
     assert!(a.process.output()[0].contains("\"agent\":\"left\""), "{:?}", a.process.output());
@@ -87,7 +87,7 @@ fn config_errors_include_line_number() {
     world
         .agent("node", &[])
         .process
-        .expect_failure(2, &["ifrit.toml:1: num_rings: network-wide parameter", "ifrit ca init"]);
+        .expect_failure(2, &["ifrit.toml:1: num_rings: cluster-wide parameter", "ifrit ca init"]);
     write(&world, "node", "");
     world
         .agent("node", &["--seed-addr", "non:sense"])
@@ -138,7 +138,7 @@ fn env_overrides_file_and_flags_override_env() {
     assert!(code == Some(2) && err.contains("variable IFRIT_LISTEN"), "{err}");
 }
 
-/// Creates a network with the given `ca init` flags and returns its effective configuration.
+/// Creates a cluster with the given `ca init` flags and returns its effective configuration.
 fn effective(world: &World, name: &str, init: &[&str]) -> Value {
     let (ca, node) = (format!("{name}.ca"), format!("{name}.node"));
     let (ca, node) = (world.path(&ca), world.path(&node));
@@ -148,10 +148,10 @@ fn effective(world: &World, name: &str, init: &[&str]) -> Value {
     json_lines(&world.ok(&["config", "show", "--effective", "--json", "--dir", node])).remove(0)
 }
 
-/// The network parameters replace the Go library's `gossip_interval`, `monitor_interval`,
+/// The cluster parameters replace the Go library's `gossip_interval`, `monitor_interval`,
 /// `ping_limit`, `removal_timeout` and `num_rings`.
 #[test]
-fn network_parameters_determine_intervals_and_timeouts() {
+fn cluster_parameters_determine_intervals_and_timeouts() {
     let world = World::new();
     let baseline = effective(&world, "usual", &["--members", "100"]);
     let changed = |name: &str, init: &[&str], keys: &[&str]| {
@@ -166,7 +166,7 @@ fn network_parameters_determine_intervals_and_timeouts() {
     let patience = changed(
         "patience",
         &["--members", "100", "--patience", "500ms"],
-        &["network.patience_ms", "derived.ping_interval_ms", "derived.note_spacing_ms"],
+        &["cluster.patience_ms", "derived.ping_interval_ms", "derived.note_spacing_ms"],
     );
     assert_eq!(patience["derived"]["rebuttal_timeout_ms"], 625);
     // The preset determines the ping interval and the number of misses that trigger an accusation.
@@ -178,11 +178,11 @@ fn network_parameters_determine_intervals_and_timeouts() {
     let rings = changed(
         "rings",
         &["--rings", "9"],
-        &["network.rings", "derived.tolerance", "derived.ping_interval_ms"],
+        &["cluster.rings", "derived.tolerance", "derived.ping_interval_ms"],
     );
-    assert_eq!(rings["network"]["rings"], 9);
+    assert_eq!(rings["cluster"]["rings"], 9);
     assert_eq!(
-        changed("lease", &["--members", "100", "--lease", "2h"], &["network.lease_ms"])["network"]
+        changed("lease", &["--members", "100", "--lease", "2h"], &["cluster.lease_ms"])["cluster"]
             ["lease_ms"],
         7_200_000
     );

@@ -4,13 +4,13 @@
 use crate::common::{self, Ca, Process, World, http, wait_with_context};
 use std::{fs, io::Write, path::Path, process::Command};
 
-struct Network {
+struct ExampleCluster {
     world: World,
     _ca: Ca,
     invite: String,
 }
 
-impl Network {
+impl ExampleCluster {
     fn new() -> Self {
         let world = World::new();
         let ca = Ca::init(&world, "ca").serve(&world);
@@ -45,8 +45,8 @@ fn wait_for_line(process: &Process, text: &str) -> String {
 
 #[test]
 fn cache_stores_each_key_at_its_owner() {
-    let network = Network::new();
-    let mut members = ["a", "b"].map(|name| network.start("cache", name, &[]));
+    let cluster = ExampleCluster::new();
+    let mut members = ["a", "b"].map(|name| cluster.start("cache", name, &[]));
     for member in &members {
         wait_for_line(member, "is ready");
     }
@@ -70,11 +70,11 @@ fn cache_stores_each_key_at_its_owner() {
 
 #[test]
 fn register_replicates_values_to_new_members() {
-    let network = Network::new();
-    let mut first = network.start("replicated_register", "a", &[]);
+    let cluster = ExampleCluster::new();
+    let mut first = cluster.start("replicated_register", "a", &[]);
     wait_for_line(&first, "is ready");
     type_line(&mut first, "colour=red");
-    let mut second = network.start("replicated_register", "b", &[]);
+    let mut second = cluster.start("replicated_register", "b", &[]);
     wait_for_line(&second, "is ready");
     let known = || {
         type_line(&mut second, "colour");
@@ -86,20 +86,20 @@ fn register_replicates_values_to_new_members() {
 
 #[test]
 fn workers_process_jobs() {
-    let network = Network::new();
-    let worker = network.start("work_queue", "worker", &[]);
+    let cluster = ExampleCluster::new();
+    let worker = cluster.start("work_queue", "worker", &[]);
     wait_for_line(&worker, "is waiting for jobs");
-    let file = network.world.path("job");
+    let file = cluster.world.path("job");
     fs::write(&file, "abc").unwrap();
-    let boss = network.start("work_queue", "boss", &[file.to_str().unwrap()]);
+    let boss = cluster.start("work_queue", "boss", &[file.to_str().unwrap()]);
     wait_for_line(&boss, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
     wait_for_line(&worker, "3 bytes for m-");
 }
 
 #[test]
 fn web_service_counts_visits_and_lists_members() {
-    let network = Network::new();
-    let service = network.start("request_forwarding", "a", &["127.0.0.1:0"]);
+    let cluster = ExampleCluster::new();
+    let service = cluster.start("request_forwarding", "a", &["127.0.0.1:0"]);
     let port = wait_for_line(&service, "is serving").rsplit(':').next().unwrap().parse().unwrap();
     for count in 1..=2 {
         let page = http::request(port, "GET", "/visit/alice", &["Connection: close"]).unwrap();
@@ -111,33 +111,33 @@ fn web_service_counts_visits_and_lists_members() {
 
 #[test]
 fn hyper_example_identifies_caller() {
-    let network = Network::new();
-    let service = network.start("http_over_streams", "service", &[]);
+    let cluster = ExampleCluster::new();
+    let service = cluster.start("http_over_streams", "service", &[]);
     let id = wait_for_line(&service, "is serving").split(' ').next().unwrap().to_owned();
-    let client = network.start("http_over_streams", "asker", &[&id]);
+    let client = cluster.start("http_over_streams", "asker", &[&id]);
     let greeting = wait_for_line(&client, "Hello m-");
     assert!(greeting.ends_with(", this is /greeting") && !greeting.contains(&id), "{greeting}");
 }
 
 #[test]
 fn file_arrives_intact() {
-    let network = Network::new();
-    let receiver = network.start("file_transfer", "receiver", &[]);
+    let cluster = ExampleCluster::new();
+    let receiver = cluster.start("file_transfer", "receiver", &[]);
     let id = wait_for_line(&receiver, "files for").split(' ').nth(2).unwrap().to_owned();
-    let file = network.world.path("data");
+    let file = cluster.world.path("data");
     fs::write(&file, vec![7; 300_000]).unwrap();
-    let sender = network.start("file_transfer", "sender", &[&id, file.to_str().unwrap()]);
+    let sender = cluster.start("file_transfer", "sender", &[&id, file.to_str().unwrap()]);
     wait_for_line(&sender, "data was delivered intact");
     assert_eq!(
-        fs::read(network.world.path("receiver").join("received/data")).unwrap(),
+        fs::read(cluster.world.path("receiver").join("received/data")).unwrap(),
         vec![7; 300_000]
     );
 }
 
 #[test]
 fn readme_example_greets_its_peer_and_prints_changes() {
-    let network = Network::new();
-    let [a, mut b] = ["a", "b"].map(|name| network.start("join_with_invite", name, &[]));
+    let cluster = ExampleCluster::new();
+    let [a, mut b] = ["a", "b"].map(|name| cluster.start("join_with_invite", name, &[]));
     wait_for_line(&a, "says b\"hello m-");
     b.kill();
     wait_for_line(&a, "is down");

@@ -23,7 +23,7 @@ fn agent(world: &World, ca: &Ca, name: &str, args: &[&str]) -> (Agent, u16) {
 }
 
 /// Starts `count` agents and waits until their views converge.
-fn network(world: &World, count: usize) -> Vec<(Agent, u16)> {
+fn cluster(world: &World, count: usize) -> Vec<(Agent, u16)> {
     let ca = Ca::init(world, "ca");
     let mut agents = vec![agent(world, &ca, "node0", &[])];
     let seed = agents[0].0.addr.clone();
@@ -94,7 +94,7 @@ fn agent_exports_exactly_the_documented_metrics() {
 #[test]
 fn metrics_reflect_crash_and_traffic() {
     let world = World::new();
-    let mut agents = network(&world, 3);
+    let mut agents = cluster(&world, 3);
     // Before the crash, because data that is queued for a dead peer never becomes UDP bytes.
     for (_, port) in &agents {
         let has_overhead = || {
@@ -165,7 +165,7 @@ fn metrics_reflect_crash_and_traffic() {
         );
     }
     // Check the sum, because not every agent misses a ping and sends an accusation. In such a small
-    // network, an agent may not precede the crashed member on any ring, or may send an accusation
+    // cluster, an agent may not precede the crashed member on any ring, or may send an accusation
     // without a missed ping because the member is already down (R6).
     for name in [
         "ifrit_pings_missed_total",
@@ -277,7 +277,7 @@ fn start_and_end_of_a_problem_count_as_events() {
 #[test]
 fn idle_cluster_logs_nothing_at_info_level() {
     let world = World::new();
-    let agents = network(&world, 3);
+    let agents = cluster(&world, 3);
     let pings = |f: &Metrics| value_of(f, "ifrit_pings_sent_total");
     // An overloaded machine may produce real events, so look for a period without any.
     let event_counts = || -> Vec<f64> {

@@ -1,10 +1,10 @@
-//! Tests of open networks, which have no CA.
+//! Tests of open clusters, which have no CA.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, World};
 
-/// Creates an open network and returns the path of its root file.
-fn network(world: &World) -> String {
+/// Creates an open cluster and returns the path of its root file.
+fn cluster(world: &World) -> String {
     let dir = world.path("net");
     let flags = ["--open", "--members", "8", "--preset", "local"];
     world.ok(&[&["ca", "init", "--dir", dir.to_str().unwrap()][..], &flags].concat());
@@ -17,9 +17,9 @@ fn join(world: &World, name: &str, root: &str, others: &[Agent]) -> Agent {
 }
 
 #[test]
-fn open_network_forms_from_root_file_and_seeds() {
+fn open_cluster_forms_from_root_file_and_seeds() {
     let world = World::new();
-    let root = network(&world);
+    let root = cluster(&world);
     let mut agents = Vec::new();
     for n in 0..3 {
         agents.push(join(&world, &format!("node{n}"), &root, &agents));
@@ -46,12 +46,12 @@ fn open_network_forms_from_root_file_and_seeds() {
 }
 
 #[test]
-fn invalid_open_network_root_is_reported() {
+fn invalid_open_cluster_root_is_reported() {
     let world = World::new();
-    let root = network(&world);
+    let root = cluster(&world);
     let dir = world.path("net");
     let dir = dir.to_str().unwrap();
-    // `ca init` never overwrites an existing network, whether open or not.
+    // `ca init` never overwrites an existing cluster, whether open or not.
     world
         .run(&["ca", "init", "--dir", dir])
         .expect_code(2)

@@ -117,7 +117,7 @@ fn r18_revocations_can_be_imported_from_file() {
     let rows = json_lines(&world.ok(&["ca", "list", "--dir", &other.dir, "--json"]));
     let foreign_id = rows[0]["id"].as_str().unwrap();
     world.ok(&["ca", "revoke", "--dir", &other.dir, foreign_id, "--out", text(&file)]);
-    import(&file).expect_code(2).expect_stderr(&["another network"]);
+    import(&file).expect_code(2).expect_stderr(&["another cluster"]);
 }
 
 #[test]

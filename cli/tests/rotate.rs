@@ -1,4 +1,4 @@
-//! End-to-end tests of root certificate rotation in a running network.
+//! End-to-end tests of root certificate rotation in a running cluster.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, World, json_lines, wait_for, wait_with_context};
@@ -77,7 +77,7 @@ fn r18_root_can_be_rotated_without_downtime() {
             (certificates(agent, "root.pem") == 3).then_some(())
         });
     }
-    let log = || a.process.output()[1].contains("the network has a new root").then_some(());
+    let log = || a.process.output()[1].contains("the cluster has a new root").then_some(());
     wait_with_context("the rotation is logged", log, || a.process.output().concat());
     wait_for("all online members have renewed", || {
         (pending_renewals(&world, &ca) <= 1).then_some(())
@@ -118,12 +118,12 @@ fn r18_root_can_be_rotated_without_downtime() {
 }
 
 #[test]
-fn r18_open_network_cannot_be_rotated() {
+fn r18_open_cluster_cannot_be_rotated() {
     let world = World::new();
     let dir = world.path("net");
     let dir = dir.to_str().unwrap();
     world.ok(&["ca", "init", "--open", "--dir", dir]);
-    world.run(&["ca", "rotate", "--dir", dir]).expect_code(2).expect_stderr(&["open network"]);
+    world.run(&["ca", "rotate", "--dir", dir]).expect_code(2).expect_stderr(&["open cluster"]);
 }
 
 #[test]

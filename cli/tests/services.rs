@@ -288,7 +288,7 @@ fn registrations_survive_restarts_and_follow_the_config_file() {
 }
 
 #[test]
-fn open_network_accepts_all_claims_and_says_so() {
+fn open_cluster_accepts_all_claims_and_says_so() {
     let world = World::new();
     let dir = world.path("ca");
     world.ok(&["ca", "init", "--open", "--preset", "local", "--dir", dir.to_str().unwrap()]);
@@ -296,7 +296,7 @@ fn open_network_accepts_all_claims_and_says_so() {
     agent.api("PUT agent/services/web", r#"{"port":80,"tags":["a=b"]}"#).expect(200);
     agent.wait_for_ports("web", &[80]);
     agent.wait_for_log("any member can offer any service");
-    world.run(&["services", "--dir", agent.dir()]).expect_stderr(&["open network"]);
+    world.run(&["services", "--dir", agent.dir()]).expect_stderr(&["open cluster"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::fs;
 
 /// Starts agents with names and tags, and waits until their views converge.
-fn network(world: &World, count: usize) -> Vec<Agent> {
+fn cluster(world: &World, count: usize) -> Vec<Agent> {
     let ca = Ca::init(world, "ca");
     let mut agents: Vec<Agent> = Vec::new();
     for n in 0..count {
@@ -35,7 +35,7 @@ fn text(value: &Value) -> &str {
 #[test]
 fn members_command_lists_and_filters_members() {
     let world = World::new();
-    let mut agents = network(&world, 3);
+    let mut agents = cluster(&world, 3);
     let names = |args: &[&str]| -> Vec<String> {
         let rows = agents[0].query(&world, "members", args);
         let mut names: Vec<_> =
@@ -107,7 +107,7 @@ fn members_command_lists_and_filters_members() {
 #[test]
 fn ping_command_reports_round_trip_times() {
     let world = World::new();
-    let mut agents = network(&world, 3);
+    let mut agents = cluster(&world, 3);
     // The agent monitors at least one of its two peers.
     let rows = wait_for("all monitored members have replied", || {
         let response = agents[0].api("GET agent/round-trips", "");

@@ -175,9 +175,9 @@ fn page_is_disabled_by_default_and_loopback_only() {
     assert_eq!(request(port, "GET", "/", &[&bearer(&new)]).unwrap().status, 200);
 }
 
-/// Creates a network with a crashed member and waits until the first agent's page shows a traffic
+/// Creates a cluster with a crashed member and waits until the first agent's page shows a traffic
 /// chart.
-fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
+fn cluster_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
     let ca = Ca::init(world, "ca");
     let (first, port) = agent(world, &ca, "node0", &["--name", "first", "--tags", "role=db"]);
     let mut agents = vec![first];
@@ -210,7 +210,7 @@ fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
 #[ignore = "needs chromium"]
 fn page_renders_all_sections_in_light_and_dark_mode() {
     let world = World::new();
-    let (agents, port, url) = network_with_crash(&world);
+    let (agents, port, url) = cluster_with_crash(&world);
     let ids = agents.iter().map(|agent| agent.id.as_str());
     let parts = [
         "web-1",

@@ -17,7 +17,7 @@
 
 use ifrit_core::{
     Action, Command, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState,
-    Protocol, RngSeed, Seeds, TestNetwork, Wall, params::NetworkSpec,
+    Protocol, RngSeed, Seeds, TestCluster, Wall, params::ClusterSpec,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // `RUST_LOG=ifrit_core=debug` shows why the member decides as it does.
     tracing_subscriber::fmt::init();
 
-    let ca = TestNetwork::new(&NetworkSpec::default())?;
+    let ca = TestCluster::new(&ClusterSpec::default())?;
     let mut network = Network::default();
 
     let alice = network.start(&ca, 1, "alice")?;
@@ -95,7 +95,7 @@ impl Network {
     /// Starts member number `n`. The first member becomes the seed of all later ones.
     fn start(
         &mut self,
-        ca: &TestNetwork,
+        ca: &TestCluster,
         n: u8,
         name: &'static str,
     ) -> Result<MemberId, Box<dyn Error>> {

@@ -36,7 +36,7 @@
 //! * **Over TCP or another byte stream,** use the [`adapter`]. It needs only sockets, TLS and a clock, and
 //!   implements the section on links below. The example `tcp_transport` of `ifrit-driver` is a complete member.
 //! * **Over anything else,** drive [`Protocol`] directly. The example `bare_core` runs three members with
-//!   identities from `TestNetwork` (feature `testing`).
+//!   identities from `TestCluster` (feature `testing`).
 //!
 //! ## What every event loop must do
 //! * **Authenticate both ends of each link** against the current root, [`View::root`](view::View::root),
@@ -83,7 +83,7 @@
 //! | [`Input::NeedLink`] | opens and keeps a link for traffic that does not pass through the core |
 //! | [`Input::RunQueueDelay`] | notices an overloaded host earlier |
 //! | [`Config::has_packets`] | runs without UDP, if set to `false` |
-//! | a second UDP socket for [probes](params::NetworkParams::is_probe) | keeps the main send buffer free |
+//! | a second UDP socket for [probes](params::ClusterParams::is_probe) | keeps the main send buffer free |
 //! | a limit on each link's pings | bounds the pongs that a peer can provoke; ours is 64 per second |
 //!
 //! * A member on an overloaded host waits longer for its peers (R25).
@@ -133,7 +133,7 @@
 //! │ dialer          decides when to dial a member, and at which address              │
 //! │ intake          queues, rate-limits and validates received records               │
 //! │ dissemination   pushes, announces, requests and syncs records                    │
-//! │ bootstrap       joins the network, and heals partitions                          │
+//! │ bootstrap       joins the cluster, and heals partitions                          │
 //! │ values          the key-value pairs that members publish                         │
 //! │ messages        one-way application messages                                     │
 //! │ host            the local machine's clock, CPU time, disk and event loop         │
@@ -259,7 +259,7 @@ mod values;
 mod wire;
 
 #[cfg(feature = "testing")]
-pub use self::testing::TestNetwork;
+pub use self::testing::TestCluster;
 pub use self::{
     api::{
         action::{
@@ -276,7 +276,7 @@ pub use self::{
     },
     protocol::{Protocol, view},
     types::{
-        id::{MemberId, NetworkId, ParseIdError},
+        id::{ClusterId, MemberId, ParseIdError},
         seed::{Rng, RngSeed},
         time::{Mono, Now, Wall},
     },

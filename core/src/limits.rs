@@ -65,7 +65,7 @@ pub(crate) const BULK: usize = 16;
 /// Maximum number of requests in a `Want` frame.
 pub const WANT_MAX: usize = 256;
 /// Number of notes in excess of one per [`FLOOD_NOTE_EVERY`] at which a member is reported for a
-/// note flood (R24). This is about two rebuttals on each ring of a default network.
+/// note flood (R24). This is about two rebuttals on each ring of a default cluster.
 pub(crate) const FLOOD_NOTES: u64 = 64;
 /// Sustained note interval allowed by [`FLOOD_NOTES`]. One note per 10 s adds about a tenth to each
 /// member's idle traffic.
@@ -104,7 +104,7 @@ pub const INBOX_BYTES_MAX: usize = 256 * 1024;
 /// the link is charged for another verification.
 pub(crate) const FAILED_MEMORY: usize = 1024;
 /// Number of recent dials in progress at which further dials to ring neighbours must wait (R1).
-/// While a network starts, each new member changes the ring neighbours, so additional dials would
+/// While a cluster starts, each new member changes the ring neighbours, so additional dials would
 /// mostly be wasted.
 pub(crate) const MAINTENANCE_DIALS_MAX: usize = 4;
 /// Time for the accusation backoff to decay from its maximum to zero (R1). On a machine that stalls
@@ -233,8 +233,8 @@ pub(crate) const SYNCS_WAITING: usize = 3;
 /// [`SYNC_SPACING_MAX`].
 pub(crate) const SYNC_SPACING_MIN: Duration = Duration::from_secs(1);
 /// Minimum number of bytes per hour served to a newcomer, and to a member by each of its suppliers
-/// (R8); large networks use 1.5 KiB per member. Also the minimum size of the reserve shared by all
-/// peers; large networks use 1 KiB per member.
+/// (R8); large clusters use 1.5 KiB per member. Also the minimum size of the reserve shared by all
+/// peers; large clusters use 1 KiB per member.
 pub const SERVED_MIN: u64 = 512 * 1024;
 /// Refill rate of the shared reserve in bytes per second (R8): a view of 1000 members in about
 /// twenty minutes.
@@ -254,7 +254,7 @@ pub(crate) const SERVED_URGENT: u64 = 48 * 1024;
 /// differences after each of its pings.
 pub const SERVED_RATE: u64 = 250;
 /// Burst size in bytes of each non-neighbour's quota (R8): enough for a sync with a few
-/// differences. In a large network, almost all Byzantine members are non-neighbours.
+/// differences. In a large cluster, almost all Byzantine members are non-neighbours.
 pub const SERVED_BURST_NON_NEIGHBOUR: u64 = 4 * 1024;
 /// Refill rate of a non-neighbour's quota in bytes per second (R8): a full refill takes about 15
 /// minutes.
@@ -360,7 +360,7 @@ pub(crate) const VALUES_REMOVED_MAX: usize = 1024;
 /// by changing their values (R29). Each member has an equal share but uses only half of it, because
 /// views of different sizes yield different shares.
 pub const VALUES_RATE: u32 = 2_000;
-/// Maximum value budget of a network, in bytes per second (R29). Verifying that many small changes
+/// Maximum value budget of a cluster, in bytes per second (R29). Verifying that many small changes
 /// takes a tenth of a core, which leaves room within the budget for all work (R23).
 pub(crate) const VALUES_RATE_MAX: u32 = 1_000_000;
 /// Maximum size in bytes of a burst of value changes from one member (R29): two full sets, so that

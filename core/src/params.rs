@@ -1,12 +1,12 @@
-//! Network parameters, and the periods, bounds and quotas derived from them.
+//! Cluster parameters, and the periods, bounds and quotas derived from them.
 //!
-//! An operator describes a new network with a [`NetworkSpec`]. The CA turns the spec into
-//! [`NetworkParams`], and stores them in the root certificate. Each member derives its timers, the
+//! An operator describes a new cluster with a [`ClusterSpec`]. The CA turns the spec into
+//! [`ClusterParams`], and stores them in the root certificate. Each member derives its timers, the
 //! [`Params`], from those parameters. The glossary in the repository's `docs/PROTOCOL.md` defines
 //! the terms, and numbers such as R11 refer to the rules in that document.
 
 use crate::{
-    NetworkId,
+    ClusterId,
     codes::{BODY_PROBE, BODY_VERSION},
     limits::{
         ALARM_AUDITS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, CHECKS_PER_SECOND,
@@ -30,11 +30,11 @@ pub enum Preset {
 }
 
 /// Parameters shared by all members, stored in an extension of the root certificate (PROTOCOL.md,
-/// "Network parameters").
+/// "Cluster parameters").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NetworkParams {
-    /// Unique network id.
-    pub id: NetworkId,
+pub struct ClusterParams {
+    /// Unique cluster id.
+    pub id: ClusterId,
     /// Number of rings. Must be odd and between 1 and 255.
     ///
     /// Each ring is a circular order of all members, in which a member is monitored by its
@@ -63,7 +63,7 @@ pub struct NetworkParams {
     pub values_rate: u32,
 }
 
-/// A change to the parameters of a running network (R18). `None` keeps the current value.
+/// A change to the parameters of a running cluster (R18). `None` keeps the current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParamsChange {
     /// The new preset. If it differs from the current preset and no patience is given, the patience
@@ -73,7 +73,7 @@ pub struct ParamsChange {
     pub patience: Option<Duration>,
 }
 
-/// Error returned for invalid network parameters.
+/// Error returned for invalid cluster parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParamsError {
@@ -119,14 +119,14 @@ pub enum ParamsError {
     },
 }
 
-/// Operator-supplied settings for a new network, as passed to `ca init`.
+/// Operator-supplied settings for a new cluster, as passed to `ca init`.
 #[derive(Clone, Copy, Debug)]
-pub struct NetworkSpec {
+pub struct ClusterSpec {
     /// Expected number of members.
     pub members: u32,
     /// Fraction of members that may be Byzantine, in parts per million. Defaults to 100,000.
     pub byzantine_ppm: u32,
-    /// The [accepted risk](NetworkParams::epsilon_ppm) at any given time, in parts per million. The
+    /// The [accepted risk](ClusterParams::epsilon_ppm) at any given time, in parts per million. The
     /// risk accumulates as members are replaced, so the default is only 1, which leaves a margin
     /// for autoscaling.
     pub epsilon_ppm: u32,
@@ -138,11 +138,11 @@ pub struct NetworkSpec {
     pub patience: Option<Duration>,
     /// Lease duration of a note, at least 16 s. Computed if `None`.
     pub lease: Option<Duration>,
-    /// The [value rate](NetworkParams::values_rate), in bytes per second. Defaults to 2,000.
+    /// The [value rate](ClusterParams::values_rate), in bytes per second. Defaults to 2,000.
     pub values_rate: u32,
 }
 
-impl Default for NetworkSpec {
+impl Default for ClusterSpec {
     fn default() -> Self {
         Self {
             members: 1000,
@@ -166,9 +166,9 @@ const LEASE_TO_SKEW_RATIO: u64 = 16;
 /// keeps renewals at about one every 9 s (R20).
 const LEASE_S: u32 = 24 * 3600;
 
-impl NetworkParams {
+impl ClusterParams {
     /// Computes the parameters for `spec`.
-    pub fn new(id: NetworkId, spec: &NetworkSpec) -> Result<Self, ParamsError> {
+    pub fn new(id: ClusterId, spec: &ClusterSpec) -> Result<Self, ParamsError> {
         let rings = match spec.rings {
             Some(rings) => rings,
             None => rings_for(spec.members, spec.byzantine_ppm, spec.epsilon_ppm)?,
@@ -225,7 +225,7 @@ impl NetworkParams {
         Ok(())
     }
 
-    /// Returns `true` if a running network can switch from `former` to these parameters (R18). Only
+    /// Returns `true` if a running cluster can switch from `former` to these parameters (R18). Only
     /// the fields of [`ParamsChange`] may change: a note determines the rings on which its owner can
     /// be accused and when its lease expires, and members with different ring counts or leases
     /// would disagree on both.
@@ -257,12 +257,12 @@ impl NetworkParams {
     }
 
     /// Returns `true` if `bytes` start like an [`Input::Packet`](crate::Input::Packet) of this
-    /// network. A QUIC packet matches with probability at most 2⁻⁷².
+    /// cluster. A QUIC packet matches with probability at most 2⁻⁷².
     pub fn is_packet(&self, bytes: &[u8]) -> bool {
         matches!(bytes, [BODY_VERSION, _, rest @ ..] if rest.starts_with(&self.id.prefix()))
     }
 
-    /// Returns `true` if `bytes` start like a probe (R10) of this network.
+    /// Returns `true` if `bytes` start like a probe (R10) of this cluster.
     pub fn is_probe(&self, bytes: &[u8]) -> bool {
         self.is_packet(bytes) && bytes[1] == BODY_PROBE
     }
@@ -334,7 +334,7 @@ impl NetworkParams {
     }
 }
 
-/// Minimum network size for which the number of rings is chosen. Four members would need 211 rings,
+/// Minimum cluster size for which the number of rings is chosen. Four members would need 211 rings,
 /// although their audits find any crash within a minute anyway (R15).
 const SIZED_FOR_MIN: u32 = 7;
 
@@ -346,7 +346,7 @@ fn epsilon(ppm: u32) -> f64 {
 /// among `members`, and at least one Byzantine member.
 ///
 /// With this many rings, the probability at any given time that attackers precede some correct
-/// member on more than half of the rings is at most `epsilon_ppm`. Networks with fewer than seven
+/// member on more than half of the rings is at most `epsilon_ppm`. Clusters with fewer than seven
 /// members are sized for seven.
 ///
 /// Called once, by the CA. Members read the number of rings from the root certificate.
@@ -400,7 +400,7 @@ fn tolerated_byzantine(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) ->
     tolerated
 }
 
-/// Computes [`NetworkParams::risk`] for `byzantine` attackers when members disable up to `disabled`
+/// Computes [`ClusterParams::risk`] for `byzantine` attackers when members disable up to `disabled`
 /// rings.
 ///
 /// Ids are random, so on each ring every other member is equally likely to be the predecessor.
@@ -523,7 +523,7 @@ impl Timings {
     }
 }
 
-/// Values derived from the network parameters and the preset. Used by members, the simulator and
+/// Values derived from the cluster parameters and the preset. Used by members, the simulator and
 /// the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -551,7 +551,7 @@ pub struct Params {
     pub byzantine_ppm: u32,
     /// Lease duration of a note (R20).
     pub lease: Duration,
-    /// The [value rate](NetworkParams::values_rate), in bytes per second (R29).
+    /// The [value rate](ClusterParams::values_rate), in bytes per second (R29).
     pub values_rate: u32,
     /// Maximum clock skew between correct members (R20).
     pub max_clock_skew: Duration,
@@ -587,12 +587,12 @@ pub struct Params {
 }
 
 impl Params {
-    /// Derives all values from the network parameters.
-    pub fn derive(network: &NetworkParams) -> Self {
-        let times = Timings::of(network.preset);
-        let patience = network.patience();
-        let rebuttal_timeout = network.rebuttal_timeout();
-        let gossip_time = network.gossip_time();
+    /// Derives all values from the cluster parameters.
+    pub fn derive(cluster: &ClusterParams) -> Self {
+        let times = Timings::of(cluster.preset);
+        let patience = cluster.patience();
+        let rebuttal_timeout = cluster.rebuttal_timeout();
+        let gossip_time = cluster.gossip_time();
 
         // Scale the period down for a short patience, much of which would otherwise elapse before
         // the first ping.
@@ -601,23 +601,23 @@ impl Params {
         let params = Self {
             patience,
             rebuttal_timeout,
-            push_time: push_time(network.members, network.preset),
+            push_time: push_time(cluster.members, cluster.preset),
             // A probe train must be long enough for one member to answer all other members, at
             // 25,000 answers per second.
             probe_spacing: (times.max_round_trip / 15)
-                .max(Duration::from_micros(3) * network.members),
+                .max(Duration::from_micros(3) * cluster.members),
             gossip_time,
-            note_spread: gossip_time / 2 * hops(network.members).max(2),
-            rings: network.rings,
-            tolerance: network.tolerance(),
-            byzantine_ppm: network.byzantine_ppm,
-            lease: Duration::from_secs(u64::from(network.lease_s)),
-            values_rate: network.values_rate,
-            max_clock_skew: network.max_clock_skew(),
+            note_spread: gossip_time / 2 * hops(cluster.members).max(2),
+            rings: cluster.rings,
+            tolerance: cluster.tolerance(),
+            byzantine_ppm: cluster.byzantine_ppm,
+            lease: Duration::from_secs(u64::from(cluster.lease_s)),
+            values_rate: cluster.values_rate,
+            max_clock_skew: cluster.max_clock_skew(),
             ping_period,
             max_round_trip: times.max_round_trip,
             ping_timeout_min: (patience / PINGS_PER_PATIENCE).min(times.ping_timeout_min),
-            contacts: contacts(network),
+            contacts: contacts(cluster),
             fan_out: FAN_OUT as usize,
             detection: Duration::ZERO,
             heal_period: gossip_time * 4,
@@ -629,7 +629,7 @@ impl Params {
 
         // The detection bound depends on the other fields. Once the accusation has spread, each
         // observer waits for a rebuttal and for its other liveness checks.
-        let queue = Duration::from_secs(network.members.into()) / CHECKS_PER_SECOND as u32;
+        let queue = Duration::from_secs(cluster.members.into()) / CHECKS_PER_SECOND as u32;
         let check = params.push_time + queue + params.check_duration();
         let detection = params.accusation_time() + gossip_time + check;
         Self { detection, ..params }
@@ -755,19 +755,19 @@ impl Params {
 
 /// Returns the number of contacts (R9). It is the smallest `c` with `members · shareᶜ ≤ risk`,
 /// where `share` is the Byzantine fraction, so that the accepted risk covers the joins of all
-/// members. In small networks, a majority of the other members suffices.
-fn contacts(network: &NetworkParams) -> usize {
+/// members. In small clusters, a majority of the other members suffices.
+fn contacts(cluster: &ClusterParams) -> usize {
     const CONTACTS_MAX: usize = 64;
 
-    let members = u128::from(network.members);
-    let majority = network.members.saturating_sub(1) as usize / 2 + 1;
+    let members = u128::from(cluster.members);
+    let majority = cluster.members.saturating_sub(1) as usize / 2 + 1;
 
     // Both probabilities are in units of 10⁻¹⁸.
-    let epsilon = u128::from(network.epsilon_ppm) * 1_000_000_000_000;
+    let epsilon = u128::from(cluster.epsilon_ppm) * 1_000_000_000_000;
     let mut chance = 1_000_000_000_000_000_000u128;
 
     for contacts in 1..CONTACTS_MAX {
-        chance = chance * u128::from(network.byzantine_ppm) / 1_000_000;
+        chance = chance * u128::from(cluster.byzantine_ppm) / 1_000_000;
         if chance * members <= epsilon {
             return majority.min(contacts);
         }

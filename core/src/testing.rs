@@ -1,39 +1,39 @@
 //! Identities for examples and tests.
 
 use crate::{
-    MemberId, NetworkId,
+    ClusterId, MemberId,
     api::config::LocalIdentity,
     certificate::{PARAMS_OID, Root, member_uri, open_signer, profile},
     crypto::{P256Signer, P256Verifier, Signer},
-    params::{NetworkParams, NetworkSpec, ParamsError},
+    params::{ClusterParams, ClusterSpec, ParamsError},
 };
 use alloc::{boxed::Box, vec::Vec};
 use der::{Any, Encode, Tag, TagNumber, asn1::ObjectIdentifier};
 
-/// The CA of a network for examples and tests. Requires the `testing` feature.
+/// The CA of a cluster for examples and tests. Requires the `testing` feature.
 ///
 /// **Its keys are not secret.** Certificates are valid from 1970 to 2199, and the same on every
-/// machine. For a real network, use `ifrit ca` or `ifrit_node::pki::Authority`.
+/// machine. For a real cluster, use `ifrit ca` or `ifrit_node::pki::Authority`.
 ///
 /// ```
-/// use ifrit_core::{Config, Mono, Now, Protocol, RngSeed, TestNetwork, Wall};
+/// use ifrit_core::{Config, Mono, Now, Protocol, RngSeed, TestCluster, Wall};
 ///
-/// let network = TestNetwork::new(&Default::default())?;
-/// let (config, now) = (Config::new(network.root()), Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH });
-/// let member = Protocol::new(config, network.identity(7), Default::default(), RngSeed([7; 32]), now)?;
-/// assert_eq!(member.view().me(), TestNetwork::id(7));
+/// let cluster = TestCluster::new(&Default::default())?;
+/// let (config, now) = (Config::new(cluster.root()), Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH });
+/// let member = Protocol::new(config, cluster.identity(7), Default::default(), RngSeed([7; 32]), now)?;
+/// assert_eq!(member.view().me(), TestCluster::id(7));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
-pub struct TestNetwork(NetworkParams);
+pub struct TestCluster(ClusterParams);
 
-impl TestNetwork {
-    /// Creates the network that `spec` describes.
+impl TestCluster {
+    /// Creates the cluster that `spec` describes.
     ///
     /// # Errors
     /// Returns an error if `spec` cannot be satisfied.
-    pub fn new(spec: &NetworkSpec) -> Result<Self, ParamsError> {
-        NetworkParams::new(NetworkId([0; 32]), spec).map(Self)
+    pub fn new(spec: &ClusterSpec) -> Result<Self, ParamsError> {
+        ClusterParams::new(ClusterId([0; 32]), spec).map(Self)
     }
 
     /// Returns the root certificate.
@@ -74,7 +74,7 @@ const HEADER: &[u8] = b"\xa0\x03\x02\x01\x02\x02\x01\x01";
 const VALIDITY: &[u8] = b"\x30\x20\x17\x0d700101000000Z\x18\x0f21991231235959Z";
 
 fn key([kind, n]: [u8; 2]) -> P256Signer {
-    open_signer(&NetworkId(crate::crypto::hash(b"test key", &[&[kind, n]])))
+    open_signer(&ClusterId(crate::crypto::hash(b"test key", &[&[kind, n]])))
 }
 
 fn certificate(subject: &[u8], subject_key: &P256Signer, extensions: &[u8]) -> Vec<u8> {

@@ -2,7 +2,7 @@
 //! breaks compatibility with deployed members.
 
 use crate::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     codes::{DATAGRAM_PACKET, HASH_BUCKET, HASH_LEAF, HASH_RING},
     crypto::{P256Signer, ShortHash, Signature, Signed, Signer, hash},
     liveness::packet,
@@ -12,7 +12,7 @@ use crate::{
         sync::{RemoteNode, SyncRequest, SyncResponse},
     },
     messages::MessageFrame,
-    params::{NetworkParams, NetworkSpec},
+    params::{ClusterParams, ClusterSpec},
     records::{
         accusation, application_body,
         broadcast::{BroadcastMessage, SeriesId},
@@ -38,7 +38,7 @@ static WIRE_SPEC: LazyLock<String> = LazyLock::new(|| {
     std::fs::read_to_string(path).expect("the test runs in the repository")
 });
 
-const NETWORK: NetworkId = NetworkId([3; 32]);
+const CLUSTER: ClusterId = ClusterId([3; 32]);
 const ME: MemberId = MemberId([1; 32]);
 const OTHER: MemberId = MemberId([2; 32]);
 /// 2026-01-01.
@@ -58,8 +58,8 @@ fn examples() -> BTreeMap<&'static str, Vec<u8>> {
     blocks.collect()
 }
 
-fn network() -> NetworkParams {
-    NetworkParams::new(NETWORK, &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() })
+fn cluster() -> ClusterParams {
+    ClusterParams::new(CLUSTER, &ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() })
         .expect("default spec is valid")
 }
 
@@ -76,8 +76,8 @@ struct Records {
 
 impl Records {
     fn new() -> Self {
-        let (network, mut signer) = (network(), signer());
-        let mut mask = Mask::all(network.rings);
+        let (cluster, mut signer) = (cluster(), signer());
+        let mut mask = Mask::all(cluster.rings);
         mask.disable(2);
         let addrs = ["192.0.2.1:8400", "[2001:db8::1]:8400"]
             .map(|addr| addr.parse().expect("valid address"));
@@ -101,20 +101,20 @@ impl Records {
         let mut set =
             |number, previous: Option<&ValueSet>, pairs: &[(&'static str, &'static [u8])]| {
                 let pairs = pairs.iter().copied();
-                ValueSet::sign(&network, &ME, number, previous, pairs, &mut signer)
+                ValueSet::sign(&cluster, &ME, number, previous, pairs, &mut signer)
             };
         let first = set(EPOCH, None, &[("old", b"1"), ("port", b"8400")]);
         let values = set(EPOCH + 1, Some(&first), &[("port", b"8400")]);
         Self {
-            note: note.sign(&network, &mut signer),
-            accusation: accusation.sign(&network, &mut signer),
-            list: list.sign(&network, &mut signer).expect("list is within limits"),
+            note: note.sign(&cluster, &mut signer),
+            accusation: accusation.sign(&cluster, &mut signer),
+            list: list.sign(&cluster, &mut signer).expect("list is within limits"),
             values,
         }
     }
 
     fn records(&self) -> Vec<(&'static str, Vec<u8>)> {
-        let (network, mut signer) = (network(), signer());
+        let (cluster, mut signer) = (cluster(), signer());
         let mut wills = self.note.wills(&mut signer);
         let (_, will) =
             wills.find(|(cause, _)| *cause == Cause::Signal(9)).expect("SIGKILL has a will");
@@ -124,18 +124,18 @@ impl Records {
             entries: vec![],
             succession: vec![0x30, 0],
         };
-        let succession = succession.sign(&network, &mut signer).expect("list is within limits");
+        let succession = succession.sign(&cluster, &mut signer).expect("list is within limits");
         let series_id = SeriesId { author: ME, generation: EPOCH + 15, topic: [0; 8] };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
         let broadcast = BroadcastMessage::new(
-            &network,
+            &cluster,
             series_id,
             0,
             Wall(EPOCH),
             ("chat", b"hello"),
             &mut sign,
         );
-        let application = Signed::sign(&application_body(&network, &ME, b"hello"), &mut signer);
+        let application = Signed::sign(&application_body(&cluster, &ME, b"hello"), &mut signer);
         vec![
             ("record note", self.note.signed().bytes().to_vec()),
             ("record will", will.bytes().to_vec()),
@@ -146,7 +146,7 @@ impl Records {
             ("record application", application.bytes().to_vec()),
             ("record values", self.values.head().signed().bytes().to_vec()),
             ("pairs", self.values.change_since(0).pairs.into_owned()),
-            ("params", network.encode()),
+            ("params", cluster.encode()),
         ]
     }
 
@@ -219,8 +219,8 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let datagram = |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), values };
     let challenges =
         [4, 5].map(|byte| packet::Challenge { nonce: [byte; 16], generation: EPOCH - 15 });
-    let probe = packet::probe(&ME, &challenges[1], None, &network());
-    let mut answers = packet::answers(&ME, EPOCH + 1, &challenges, &network(), &mut signer());
+    let probe = packet::probe(&ME, &challenges[1], None, &cluster());
+    let mut answers = packet::answers(&ME, EPOCH + 1, &challenges, &cluster(), &mut signer());
     vec![
         ("record probe", probe),
         ("datagram packet", [&[DATAGRAM_PACKET], &answers[1][..]].concat()),
@@ -233,8 +233,8 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
 
 /// Returns the hash inputs, after checking that they produce the expected hashes.
 fn hash_inputs() -> Vec<(&'static str, Vec<u8>)> {
-    let network = fixture::network(fixture::RINGS);
-    let members = fixture::world(&network);
+    let cluster = fixture::cluster(fixture::RINGS);
+    let members = fixture::world(&cluster);
     let ix = fixture::ix(&members, 1);
     let peer = members.peer(ix);
     let leaf = [HASH_LEAF, &fixture::id(1).0, &peer.certificate.hash, peer.note.hash()].concat();
@@ -243,8 +243,8 @@ fn hash_inputs() -> Vec<(&'static str, Vec<u8>)> {
     let all = [
         (
             "hash ring",
-            [HASH_RING, &NETWORK.0, &[2], &ME.0].concat(),
-            Rings::new(NETWORK, 3).position(2, &ME),
+            [HASH_RING, &CLUSTER.0, &[2], &ME.0].concat(),
+            Rings::new(CLUSTER, 3).position(2, &ME),
         ),
         ("hash leaf", leaf, members.leaf(ix)),
         ("hash bucket", [HASH_BUCKET, &ME.0, &[9; 32]].concat(), trie.settle(&ids[..])),

@@ -1,7 +1,7 @@
 //! Tests rings and the trie with production chunk sizes. Unit tests use much shorter chunks.
 
 use ifrit_core::{
-    MemberId, NetworkId,
+    ClusterId, MemberId,
     crypto::{Hash, hash},
     internals::{HASH_BUCKET, HASH_NODE, Rings, Trie},
 };
@@ -20,7 +20,7 @@ fn subset(round: u32) -> impl Iterator<Item = u32> {
 
 #[test]
 fn large_rings_match_brute_force() {
-    let (ids, mut rings) = (ids(), Rings::new(NetworkId([3; 32]), 3));
+    let (ids, mut rings) = (ids(), Rings::new(ClusterId([3; 32]), 3));
     let mut model = std::collections::BTreeSet::new();
     for round in 0..6 {
         match round {

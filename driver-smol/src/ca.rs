@@ -6,7 +6,7 @@
 //! # smol::block_on(async {
 //! # let dir = tempfile::tempdir()?;
 //! # let dir = dir.path();
-//! // Creates the network on first use.
+//! // Creates the cluster on first use.
 //! let ca = ca::serve(dir.join("ca"), "127.0.0.1:0").await?;
 //! let mut members = Vec::new();
 //! for n in 0..3 {

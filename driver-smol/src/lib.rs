@@ -23,7 +23,7 @@
 //! # Example
 //! To try the library without any set-up, run `cargo run --example hello_smol` in the repository.
 //!
-//! The following program joins an existing network, greets all peers, replies to their greetings and prints events.
+//! The following program joins an existing cluster, greets all peers, replies to their greetings and prints events.
 //! It needs an *invite*, which is a string that lets a new member obtain a certificate from the CA. Create an
 //! invite with `ifrit ca invite`, and put it in the environment variable `IFRIT_JOIN`.
 //!
@@ -66,7 +66,7 @@
 //!
 //! # Features
 //! The feature `ca` enables two modules: `ca`, an embedded certificate authority, and `testing`, which starts
-//! in-process networks for tests.
+//! in-process clusters for tests.
 //!
 //! # Further reading
 //! The documentation of `ifrit-tokio` has an overview of the [`Client`], which also applies to this crate. The two

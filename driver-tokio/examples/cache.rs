@@ -292,7 +292,7 @@ impl Shard {
 mod tests {
     use super::*;
     use futures_util::future::join_all;
-    use ifrit_sim::app::{Network, Virtual};
+    use ifrit_sim::app::{Simulation, Virtual};
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn cache_keeps_its_entries_through_a_drain_and_a_rolling_restart() {
-        let mut net = Network::new(1);
+        let mut net = Simulation::new(1);
         net.set_delay(SECOND / 25, SECOND / 25);
         net.set_loss(0.02);
         let mut caches = Vec::from_iter(
@@ -357,7 +357,7 @@ mod tests {
 
     #[test]
     fn cache_keeps_serving_after_a_crash() {
-        let mut net = Network::new(1);
+        let mut net = Simulation::new(1);
         let members = net.start_with(3, &Default::default(), cache);
         let (_, survivor) = &members[0];
         net.run_for(SECOND * 5);

@@ -4,7 +4,7 @@
 //! cargo run --example hello_tokio
 //! ```
 //!
-//! `testing::network_with` (feature `ca`) starts a certificate authority and the members on loopback,
+//! `testing::cluster_with` (feature `ca`) starts a certificate authority and the members on loopback,
 //! so this needs no set-up. The example `join_with_invite` joins a real cluster with an invite.
 
 use ifrit_tokio::{Event, Handlers, testing};
@@ -14,13 +14,13 @@ const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let network = testing::network_with(NAMES.len(), |n, builder| {
+    let cluster = testing::cluster_with(NAMES.len(), |n, builder| {
         let name = NAMES[n];
         let greet = move |_context, _body| async move { Ok(format!("hello from {name}")) };
         builder.declared_name(name).handlers(Handlers::new().on_request(greet))
     })
     .await?;
-    let [alice, bob, carol] = network.members() else { unreachable!("there are three names") };
+    let [alice, bob, carol] = cluster.members() else { unreachable!("there are three names") };
 
     for peer in alice.peers().await? {
         println!("alice sees that {peer}");
@@ -41,6 +41,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
-    network.stop().await;
+    cluster.stop().await;
     Ok(())
 }

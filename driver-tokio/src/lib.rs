@@ -23,7 +23,7 @@
 //! # Example
 //! To try the library without any set-up, run `cargo run --example hello_tokio` in the repository.
 //!
-//! The following program joins an existing network, and greets each member that comes up. It needs an *invite*,
+//! The following program joins an existing cluster, and greets each member that comes up. It needs an *invite*,
 //! which is a string that lets a new member obtain a certificate from the CA. Create an invite with
 //! `ifrit ca invite`, put it in the environment variable `IFRIT_JOIN`, and run `cargo run --example join_with_invite -- DIR`.
 //! The member keeps its key and its state in the directory `DIR`.
@@ -52,7 +52,7 @@
 //! # The life of a member
 //! 1. **Start.** [`builder`] takes a data directory, your [`Handlers`] and, on the first start, an invite.
 //!    [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
-//!    [`Client::joined`] waits until the member has joined the network.
+//!    [`Client::joined`] waits until the member has joined the cluster.
 //! 2. **Find peers.** [`Client::peers`] returns the other live members, and [`Client::watch`] reports changes to
 //!    them. To shard data, use [`Client::owner`], which assigns each key to a live member.
 //! 3. **Observe.** [`Client::events`] reports changes of membership. It also reports each [`Problem`], which is a
@@ -75,7 +75,7 @@
 //! # Features
 //! | feature | adds |
 //! |---|---|
-//! | `ca` | an embedded certificate authority, and in-process networks for tests |
+//! | `ca` | an embedded certificate authority, and in-process clusters for tests |
 //! | `discovery` | `Client::services`, to offer and look up instances of services |
 //! | `metrics` | `Client::metrics`, which exports the metrics of `ifrit agent` to your Prometheus registry |
 //! | `rustls-ring` (default), `rustls-aws-lc-rs` | the cryptography provider of rustls |

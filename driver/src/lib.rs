@@ -7,7 +7,7 @@
 //! | | contents | I/O |
 //! |---|---|---|
 //! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
-//! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
+//! | [`enrol`] | obtaining an identity from a CA, or in an open cluster | blocking HTTPS, files |
 //! | [`host`] | the operating system, behind a trait that the simulator implements too | TCP, DNS, files, randomness |
 //! | `service` (feature `discovery`) | the signed values that describe a service's instances | none |
 //! | `client`, `driver` (feature `driver`) | the async API and its event loop, for any runtime | UDP, files, DNS |

@@ -345,7 +345,7 @@ fn passing_key(name: &str, port: u16) -> String {
     format!("{PASSING_PREFIX}{name}/{port}")
 }
 
-/// What a member may claim. An open network has no roles, so all claims count there.
+/// What a member may claim. An open cluster has no roles, so all claims count there.
 struct Authority<'a> {
     roles: &'a BTreeSet<String>,
     is_open: bool,
@@ -384,7 +384,7 @@ impl ServiceReader {
     }
 
     /// Returns `false` for an address that would lead a proxy to its own host or to a cloud's
-    /// metadata service, unless this network uses such addresses.
+    /// metadata service, unless this cluster uses such addresses.
     fn accepts(self, ip: IpAddr) -> bool {
         let is_host = !ip.is_unspecified() && !ip.is_multicast() && ip != Ipv4Addr::BROADCAST;
         is_host
@@ -570,7 +570,7 @@ mod tests {
     const PLAIN: &str = r#"{"port":80,"later":1}"#;
 
     #[test]
-    fn service_requires_its_role_unless_the_network_is_open() {
+    fn service_requires_its_role_unless_the_cluster_is_open() {
         assert_eq!(claim(&member(&["cache", "routes"]), "web", PLAIN, false), []);
         for (roles, is_open) in [(&["web"][..], false), (&["*"], false), (&[], true)] {
             let found = claim(&member(roles), "web", PLAIN, is_open);

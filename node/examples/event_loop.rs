@@ -14,7 +14,7 @@
 use ifrit_node::{
     Code, Event, Member, Node, NodeConfig, NodeEvent, NodeInput, NodeOutput, StreamEvent,
     ifrit_core::{
-        MemberId, Mono, NetworkId, Now, certificate::Grant, crypto::Signer, params::NetworkSpec,
+        ClusterId, MemberId, Mono, Now, certificate::Grant, crypto::Signer, params::ClusterSpec,
         view::State,
     },
     pki::{Authority, Identity, generate_key, random},
@@ -36,8 +36,8 @@ fn main() -> Result<(), Error> {
     tracing_subscriber::fmt::init();
 
     let now = Clock::new().now().wall;
-    let network = NetworkId(random());
-    let ca = Authority::create(generate_key(), network, &NetworkSpec::default(), now, now + YEAR)?;
+    let cluster = ClusterId(random());
+    let ca = Authority::create(generate_key(), cluster, &ClusterSpec::default(), now, now + YEAR)?;
 
     // A member without a seed starts a new cluster, which the others then join. With only one seed,
     // they report their join as unconfirmed, because that seed could have hidden members from them.

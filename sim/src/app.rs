@@ -3,18 +3,18 @@
 //!
 //! Make the function that starts your service generic over
 //! [`Runtime`](ifrit_driver::driver::Runtime), and let it take a [`Builder`]. In production, pass
-//! it `ifrit_tokio::builder()`. In tests, a [`Network`] supplies the builder:
+//! it `ifrit_tokio::builder()`. In tests, a [`Simulation`] supplies the builder:
 //!
 //! ```
 //! use ifrit_driver::{Builder, Client, driver::Runtime, error::StartError};
-//! use ifrit_sim::app::Network;
+//! use ifrit_sim::app::Simulation;
 //! use std::time::Duration;
 //!
 //! async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
 //!     builder.handlers(ifrit_driver::Handlers::new().on_request(|_, body| async { Ok(body) })).start().await
 //! }
 //!
-//! let mut net = Network::new(7); // all randomness derives from the seed
+//! let mut net = Simulation::new(7); // all randomness derives from the seed
 //! net.set_loss(0.05);
 //! let members = net.start(4, echo);
 //! net.run(async {
@@ -28,18 +28,18 @@
 //! assert_eq!(net.run(members[0].peers()).unwrap().len(), 2);
 //! ```
 //!
-//! A panic in any task or handler fails the test, unless you call [`Network::allow_panics`].
+//! A panic in any task or handler fails the test, unless you call [`Simulation::allow_panics`].
 //!
 //! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the
 //! same way. `tests/examples/find_a_race.rs` uses this approach to find a bug in a sharded service.
 //!
 //! # Supported APIs
-//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
+//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Simulation`].
 //! The following work unchanged:
 //! - the entire [`Client`] and [`Builder`] API. To give members a name and roles, pass a [`Grant`] to
-//!   [`Network::start_with`]. Each member has a simulated [disk](Network::disk) for its data directory, and a real
+//!   [`Simulation::start_with`]. Each member has a simulated [disk](Simulation::disk) for its data directory, and a real
 //!   [directory](Virtual::dir) for your own files;
-//! - enrolment and certificate renewal, in a network [with the real CA](Network::with_ca);
+//! - enrolment and certificate renewal, in a cluster [with the real CA](Simulation::with_ca);
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
 //!
@@ -107,27 +107,27 @@ use std::{
 };
 use tokio::{runtime::Runtime, time::Instant};
 
-/// Strategies accepted by [`Network::lie`], each described by `ifrit-sim list`. Strategies that
+/// Strategies accepted by [`Simulation::lie`], each described by `ifrit-sim list`. Strategies that
 /// modify a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
 pub const LIES: &[&str] = &["false-accuser", "chain-accuser", "equivocator", "flooder"];
 
-/// Maximum number of members in a [`Network`]. Larger networks would be too slow with real
+/// Maximum number of members in a [`Simulation`]. Larger clusters would be too slow with real
 /// signatures.
 pub const MEMBERS_MAX: usize = 256;
-/// Maximum virtual time that [`Network::start`] and [`Network::run`] wait before panicking.
+/// Maximum virtual time that [`Simulation::start`] and [`Simulation::run`] wait before panicking.
 pub const WAIT_MAX: Duration = Duration::from_secs(600);
-/// Expected cluster size from which the CA derives the network parameters.
+/// Expected size from which the CA derives the cluster parameters.
 const EXPECTED_MEMBERS: usize = 16;
 
 fn downcast<T: 'static>((client, state): (Client, Box<dyn Any + Send>)) -> (Client, T) {
     (client, *state.downcast().expect("the program returns this type"))
 }
 
-/// A simulated network of members that run your service. See the [module documentation](self).
+/// A simulated cluster of members that run your service. See the [module documentation](self).
 ///
 /// Members are numbered from 0 in start order. Use this type in a plain `#[test]`, not in an async
 /// test.
-pub struct Network {
+pub struct Simulation {
     seed: u64,
     world: World,
     /// Number of members that have been started.
@@ -136,21 +136,21 @@ pub struct Network {
     revoked: Vec<usize>,
 }
 
-impl Network {
-    /// Creates an empty network with a latency of 0.5 to 5 ms and no packet loss.
+impl Simulation {
+    /// Creates a simulation without members, with a latency of 0.5 to 5 ms and no packet loss.
     ///
-    /// The network has no CA server. Each member receives a certificate that is valid for a year,
+    /// The cluster has no CA server. Each member receives a certificate that is valid for a year,
     /// and has other members as its seeds.
     pub fn new(seed: u64) -> Self {
         Self::builder(seed).build()
     }
 
-    /// Like [`Network::new`], but members enrol with the real CA, get their contacts from it, and renew their
+    /// Like [`Simulation::new`], but members enrol with the real CA, get their contacts from it, and renew their
     /// certificates. The CA costs a few milliseconds of CPU time per virtual second.
     ///
     /// ```
-    /// # use {ifrit_sim::app::{CaSetup, Network}, std::time::Duration};
-    /// let mut net = Network::with_ca(7, CaSetup::default());
+    /// # use {ifrit_sim::app::{CaSetup, Simulation}, std::time::Duration};
+    /// let mut net = Simulation::with_ca(7, CaSetup::default());
     /// let members = net.start(3, |builder| builder.start());
     /// net.run_for(Duration::from_secs(5));
     ///
@@ -171,11 +171,11 @@ impl Network {
         Self::builder(seed).ca(ca).build()
     }
 
-    /// Configures what cannot change once a network exists.
+    /// Configures what cannot change once a simulation exists.
     ///
     /// ```
-    /// # use {ifrit_sim::app::{Network, Preset}, std::time::Duration};
-    /// let mut net = Network::builder(7).preset(Preset::Wan).build();
+    /// # use {ifrit_sim::app::{Simulation, Preset}, std::time::Duration};
+    /// let mut net = Simulation::builder(7).preset(Preset::Wan).build();
     ///
     /// // Member 2 is far away, behind a narrow and lossy link.
     /// net.set_member_delay(2, Duration::from_millis(80));
@@ -183,8 +183,8 @@ impl Network {
     /// net.set_member_loss(2, 0.02);
     /// let members = net.start(3, |builder| builder.start());
     /// ```
-    pub fn builder(seed: u64) -> NetworkBuilder {
-        NetworkBuilder {
+    pub fn builder(seed: u64) -> SimulationBuilder {
+        SimulationBuilder {
             setup: Setup {
                 members: 0,
                 newcomers: MEMBERS_MAX,
@@ -202,7 +202,7 @@ impl Network {
     /// client.
     ///
     /// # Panics
-    /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the network would
+    /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the cluster would
     /// exceed [`MEMBERS_MAX`] members.
     pub fn start<F, Fut, E>(&mut self, count: usize, program: F) -> Vec<Client>
     where
@@ -217,7 +217,7 @@ impl Network {
         started.into_iter().map(|(client, ())| client).collect()
     }
 
-    /// Like [`Network::start`], but the CA attests the name and roles in `grant`, and `program` also
+    /// Like [`Simulation::start`], but the CA attests the name and roles in `grant`, and `program` also
     /// returns a value of your choice, such as the state of your service.
     ///
     /// With the real CA, the grant applies only if each member has an invite of its own (see
@@ -251,7 +251,7 @@ impl Network {
                 None => self.world.grant(member, grant).expect("grant must be valid"),
             }
             self.world.set_service(member, service.clone());
-            // Member 0 founds the network.
+            // Member 0 founds the cluster.
             self.world.set_seeds(member, (0..member).collect());
         }
 
@@ -262,15 +262,15 @@ impl Network {
     /// [crashed](Self::crash). Its existing clients remain stopped.
     ///
     /// # Panics
-    /// Panics under the same conditions as [`Network::start`].
+    /// Panics under the same conditions as [`Simulation::start`].
     pub fn restart(&mut self, member: usize) -> Client {
         self.reboot(member).0
     }
 
-    /// Like [`Network::restart`], but replaces the member's program, as an upgrade would.
+    /// Like [`Simulation::restart`], but replaces the member's program, as an upgrade would.
     ///
     /// # Panics
-    /// Panics under the same conditions as [`Network::start`].
+    /// Panics under the same conditions as [`Simulation::start`].
     pub fn restart_with<F, Fut, T, E>(&mut self, member: usize, program: F) -> (Client, T)
     where
         F: Fn(Builder<Virtual>) -> Fut + 'static,
@@ -285,9 +285,9 @@ impl Network {
     /// Returns the real CA, on which you can run an operator's commands and inject faults.
     ///
     /// # Panics
-    /// Panics unless the network was created [with a CA](Network::with_ca).
+    /// Panics unless the cluster was created [with a CA](Simulation::with_ca).
     pub fn ca(&mut self) -> &mut SimulatedCa {
-        self.world.ca_mut().expect("the network has no CA: create it with `Network::with_ca`")
+        self.world.ca_mut().expect("the cluster has no CA: create it with `Simulation::with_ca`")
     }
 
     /// Returns the simulated disk that holds a member's data directory. You can fill the disk, back it up and
@@ -296,7 +296,7 @@ impl Network {
         self.world.clients.disk(member)
     }
 
-    /// Like [`Network::crash`], but the member's [disk](Network::disk) also loses writes that were not synced.
+    /// Like [`Simulation::crash`], but the member's [disk](Simulation::disk) also loses writes that were not synced.
     pub fn lose_power(&mut self, member: usize) {
         self.crash(member);
         self.world.lose_power(member);
@@ -304,7 +304,7 @@ impl Network {
 
     /// Revokes a member's certificate.
     ///
-    /// If the network has the real CA, members fetch the new revocation list from the CA. Otherwise, the first
+    /// If the cluster has the real CA, members fetch the new revocation list from the CA. Otherwise, the first
     /// other member that is running receives the list, and gossips it to the rest.
     ///
     /// # Panics
@@ -394,9 +394,9 @@ impl Network {
     /// application misbehave, [start](Self::start) a member with a different program.
     ///
     /// # Panics
-    /// Panics if the strategy is not in [`LIES`], the member is not running, or the network has the real CA.
+    /// Panics if the strategy is not in [`LIES`], the member is not running, or the cluster has the real CA.
     pub fn lie(&mut self, member: usize, lie: &str) {
-        assert!(self.world.ca().is_none(), "only a member of `Network::new` can lie");
+        assert!(self.world.ca().is_none(), "only a member of `Simulation::new` can lie");
         let strategy = adversary::strategy(lie)
             .filter(|_| LIES.contains(&lie))
             .expect("strategy must be in LIES");
@@ -450,7 +450,7 @@ impl Network {
         self.world.set_bandwidth(member, bytes_per_second);
     }
 
-    /// Runs the network until the future `test` completes. Virtual time only advances while the
+    /// Runs the simulation until the future `test` completes. Virtual time only advances while the
     /// future is pending.
     ///
     /// # Panics
@@ -462,7 +462,7 @@ impl Network {
         })
     }
 
-    /// Runs the network for `duration` of virtual time, rounded up to a millisecond.
+    /// Runs the simulation for `duration` of virtual time, rounded up to a millisecond.
     pub fn run_for(&mut self, duration: Duration) {
         let ticks = duration.as_nanos().div_ceil(TICK.as_nanos());
         let until = self.world.now() + Duration::from_millis(ticks.try_into().unwrap_or(u64::MAX));
@@ -475,7 +475,7 @@ impl Network {
         }
     }
 
-    /// Returns the virtual time elapsed since the network was created.
+    /// Returns the virtual time elapsed since the simulation was created.
     pub fn now(&self) -> Duration {
         self.world.now().since(Mono::ORIGIN)
     }
@@ -487,7 +487,7 @@ impl Network {
     }
 
     fn enrol(&mut self, count: usize) {
-        assert!(count <= MEMBERS_MAX, "network cannot have more than {MEMBERS_MAX} members");
+        assert!(count <= MEMBERS_MAX, "cluster cannot have more than {MEMBERS_MAX} members");
         self.world.enrol(count);
     }
 
@@ -544,48 +544,48 @@ impl Network {
     }
 }
 
-impl fmt::Debug for Network {
+impl fmt::Debug for Simulation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Network")
+        f.debug_struct("Simulation")
             .field("seed", &self.seed)
             .field("now", &self.now())
             .finish_non_exhaustive()
     }
 }
 
-/// The settings of a [`Network`] that has yet to be created. See [`Network::builder`].
+/// The settings of a [`Simulation`] that has yet to be created. See [`Simulation::builder`].
 #[derive(Debug)]
 #[must_use]
-pub struct NetworkBuilder {
+pub struct SimulationBuilder {
     setup: Setup,
 }
 
-impl NetworkBuilder {
+impl SimulationBuilder {
     /// Sets the timing preset, as `ifrit ca init --preset` does. The default is [`Preset::Lan`]. This does not
-    /// change the [latency](Network::set_delay) of the simulated network.
+    /// change the [latency](Simulation::set_delay) of the simulated network.
     pub fn preset(mut self, preset: Preset) -> Self {
         self.setup.spec.preset = preset;
         self
     }
 
-    /// Runs the real CA. See [`Network::with_ca`].
+    /// Runs the real CA. See [`Simulation::with_ca`].
     pub fn ca(mut self, ca: CaSetup) -> Self {
         self.setup.ca = Some(ca);
         self
     }
 
-    /// Creates the network, which has no members yet.
+    /// Creates the simulation, which has no members yet.
     ///
     /// # Panics
     /// Panics if the CA rejects the lifetime or a role.
-    pub fn build(self) -> Network {
+    pub fn build(self) -> Simulation {
         let Self { setup } = self;
         let seed = setup.seed;
         let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(seed)).shared();
         let world = World::unenrolled(pki, setup);
 
         let test = TestRuntime::new(Arc::clone(&world.clients.shared));
-        Network { seed, world, members: 0, test, revoked: Vec::new() }
+        Simulation { seed, world, members: 0, test, revoked: Vec::new() }
     }
 }
 

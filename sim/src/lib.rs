@@ -46,7 +46,7 @@ mod run;
 pub mod testing;
 
 pub use self::run::{
-    CallLatency, CallStats, CrashDetection, Detection, NetworkSummary, Outcome, Rates,
+    CallLatency, CallStats, ClusterSummary, CrashDetection, Detection, Outcome, Rates,
     RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation, run,
 };
 #[doc(inline)]

@@ -2,13 +2,13 @@
 //! show that a refactoring of `ifrit-node` or its driver does not change behaviour.
 
 use ifrit_driver::{Builder, Bytes, Client, Failure, Handlers, driver::Runtime, error::StartError};
-use ifrit_sim::app::Network;
+use ifrit_sim::app::Simulation;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MEMBERS: usize = 5;
 
-type Workload = fn(&mut Network, &[Client]);
+type Workload = fn(&mut Simulation, &[Client]);
 
 fn main() {
     let workloads: [(&str, Workload); 5] = [
@@ -20,7 +20,7 @@ fn main() {
     ];
     for (name, workload) in workloads {
         for (seed, loss) in [(1, 0.0), (2, 0.05)] {
-            let mut net = Network::new(seed);
+            let mut net = Simulation::new(seed);
             net.set_reordering(true);
             net.set_loss(loss);
             let members = net.start(MEMBERS, service);
@@ -59,7 +59,7 @@ fn payload(len: usize) -> Bytes {
     vec![0xab; len].into()
 }
 
-fn requests(net: &mut Network, members: &[Client]) {
+fn requests(net: &mut Simulation, members: &[Client]) {
     let (me, peer) = (&members[0], members[1].id());
     net.run(async {
         for len in [0, 100, 300_000] {
@@ -81,7 +81,7 @@ fn requests(net: &mut Network, members: &[Client]) {
     });
 }
 
-fn streams(net: &mut Network, members: &[Client]) {
+fn streams(net: &mut Simulation, members: &[Client]) {
     net.run(async {
         let open = || members[0].open_stream(members[1].id());
         let mut stream = open().await.expect("the peer is reachable");
@@ -99,7 +99,7 @@ fn streams(net: &mut Network, members: &[Client]) {
     });
 }
 
-fn broadcasts(net: &mut Network, members: &[Client]) {
+fn broadcasts(net: &mut Simulation, members: &[Client]) {
     net.cut(&[4]);
     net.run(async {
         for len in [0, 100, 50_000] {
@@ -112,7 +112,7 @@ fn broadcasts(net: &mut Network, members: &[Client]) {
     net.heal();
 }
 
-fn gossip(net: &mut Network, members: &[Client]) {
+fn gossip(net: &mut Simulation, members: &[Client]) {
     net.run(async {
         members[0].set_gossip(Some(payload(100))).await.expect("the member is running");
         members[1].set_tags([("role", "db")]).await.expect("the member is running");
@@ -120,7 +120,7 @@ fn gossip(net: &mut Network, members: &[Client]) {
     net.run_for(SECOND * 2);
 }
 
-fn lifecycle(net: &mut Network, members: &[Client]) {
+fn lifecycle(net: &mut Simulation, members: &[Client]) {
     net.crash(1);
     assert!(net.run(members[0].request(members[1].id(), "").timeout(SECOND * 8)).is_err());
     net.restart(1);

@@ -10,7 +10,7 @@ use clock::cpu;
 use ifrit_core::{
     Mono, Now, RngSeed, Wall,
     crypto::{P256Signer, Signer, Verifier},
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 use ifrit_node::{
     Node, NodeConfig, NodeInput, NodeOutput,
@@ -150,5 +150,5 @@ fn links(pki: &Pki) {
 
 fn main() {
     signatures();
-    links(&Pki::new(&NetworkSpec::default(), Crypto::Real, CounterRng::new(1)));
+    links(&Pki::new(&ClusterSpec::default(), Crypto::Real, CounterRng::new(1)));
 }

@@ -16,7 +16,7 @@
 //! | `no-address` | one member advertises no address |
 //! | `eavesdropper` | the unencrypted probes of NUMBER members are voided |
 //!
-//! The network has the defaults of `ifrit ca init`. The environment can set `RINGS`, `LOSS` (in %), `FOR`
+//! The cluster has the defaults of `ifrit ca init`. The environment can set `RINGS`, `LOSS` (in %), `FOR`
 //! (seconds, 300 by default), `QUIC`, `NO_PACKETS` and `NO_AUDITS`.
 
 mod shipped;

@@ -4,7 +4,7 @@
 //! each member sends four pings a second.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
-use ifrit_ca::testing::network;
+use ifrit_ca::testing::cluster;
 use ifrit_driver::driver::Runtime;
 use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
@@ -26,7 +26,7 @@ fn threads() -> BTreeMap<PathBuf, Vec<f64>> {
 }
 
 async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
-    let network = network(runtime.clone(), members as usize, |_, builder| builder).await.unwrap();
+    let cluster = cluster(runtime.clone(), members as usize, |_, builder| builder).await.unwrap();
     runtime.sleep_until(runtime.now() + SETTLE).await;
     let before = threads();
     runtime.sleep_until(runtime.now() + Duration::from_secs(seconds.into())).await;
@@ -42,7 +42,7 @@ async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
         rate(0) * 60.0 / 1e6,
         rate(2)
     );
-    network.stop().await;
+    cluster.stop().await;
 }
 
 fn main() {

@@ -1,4 +1,4 @@
-//! Measures the time and memory needed to simulate crashes in a large network.
+//! Measures the time and memory needed to simulate crashes in a large cluster.
 //!
 //! `cargo bench --bench large -- MEMBERS CRASHED [--no-sharing]`
 //!

@@ -2,7 +2,7 @@
 //! to its signature checks.
 //!
 //! Run with `cargo bench --bench member [MEMBERS] [memory] [rings=RINGS]`. Passing `memory`
-//! skips the join, which is useful for large networks.
+//! skips the join, which is useful for large clusters.
 
 mod clock;
 
@@ -11,7 +11,7 @@ use ifrit_core::{
     Input, Lane, Now, Protocol,
     certificate::Certificate,
     crypto::{PublicKey, Signature, Verifier},
-    params::NetworkSpec,
+    params::ClusterSpec,
     records::Note,
 };
 use ifrit_node::pki::RingVerifier;
@@ -157,7 +157,7 @@ impl Check {
 
 fn pki(crypto: Crypto) -> Pki {
     let rings = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
-    Pki::new(&NetworkSpec { rings, ..NetworkSpec::default() }, crypto, CounterRng::new(1))
+    Pki::new(&ClusterSpec { rings, ..ClusterSpec::default() }, crypto, CounterRng::new(1))
 }
 
 fn main() {

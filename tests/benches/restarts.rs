@@ -7,9 +7,9 @@
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_core::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     crypto::Signer,
-    params::{NetworkSpec, Preset},
+    params::{ClusterSpec, Preset},
 };
 use ifrit_driver::{Builder, Client, driver::Runtime, store::save_identity};
 use ifrit_node::pki::{Authority, Identity, generate_key};
@@ -36,9 +36,9 @@ fn identities() -> [Identity; 2] {
     let begin =
         Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
     let spec =
-        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
-    let network = NetworkId(generate_key().scalar());
-    let ca = Authority::create(generate_key(), network, &spec, begin, begin + HOUR * 24).unwrap();
+        ClusterSpec { members: 8, rings: Some(3), preset: Preset::Local, ..ClusterSpec::default() };
+    let cluster = ClusterId(generate_key().scalar());
+    let ca = Authority::create(generate_key(), cluster, &spec, begin, begin + HOUR * 24).unwrap();
     [2, 3].map(|serial| {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
         let certificate = ca.issue(&key.public_key(), id, begin, begin + HOUR * 24, serial);

@@ -38,7 +38,7 @@ fn timed(work: impl FnOnce()) -> Duration {
 }
 
 /// A member's core, and the peers that it knows. Those with an odd number are down.
-struct Cluster {
+struct ScanBench {
     victim: Victim,
     /// The peers and their ids by number. Number 0 is the victim itself.
     peers: Vec<TestPeer>,
@@ -46,7 +46,7 @@ struct Cluster {
     rings: Rings,
 }
 
-impl Cluster {
+impl ScanBench {
     fn new(members: u32) -> Self {
         let mut victim = Victim::with_seeds(0);
         // A failed dial would make the victim accuse further members.
@@ -208,7 +208,7 @@ fn drain(node: &mut Node, now: Now) {
 }
 
 fn measure(members: u32) -> Times {
-    let mut cluster = Cluster::new(members);
+    let mut cluster = ScanBench::new(members);
 
     let (mut node, now) = cluster.isolated_node();
     let packet = mean(|_| {

@@ -1,7 +1,7 @@
 //! Checks that a cluster of ephemeral members levels off under continuous replacement.
 //!
 //! `cargo bench --bench turnover [-- REPLACEMENTS]`. Ten members run at a time, and
-//! the oldest is replaced again and again. The network's lease is 32 s, so certificates last 10 s
+//! the oldest is replaced again and again. The cluster's lease is 32 s, so certificates last 10 s
 //! instead of 50 minutes. Fails if a size in the last quarter of the run exceeds the same size in the
 //! first half by more than 50 %.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
@@ -9,7 +9,7 @@
 use ifrit_ca as ca;
 use ifrit_core::{
     certificate::Grant,
-    params::{NetworkSpec, Preset},
+    params::{ClusterSpec, Preset},
 };
 use std::{
     collections::VecDeque,
@@ -34,8 +34,8 @@ async fn measure(replacements: u32) -> Vec<[u64; SIZES.len()]> {
     let root = tempfile::tempdir().unwrap();
     let lease = Some(Duration::from_secs(32));
     let spec =
-        NetworkSpec { members: MEMBERS, preset: Preset::Local, lease, ..NetworkSpec::default() };
-    let ca = ca::builder(root.path().join("ca")).network(spec).start().await.unwrap();
+        ClusterSpec { members: MEMBERS, preset: Preset::Local, lease, ..ClusterSpec::default() };
+    let ca = ca::builder(root.path().join("ca")).cluster(spec).start().await.unwrap();
     let grant = Grant::default().ephemeral();
     let invite = ca.invite_with(u32::MAX, Duration::from_secs(86_400), grant).await.unwrap();
     let (mut members, mut joins, mut samples) = (VecDeque::new(), Vec::new(), Vec::new());

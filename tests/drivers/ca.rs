@@ -3,7 +3,7 @@
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_ca as ca;
-use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::LocalNetwork, wall};
+use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::LocalCluster, wall};
 use ifrit_driver::{
     Client,
     enrol::{self, EnrolError, Enrolment},
@@ -35,40 +35,40 @@ fn enrol(invite: &str) -> Result<Enrolment, EnrolError> {
 }
 
 pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
-    let network = ifrit_ca::testing::network(D::RUNTIME, 2, |_, builder| builder);
-    let network: LocalNetwork = D::within("network start", network).await.expect("network starts");
-    let [one, revoked] = network.members() else { panic!("expected two members") };
+    let cluster = ifrit_ca::testing::cluster(D::RUNTIME, 2, |_, builder| builder);
+    let cluster: LocalCluster = D::within("cluster start", cluster).await.expect("cluster starts");
+    let [one, revoked] = cluster.members() else { panic!("expected two members") };
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let invite = network.ca().invite().await.expect("invite is created");
+    let invite = cluster.ca().invite().await.expect("invite is created");
     let third =
         D::builder().data_dir(dir.path()).invite(invite).start().await.expect("enrolment succeeds");
     D::within("join", third.wait_for(|view| view.live() == 3)).await.expect("member is running");
-    let list = network.ca().revoke(revoked.id()).await.expect("member is known");
+    let list = cluster.ca().revoke(revoked.id()).await.expect("member is known");
     one.set_revocations(list).await.expect("list is signed by the CA");
     D::within("revocation propagation", third.wait_for(|view| view.live() == 2))
         .await
         .expect("member is running");
     let error =
-        network.ca().revoke(ifrit_core::MemberId([1; 32])).await.expect_err("member is unknown");
+        cluster.ca().revoke(ifrit_core::MemberId([1; 32])).await.expect_err("member is unknown");
     assert!(matches!(error, CaError::NoMember(_)), "{error}");
     third.stop().await.expect("member was running");
-    D::within("network stop", network.stop()).await;
+    D::within("cluster stop", cluster.stop()).await;
 }
 
 pub(crate) async fn r9_new_member_does_not_wait_for_departed_members<D: Driver>() {
-    let network = ifrit_ca::testing::network(D::RUNTIME, 6, |_, builder| builder);
-    let network: LocalNetwork = D::within("network start", network).await.expect("network starts");
-    let (_remaining, leavers) = network.members().split_first().expect("network has six members");
+    let cluster = ifrit_ca::testing::cluster(D::RUNTIME, 6, |_, builder| builder);
+    let cluster: LocalCluster = D::within("cluster start", cluster).await.expect("cluster starts");
+    let (_remaining, leavers) = cluster.members().split_first().expect("cluster has six members");
     D::within("five members leaving", join_all(leavers.iter().map(Client::leave))).await;
     let (dir, began) = (tempfile::tempdir().expect("temp dir is created"), wall());
-    let invite = network.ca().invite().await.expect("invite is created");
+    let invite = cluster.ca().invite().await.expect("invite is created");
     let newcomer =
         D::builder().data_dir(dir.path()).invite(invite).start().await.expect("enrolment succeeds");
     D::within("join", newcomer.joined()).await.expect("remaining member responds");
     println!("joined after {:?}", wall().since(began));
     assert_eq!(newcomer.query(|node| node.view().unconfirmed()).await, Ok(false));
     newcomer.stop().await.expect("member was running");
-    D::within("network stop", network.stop()).await;
+    D::within("cluster stop", cluster.stop()).await;
 }
 
 pub(crate) async fn many_members_enrol_concurrently<D: Driver>() {
@@ -126,7 +126,7 @@ pub(crate) async fn ca_start_errors_are_actionable<D: Driver>() {
     let missing = ca::builder(&other).start().await.expect_err("CA was never created");
     assert!(matches!(missing, ServeError::Ca(CaError::Missing(_))), "{missing}");
     let advertised = ca::builder(&other)
-        .network(Default::default())
+        .cluster(Default::default())
         .listen("0.0.0.0:0")
         .advertise("ca.example:1");
     let advertised = advertised.start().await.expect("server starts");

@@ -1,12 +1,12 @@
-//! A network of members on one machine.
+//! A cluster of members on one machine.
 
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_ca::wall;
 use ifrit_core::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     crypto::{P256Signer, Signer},
-    params::{NetworkSpec, Preset},
+    params::{ClusterSpec, Preset},
     records::{RevocationEntry, RevocationFields},
     view::{State, View},
 };
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A test network with a CA and a data directory per member.
+/// A test cluster with a CA and a data directory per member.
 pub(crate) struct Cluster {
     ca: Authority,
     pub(crate) dirs: Vec<TempDir>,
@@ -29,8 +29,8 @@ pub(crate) struct Cluster {
 }
 
 /// Returns a spec with few rings and the shortest timeouts, because all members run on one machine.
-pub(crate) fn local_spec() -> NetworkSpec {
-    NetworkSpec { members: 8, rings: Some(5), preset: Preset::Local, ..NetworkSpec::default() }
+pub(crate) fn local_spec() -> ClusterSpec {
+    ClusterSpec { members: 8, rings: Some(5), preset: Preset::Local, ..ClusterSpec::default() }
 }
 
 impl Cluster {
@@ -38,18 +38,18 @@ impl Cluster {
         Self::with_spec(&local_spec())
     }
 
-    pub(crate) fn with_spec(spec: &NetworkSpec) -> Self {
+    pub(crate) fn with_spec(spec: &ClusterSpec) -> Self {
         let (begin, end) = (
             Wall::from_unix_millis(wall().as_unix_millis() - HOUR.as_millis() as u64),
             wall() + 24 * HOUR,
         );
-        let network = NetworkId(generate_key().scalar());
+        let cluster = ClusterId(generate_key().scalar());
         let ca =
-            Authority::create(generate_key(), network, spec, begin, end).expect("CA is created");
+            Authority::create(generate_key(), cluster, spec, begin, end).expect("CA is created");
         Self { ca, dirs: Vec::new(), members: Vec::new() }
     }
 
-    /// Creates a network of `count` members that have all joined and see each other.
+    /// Creates a cluster of `count` members that have all joined and see each other.
     pub(crate) async fn joined<D: Driver>(count: usize) -> Self {
         let mut cluster = Self::new();
         for _ in 0..count {

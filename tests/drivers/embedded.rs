@@ -112,7 +112,7 @@ async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
     assert_eq!(String::from_utf8_lossy(&reply), format!("{of}, running a custom event loop"));
 }
 
-/// A custom event loop without a runtime joins a live network, sends and handles requests, is
+/// A custom event loop without a runtime joins a live cluster, sends and handles requests, is
 /// killed, and rejoins.
 pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let mut cluster = Cluster::new();
@@ -179,7 +179,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
 }
 
 /// The core's example joins over TCP and TLS, exchanges messages, detects a crash and a restart,
-/// and rejects a member of another network.
+/// and rejects a member of another cluster.
 #[test]
 fn core_runs_over_tls() {
     let start = |cluster: &Cluster, index: usize, seed: Option<&str>| {

@@ -241,6 +241,6 @@ pub(crate) async fn set_certificate_accepts_only_own_renewal<D: Driver>() {
     let wrong = Err(ClientError::Refused(Refused::WrongCertificate));
     assert_eq!(set(cluster.identity()).await, wrong, "different member");
     assert_eq!(set(cluster.issue(id, generate_key(), long)).await, wrong, "different key");
-    assert_eq!(set(Cluster::new().issue(id, key, long)).await, wrong, "different network");
+    assert_eq!(set(Cluster::new().issue(id, key, long)).await, wrong, "different cluster");
     member.stop().await.expect("member was running");
 }

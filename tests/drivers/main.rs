@@ -17,8 +17,8 @@ mod gossip;
 mod isolation;
 mod lifecycle;
 mod live;
+mod membership;
 mod messages;
-mod network;
 mod observed;
 mod record;
 mod renewal;
@@ -117,19 +117,19 @@ on_both_drivers![
     addresses::members_connect_over_ipv6,
     #[ignore = "needs IPv6"]
     addresses::dual_stack_socket_connects_to_ipv4_members,
-    network::members_join_and_converge,
-    network::request_is_delivered_with_sender_id,
-    network::request_to_unknown_member_fails_immediately,
-    network::request_handler_panic_is_isolated,
-    network::requests_to_a_busy_member_wait_and_it_stays_live,
-    network::request_by_address_returns_responder_id,
-    network::ten_thousand_concurrent_requests_succeed #[ignore = "slow; run by .ci/run"],
-    network::dropped_requests_are_all_cancelled,
-    network::request_without_handler_fails,
-    network::crashed_member_is_marked_down_everywhere,
-    network::restarted_member_rejoins_with_higher_epoch,
-    network::graceful_leave_takes_effect_immediately,
-    network::tags_propagate_to_all_members,
+    membership::members_join_and_converge,
+    membership::request_is_delivered_with_sender_id,
+    membership::request_to_unknown_member_fails_immediately,
+    membership::request_handler_panic_is_isolated,
+    membership::requests_to_a_busy_member_wait_and_it_stays_live,
+    membership::request_by_address_returns_responder_id,
+    membership::ten_thousand_concurrent_requests_succeed #[ignore = "slow; run by .ci/run"],
+    membership::dropped_requests_are_all_cancelled,
+    membership::request_without_handler_fails,
+    membership::crashed_member_is_marked_down_everywhere,
+    membership::restarted_member_rejoins_with_higher_epoch,
+    membership::graceful_leave_takes_effect_immediately,
+    membership::tags_propagate_to_all_members,
     values::initial_values_are_published_at_start,
     values::values_propagate_and_are_removed_when_owner_leaves,
     embedded::custom_event_loop_is_a_complete_member,

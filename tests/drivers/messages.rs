@@ -7,7 +7,7 @@ use futures_util::{
     future::{join, join_all},
     stream,
 };
-use ifrit_core::{MESSAGE_MAX, MemberId, params::NetworkSpec};
+use ifrit_core::{MESSAGE_MAX, MemberId, params::ClusterSpec};
 use ifrit_driver::{
     Bytes, Client, Handlers,
     error::{MessageError, SendError},
@@ -44,7 +44,7 @@ pub(crate) async fn ten_thousand_messages_arrive_in_order<D: Driver>() {
 
 pub(crate) async fn message_reaches_every_member_neighbour_or_not<D: Driver>() {
     // With one ring, a member has two neighbours.
-    let spec = NetworkSpec { rings: Some(1), ..crate::cluster::local_spec() };
+    let spec = ClusterSpec { rings: Some(1), ..crate::cluster::local_spec() };
     let mut cluster = Cluster::with_spec(&spec);
     for _ in 0..6 {
         cluster.add::<D>(|builder| builder).await;

@@ -1,4 +1,4 @@
-//! Certificate renewal and revocation in a running network (R18).
+//! Certificate renewal and revocation in a running cluster (R18).
 
 use crate::{
     cluster::{Cluster, local_spec, state_of},
@@ -6,7 +6,7 @@ use crate::{
 };
 use ifrit_ca as ca;
 use ifrit_ca::{Server, wall};
-use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
+use ifrit_core::{Refused, certificate::Certificate, params::ClusterSpec, view::State};
 use ifrit_driver::{Client, Event, Handlers, MessageStream, Notice, Problem, error::ClientError};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -17,8 +17,8 @@ const LIFETIME: Duration = Duration::from_secs(8);
 pub(crate) async fn start_ca() -> (TempDir, Server) {
     let dir = tempfile::tempdir().expect("temp dir is created");
     // The lease determines the max clock skew, and with it the minimum lifetime.
-    let spec = NetworkSpec { lease: Some(4 * LIFETIME), ..local_spec() };
-    let server = ca::builder(dir.path()).network(spec).start().await.expect("CA is created");
+    let spec = ClusterSpec { lease: Some(4 * LIFETIME), ..local_spec() };
+    let server = ca::builder(dir.path()).cluster(spec).start().await.expect("CA is created");
     server.ca().set_lifetime(LIFETIME).expect("lifetime is saved");
     (dir, server)
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Driver>() {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let ca = ca::builder(dir.path().join("ca")).network(local_spec());
+    let ca = ca::builder(dir.path().join("ca")).cluster(local_spec());
     let ca = ca.start().await.expect("CA is created");
     let start = async |name: &str, grant| {
         let invite = ca.invite_with(1, Duration::from_secs(600), grant).await;

@@ -24,7 +24,7 @@ async fn until<D: Driver>(watch: &mut ServiceWatch, holds: impl Fn(&Catalog) -> 
 
 pub(crate) async fn services_are_registered_looked_up_and_watched<D: Driver>() {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let ca = ca::builder(dir.path().join("ca")).network(local_spec());
+    let ca = ca::builder(dir.path().join("ca")).cluster(local_spec());
     let ca = ca.start().await.expect("CA is created");
     let start = async |name: &str, grant| -> Client {
         let invite = ca.invite_with(1, Duration::from_secs(600), grant).await;

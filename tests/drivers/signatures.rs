@@ -37,7 +37,7 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
     let index = cluster.enrol();
     let builder = cluster.builder::<D>(index);
     let member = cluster.members[0].clone();
-    // Without a seed, this member forms a separate network.
+    // Without a seed, this member forms a separate cluster.
     let alone =
         D::builder().data_dir(cluster.dirs[index].path()).start().await.expect("member starts");
     let (id, signature) = (alone.id(), alone.sign(b"early"));
@@ -57,7 +57,7 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
 pub(crate) async fn application_signature_cannot_forge_note<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let (member, victim) = (&cluster.members[0], &cluster.members[1]);
-    let (id, network) = (victim.id(), *victim.network());
+    let (id, params) = (victim.id(), *victim.cluster());
     let seen = member.query(move |node| {
         let view = node.view();
         (view.note(&id).expect("member is known").to_vec(), view.key(&id).expect("member is known"))
@@ -66,7 +66,7 @@ pub(crate) async fn application_signature_cannot_forge_note<D: Driver>() {
     let body = &note[..note.len() - Signed::SIGNATURE];
     let verifies = |signature: Signature| {
         let bytes = [body, &signature.0[..]].concat();
-        Note::parse(&bytes, &network)
+        Note::parse(&bytes, &params)
             .expect("note is well-formed")
             .signed()
             .verify(&RingVerifier, &key)

@@ -5,7 +5,7 @@ use crate::{
     driver::{Driver, OnTokio},
 };
 use futures_util::future::join_all;
-use ifrit_core::params::NetworkSpec;
+use ifrit_core::params::ClusterSpec;
 use ifrit_driver::Event;
 
 const MEMBERS: usize = 64;
@@ -14,7 +14,7 @@ const MEMBERS: usize = 64;
 #[ignore = "slow; run by .ci/run"]
 fn concurrent_start_converges_without_false_positives() {
     OnTokio::run(async {
-        let mut cluster = Cluster::with_spec(&NetworkSpec::default());
+        let mut cluster = Cluster::with_spec(&ClusterSpec::default());
         let first = cluster.add::<OnTokio>(|builder| builder).await;
         let others = (1..MEMBERS).map(|_| {
             let builder =

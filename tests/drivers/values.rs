@@ -1,4 +1,4 @@
-//! Values that members publish to the whole network.
+//! Values that members publish to the whole cluster.
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_core::{Refused, VALUES_MAX};

@@ -11,7 +11,7 @@
 use ifrit_driver::{
     Builder, Bytes, Client, Context, Failure, Handlers, driver::Runtime, error::Stopped,
 };
-use ifrit_sim::app::Network;
+use ifrit_sim::app::Simulation;
 use std::{
     collections::BTreeMap,
     error::Error,
@@ -48,11 +48,11 @@ fn find_loss(seeds: u64, has_bug: bool) -> Option<Loss> {
 /// Increments counters from three members while more members join. Returns the number of lost
 /// increments.
 fn lost_increments(seed: u64, has_bug: bool) -> u64 {
-    let mut net = Network::new(seed);
+    let mut net = Simulation::new(seed);
     net.set_loss(0.02);
     let members = net.start(3, move |builder| serve(builder, has_bug));
 
-    // Spawning needs a runtime, which `Network::run` provides.
+    // Spawning needs a runtime, which `Simulation::run` provides.
     let tasks = net.run(async { spawn_increments(&members) });
     for _ in 0..3 {
         net.start(1, move |builder| serve(builder, has_bug));

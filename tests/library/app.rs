@@ -10,7 +10,7 @@ use ifrit_driver::{
     error::{JoinError, RequestError, ShutdownError, StartError},
     identity::Grant,
 };
-use ifrit_sim::app::{Network, Virtual};
+use ifrit_sim::app::{Simulation, Virtual};
 use std::{
     future::pending,
     sync::{
@@ -45,13 +45,13 @@ async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
 }
 
 /// Returns the state of `of` in the view of `at`.
-fn state(net: &mut Network, at: &Client, of: &Client) -> Option<State> {
+fn state(net: &mut Simulation, at: &Client, of: &Client) -> Option<State> {
     net.run(at.member(of.id())).expect("member is running").map(|member| member.state)
 }
 
 #[test]
 fn requests_streams_and_broadcasts_work_under_loss() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     net.set_loss(0.05);
     let members = net.start(4, echo);
     net.run(async {
@@ -77,7 +77,7 @@ fn requests_streams_and_broadcasts_work_under_loss() {
 #[test]
 fn crash_aborts_tasks_and_restart_rejoins() {
     let ticks = Arc::new(AtomicUsize::new(0));
-    let mut net = crate::network(2);
+    let mut net = crate::simulation(2);
     let mut members = net.start(4, echo);
     let counter = ticks.clone();
     members.extend(net.start(1, move |builder| {
@@ -114,7 +114,7 @@ fn crash_aborts_tasks_and_restart_rejoins() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn partition_splits_views_and_heals() {
-    let mut net = crate::network(3);
+    let mut net = crate::simulation(3);
     let members = net.start(5, echo);
     net.cut(&[0, 1]);
     net.run_for(SETTLE_TIME);
@@ -132,7 +132,7 @@ fn partition_splits_views_and_heals() {
 
 #[test]
 fn muted_member_responds_only_to_unaffected_peers() {
-    let mut net = crate::network(3);
+    let mut net = crate::simulation(3);
     let members = net.start(4, echo);
     net.mute(3, &[0]);
     net.run_for(Duration::from_secs(5));
@@ -149,7 +149,7 @@ fn muted_member_responds_only_to_unaffected_peers() {
 
 #[test]
 fn paused_member_resumes_with_advanced_clock() {
-    let mut net = crate::network(4);
+    let mut net = crate::simulation(4);
     let members = net.start(4, echo);
     let begin = members[3].now().mono;
     net.pause(3, Duration::from_secs(5));
@@ -170,7 +170,7 @@ fn paused_member_resumes_with_advanced_clock() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn false_accuser_does_not_remove_correct_members() {
-    let mut net = crate::network(5);
+    let mut net = crate::simulation(5);
     let members = net.start(6, echo);
     let mut events: Vec<_> = members[1..].iter().map(Client::events).collect();
     net.lie(0, "false-accuser");
@@ -187,7 +187,7 @@ fn false_accuser_does_not_remove_correct_members() {
 #[test]
 fn packets_are_deterministic_per_seed() {
     let digest = |seed| {
-        let mut net = crate::network(seed);
+        let mut net = crate::simulation(seed);
         net.set_loss(0.1);
         let members = net.start(4, echo);
         net.run(async {
@@ -203,8 +203,8 @@ fn packets_are_deterministic_per_seed() {
 }
 
 /// Starts `count` members, and waits until they all see each other.
-fn joined(seed: u64, count: usize) -> (Network, Vec<Client>) {
-    let mut net = crate::network(seed);
+fn joined(seed: u64, count: usize) -> (Simulation, Vec<Client>) {
+    let mut net = crate::simulation(seed);
     let members = net.start(count, echo);
     for member in &members {
         net.run(member.wait_for(move |view| view.live() == count)).expect("member is running");
@@ -350,11 +350,11 @@ async fn database(builder: Builder<Virtual>) -> Result<(Client, usize), StartErr
 #[test]
 fn roles_services_upgrades_and_revocation_can_be_tested() {
     let run = || {
-        let mut net = crate::network(3);
+        let mut net = crate::simulation(3);
         let reader = net.start(1, echo).remove(0);
         let grant = Grant::default().with_role("db");
         let (server, starts) = net.start_with(1, &grant, database).remove(0);
-        let offered = |net: &mut Network| {
+        let offered = |net: &mut Simulation| {
             net.run_for(Duration::from_secs(5));
             let owner = net.run(reader.with_role("db").owner("key")).expect("member is running");
             let instances = net.run(reader.services().lookup("db")).expect("view is complete");
@@ -449,7 +449,7 @@ fn revoking_the_members_that_expired_together_restores_lookups() {
     let (mut net, members) = joined(1, 1);
     let lease = net.run(members[0].query(|node| node.view().params().lease)).expect("it runs");
     let mut watch = members[0].services().watch();
-    let mut wait_for = |net: &mut Network, is_mass_expiry: bool| {
+    let mut wait_for = |net: &mut Simulation, is_mass_expiry: bool| {
         let is_reached = |catalog: Catalog| catalog.is_mass_expiry() == is_mass_expiry;
         net.run(async { while !is_reached(watch.next().await.expect("it runs")) {} });
     };
@@ -470,7 +470,7 @@ fn revoking_the_members_that_expired_together_restores_lookups() {
 
 #[test]
 fn run_loses_no_wake_up_of_a_large_join() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let joined = net.run(async {
         let tasks = Vec::from_iter((0..1_000).map(|_| tokio::spawn(async {})));
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -496,7 +496,7 @@ fn time_jumps_while_all_members_have_stopped() {
 
 #[test]
 fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let (member, sleeper) = net
         .start_with(1, &Grant::default(), |builder| async {
             let client = builder.start().await?;
@@ -521,7 +521,7 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
 
 #[test]
 fn task_that_the_test_spawns_on_a_member_runs_at_once() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let start = |builder: Builder<Virtual>| async {
         Ok::<_, StartError>((builder.start().await?, tokio::runtime::Handle::current()))
     };
@@ -541,7 +541,7 @@ fn task_that_the_test_spawns_on_a_member_runs_at_once() {
 
 #[test]
 fn unannounced_member_is_unknown_until_its_handlers_are_registered() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let first = net.start(1, echo).remove(0);
     let late = net.start(1, Builder::start_unannounced).remove(0);
     let mut events = late.events();
@@ -568,7 +568,7 @@ fn unannounced_member_is_unknown_until_its_handlers_are_registered() {
 
 #[test]
 fn leaving_member_owns_no_keys_before_it_refuses_requests() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = net.start(3, echo);
     let (other, leaver) = (&members[0], &members[1]);
     net.run(other.wait_for(|view| view.live() == 3)).unwrap();
@@ -598,7 +598,7 @@ fn leaving_member_owns_no_keys_before_it_refuses_requests() {
 
 #[test]
 fn stop_waits_for_own_requests_and_rejects_further_ones() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = net.start(2, echo);
     let (me, to) = (&members[0], members[1].id());
     net.run(me.wait_for(|view| view.live() == 2)).unwrap();

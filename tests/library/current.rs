@@ -8,8 +8,7 @@ use ifrit_driver::{
     values::{ValueChange, ValueWatch},
 };
 use ifrit_sim::app::Simulation;
-use ifrit_tests::repeatable;
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 use std::{collections::BTreeMap, future::pending, net::SocketAddr, time::Duration};
 use tokio::time::{Instant, timeout};
 
@@ -26,7 +25,7 @@ fn table<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeMap<MemberId
     members.into_iter().filter(|member| member.state.is_live()).map(row).collect()
 }
 
-/// What an application knows about the network.
+/// What an application knows about the cluster.
 #[derive(Debug, PartialEq)]
 struct Knowledge {
     members: BTreeMap<MemberId, Row>,
@@ -139,7 +138,7 @@ fn step() -> impl Strategy<Value = (Step, usize, u64)> {
 
 /// Checks every follower after each step.
 fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) {
-    let mut net = crate::network(seed);
+    let mut net = crate::simulation(seed);
     let clients = net.start(MEMBERS, move |builder| {
         let mut limits = Limits::default();
         limits.events = event_buffer;
@@ -207,7 +206,7 @@ proptest! {
     }
 }
 
-fn joined(net: &mut Network, count: usize) -> Vec<Client> {
+fn joined(net: &mut Simulation, count: usize) -> Vec<Client> {
     let members = net.start(count, |builder| {
         builder
             .handlers(
@@ -230,13 +229,14 @@ fn joined(net: &mut Network, count: usize) -> Vec<Client> {
 #[test]
 fn values_of_an_earlier_generation_are_never_shown_again() {
     for downtime in [Duration::ZERO, 10 * SECOND] {
-        let mut net = crate::network(1);
+        let mut net = crate::simulation(1);
         let members = joined(&mut net, 5);
         let id = members[4].id();
         net.run(members[4].values().set("ready", "yes")).expect("value fits");
         net.run_for(2 * SECOND);
-        let generation =
-            |net: &mut Network| net.run(members[0].member(id)).ok().flatten().map(|m| m.generation);
+        let generation = |net: &mut Simulation| {
+            net.run(members[0].member(id)).ok().flatten().map(|m| m.generation)
+        };
         let first_generation = generation(&mut net);
         assert_eq!(net.run(members[0].values().find("")).map(|found| found.len()), Ok(1));
         net.crash(4);
@@ -256,7 +256,7 @@ fn values_of_an_earlier_generation_are_never_shown_again() {
 #[ignore = "slow; run by .ci/run"]
 fn newcomers_are_not_complete_by_agreeing_with_each_other() {
     for seed in 0..2 {
-        let mut net = crate::network(seed);
+        let mut net = crate::simulation(seed);
         for member in joined(&mut net, 5) {
             net.run(member.values().set("port", "8080")).expect("value fits");
         }
@@ -272,7 +272,7 @@ fn newcomers_are_not_complete_by_agreeing_with_each_other() {
 
 #[test]
 fn streams_and_requests_fail_when_their_peer_is_down() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = joined(&mut net, 4);
     let (client, id) = (&members[0], members[3].id());
     let mut stream = net.run(client.open_stream(id)).expect("stream opens");
@@ -295,7 +295,7 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
     });
 }
 
-fn panic_in_handler(net: &mut Network) {
+fn panic_in_handler(net: &mut Simulation) {
     let members = net.start(1, |builder| {
         builder
             .handlers(Handlers::new().on_request(|_, body: Bytes| async move { Ok(vec![body[0]]) }))
@@ -307,13 +307,13 @@ fn panic_in_handler(net: &mut Network) {
 #[test]
 #[should_panic(expected = "index out of bounds")]
 fn panic_in_a_handler_fails_the_test() {
-    panic_in_handler(&mut crate::network(1));
+    panic_in_handler(&mut crate::simulation(1));
 }
 
 #[test]
 #[should_panic(expected = "bug in a task")]
 fn panic_in_a_task_fails_the_test() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     net.start(1, |builder| async {
         tokio::spawn(async { panic!("bug in a task") });
         builder.start().await
@@ -323,14 +323,14 @@ fn panic_in_a_task_fails_the_test() {
 
 #[test]
 fn panics_can_be_allowed() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     net.allow_panics();
     panic_in_handler(&mut net);
 }
 
 #[test]
 fn isolated_member_reports_that_its_broadcast_was_cut_off() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = joined(&mut net, 4);
     net.cut(&[0]);
     net.run_for(90 * SECOND);

@@ -4,7 +4,7 @@ use ifrit_driver::{
     Builder, Client, Event, Events, Problem, diagnostics::ProblemKind, driver::Runtime,
     error::StartError,
 };
-use ifrit_sim::app::Network;
+use ifrit_sim::app::Simulation;
 use std::time::Duration;
 
 /// Time within which a problem must be reported, and within which it must end.
@@ -16,8 +16,8 @@ async fn member<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
     Ok(member)
 }
 
-/// Runs the network until `events` yields a wanted one.
-fn next(net: &mut Network, events: &mut Events, is_wanted: impl Fn(&Event) -> bool) -> Event {
+/// Runs the simulation until `events` yields a wanted one.
+fn next(net: &mut Simulation, events: &mut Events, is_wanted: impl Fn(&Event) -> bool) -> Event {
     let deadline = net.now() + DEADLINE;
     loop {
         match events.try_next() {
@@ -29,7 +29,7 @@ fn next(net: &mut Network, events: &mut Events, is_wanted: impl Fn(&Event) -> bo
     }
 }
 
-fn is_open(net: &mut Network, member: &Client, problem: ProblemKind) -> bool {
+fn is_open(net: &mut Simulation, member: &Client, problem: ProblemKind) -> bool {
     let open = net.run(member.problems()).expect("member is running");
     open.iter().any(|open| open.problem.kind() == problem)
 }
@@ -38,9 +38,9 @@ fn is_open(net: &mut Network, member: &Client, problem: ProblemKind) -> bool {
 /// whether the fault begins or ends.
 fn strike_twice(
     problem: ProblemKind,
-    fault: impl Fn(&mut Network, bool),
+    fault: impl Fn(&mut Simulation, bool),
 ) -> (Vec<Client>, [Event; 2]) {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = net.start(5, member);
     let mut events = members[0].events();
     net.run_for(Duration::from_secs(30));
@@ -67,9 +67,9 @@ fn packet_loss_is_reported_until_it_ends() {
 
 #[test]
 fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = net.start(12, member);
-    let warning = |net: &mut Network| {
+    let warning = |net: &mut Simulation| {
         members.iter().filter(|member| is_open(net, member, ProblemKind::Lossy)).count()
     };
 
@@ -86,7 +86,7 @@ fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
 
 #[test]
 fn local_packet_loss_ends_with_the_last_peer() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = net.start(5, member);
     let mut events = members[0].events();
 
@@ -102,7 +102,7 @@ fn local_packet_loss_ends_with_the_last_peer() {
 
 #[test]
 fn wrong_clock_is_reported_until_it_is_set() {
-    let skew = |net: &mut Network, is_on| net.skew(0, if is_on { 2 * 3600 * 1000 } else { 0 });
+    let skew = |net: &mut Simulation, is_on| net.skew(0, if is_on { 2 * 3600 * 1000 } else { 0 });
     let (_, reports) = strike_twice(ProblemKind::ClockWrong, skew);
 
     for report in reports {
@@ -112,7 +112,7 @@ fn wrong_clock_is_reported_until_it_is_set() {
 
 #[test]
 fn member_behind_a_relay_is_reported_until_it_answers_directly() {
-    let mute = |net: &mut Network, is_on| if is_on { net.mute(3, &[0]) } else { net.heal() };
+    let mute = |net: &mut Simulation, is_on| if is_on { net.mute(3, &[0]) } else { net.heal() };
     let (members, reports) = strike_twice(ProblemKind::Unreachable, mute);
 
     for report in reports {
@@ -121,8 +121,8 @@ fn member_behind_a_relay_is_reported_until_it_answers_directly() {
 }
 
 #[test]
-fn healthy_network_has_no_problems() {
-    let mut net = crate::network(1);
+fn healthy_cluster_has_no_problems() {
+    let mut net = crate::simulation(1);
     net.set_loss(0.01);
     let members = net.start(5, member);
     let mut events = members[0].events();
@@ -135,8 +135,8 @@ fn healthy_network_has_no_problems() {
 
 #[test]
 fn explanation_tells_a_partition_from_a_crash() {
-    let explain = |fault: fn(&mut Network)| {
-        let mut net = crate::network(1);
+    let explain = |fault: fn(&mut Simulation)| {
+        let mut net = crate::simulation(1);
         let members = net.start(5, member);
         fault(&mut net);
         net.run_for(Duration::from_secs(20));
@@ -154,7 +154,7 @@ fn explanation_tells_a_partition_from_a_crash() {
 
 #[test]
 fn restarts_are_not_explained_as_rebuttals_or_pauses() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let members = net.start(5, member);
     for _ in 0..2 {
         net.crash(4);

@@ -8,7 +8,10 @@ use ifrit_driver::{
     service::{Health, ServiceDefinition},
 };
 use ifrit_sim::app::{Simulation, Virtual};
-use std::time::Duration;
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -18,21 +21,21 @@ async fn member(builder: Builder<Virtual>) -> Result<Client, StartError> {
     builder.handlers(Handlers::new().on_request(|_, _| async { Ok("") })).start().await
 }
 
-fn cluster(seed: u64, count: usize) -> (Network, Vec<Client>) {
-    let mut net = Network::new(seed);
+fn cluster(seed: u64, count: usize) -> (Simulation, Vec<Client>) {
+    let mut net = Simulation::new(seed);
     let members = net.start(count, member);
     net.run_for(SECOND * 20);
     (net, members)
 }
 
-fn is_draining(net: &mut Network, observer: &Client, member: MemberId) -> bool {
+fn is_draining(net: &mut Simulation, observer: &Client, member: MemberId) -> bool {
     net.run(observer.member(member))
         .expect("the observer runs")
         .is_some_and(|member| member.is_draining)
 }
 
 /// Returns the members that are draining by their own account.
-fn draining(net: &mut Network, members: &[Client]) -> Vec<usize> {
+fn draining(net: &mut Simulation, members: &[Client]) -> Vec<usize> {
     (0..members.len()).filter(|n| is_draining(net, &members[*n], members[*n].id())).collect()
 }
 
@@ -66,7 +69,7 @@ fn r37_member_that_starts_as_draining_knows_its_future_keys() {
     net.run_for(SECOND);
 
     let keys = || (0..100u8).map(|key| [key]);
-    let owned = |net: &mut Network| -> Vec<_> {
+    let owned = |net: &mut Simulation| -> Vec<_> {
         keys()
             .filter(|key| net.run(members[0].owner(key)).unwrap().unwrap().id == me.id())
             .collect()
@@ -135,7 +138,7 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
 
 #[test]
 fn r38_can_be_disabled() {
-    let mut net = Network::new(1);
+    let mut net = Simulation::new(1);
     let members = net.start(5, |builder| builder.drain_when_lossy(false).start());
     net.run_for(SECOND * 20);
 
@@ -155,7 +158,7 @@ fn r38_loss_everywhere_drains_a_tenth() {
 #[test]
 fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
     let (mut net, members) = cluster(1, 8);
-    let run = |net: &mut Network, seconds| {
+    let run = |net: &mut Simulation, seconds| {
         for _ in 0..seconds {
             net.run_for(SECOND);
             assert_eq!(draining(net, &members), [0; 0]);
@@ -190,7 +193,7 @@ fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
 
 #[test]
 fn instances_of_draining_members_are_returned_only_if_no_other_passes() {
-    let mut net = Network::new(1);
+    let mut net = Simulation::new(1);
     let servers = net.start_with(2, &Grant::default().with_role("web"), async |builder| {
         let me = builder.start().await?;
         me.services().register(&ServiceDefinition::new("web", 80), Health::Passing).await.unwrap();

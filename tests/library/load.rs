@@ -7,7 +7,7 @@ use ifrit_driver::{
     error::{BroadcastError, RequestError, StreamError},
 };
 use ifrit_sim::{
-    app::Network,
+    app::Simulation,
     run,
     scenario::{Scenario, generated_name},
 };
@@ -36,8 +36,8 @@ fn calls_complete_under_generated_strain() {
 }
 
 /// Starts two members with a round trip of 20 ms.
-fn pair(handlers: fn() -> Handlers) -> (Network, Client, Client) {
-    let mut net = crate::network(1);
+fn pair(handlers: fn() -> Handlers) -> (Simulation, Client, Client) {
+    let mut net = crate::simulation(1);
     net.set_delay(Duration::from_millis(10), Duration::from_millis(10));
 
     let members = net.start(2, move |builder| builder.handlers(handlers()).start());
@@ -90,7 +90,7 @@ fn dropped_call_does_not_open_its_stream_later() {
 
 #[test]
 fn broadcast_of_an_unannounced_member_is_not_reported_as_sent() {
-    let mut net = crate::network(1);
+    let mut net = crate::simulation(1);
     let me = net.start(1, Builder::start_unannounced).remove(0);
 
     let (sent, _) = net.run(join(me.broadcast("early"), me.stop()));

@@ -11,9 +11,9 @@ mod overload;
 mod promises;
 mod restarts;
 
-/// Creates a network for applications that reorders packets, which exposes more races.
-fn network(seed: u64) -> ifrit_sim::app::Network {
-    let mut net = ifrit_sim::app::Network::new(seed);
+/// Creates a simulation for applications that reorders packets, which exposes more races.
+fn simulation(seed: u64) -> ifrit_sim::app::Simulation {
+    let mut net = ifrit_sim::app::Simulation::new(seed);
     net.set_reordering(true);
     net
 }

@@ -5,7 +5,7 @@ use ifrit_driver::{
     Bytes, Client, Code, Failure, Handlers, Limits, MemberId, Problem,
     error::{MessageError, RequestError, SendError},
 };
-use ifrit_sim::app::Network;
+use ifrit_sim::app::Simulation;
 use std::{
     sync::{
         Arc,
@@ -26,8 +26,8 @@ fn cluster(
     count: usize,
     round_trip_ms: u32,
     handlers: impl Fn() -> Handlers + 'static,
-) -> (Network, Vec<Client>) {
-    let mut net = Network::new(1);
+) -> (Simulation, Vec<Client>) {
+    let mut net = Simulation::new(1);
     let delay = MILLISECOND * round_trip_ms / 2;
     net.set_delay(delay, delay);
 
@@ -164,7 +164,7 @@ fn members_on_narrow_links_shed_no_requests_to_others() {
 fn overloaded_handler_keeps_its_throughput_and_recovers() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let me = &members[0];
-    let has_problem = |net: &mut Network| {
+    let has_problem = |net: &mut Simulation| {
         net.run(me.problems())
             .unwrap()
             .iter()
@@ -311,7 +311,7 @@ fn backlog_is_refused_when_its_recipient_leaves() {
 
 #[test]
 fn handler_timeout_counts_as_overload() {
-    let mut net = Network::new(1);
+    let mut net = Simulation::new(1);
     let mut limits = Limits::default();
     limits.handler_timeout = SECOND / 2;
     let members =

@@ -25,7 +25,7 @@ fn run_history(seed: u64) {
     let mut pick =
         |millis: &[u64]| Duration::from_millis(millis[rng.below(millis.len() as u64) as usize]);
 
-    let mut net = crate::network(seed);
+    let mut net = crate::simulation(seed);
     let delay = pick(&[0, 1, 10]);
     net.set_delay(delay, delay);
     let sender = net.start(2, Builder::start).remove(0);

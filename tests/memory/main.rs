@@ -2,10 +2,10 @@
 //! is process-global.
 
 use futures_util::{FutureExt, future::join_all};
-use ifrit_core::params::NetworkSpec;
+use ifrit_core::params::ClusterSpec;
 use ifrit_driver::{Builder, Client, Handlers, Limits, error::StartError};
 use ifrit_sim::{
-    app::{Network, Virtual},
+    app::{Simulation, Virtual},
     world::{CounterRng, Crypto, Pki},
 };
 use ifrit_tests::{counting, known};
@@ -23,7 +23,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(20);
 #[test]
 fn memory_per_known_member_is_at_most_1200_bytes() {
     let _exclusive = ALLOCATOR.lock();
-    let pki = Pki::new(&NetworkSpec::default(), Crypto::Ideal, CounterRng::new(1));
+    let pki = Pki::new(&ClusterSpec::default(), Crypto::Ideal, CounterRng::new(1));
     assert_eq!(pki.params().rings, 35);
 
     let usage = known::footprint(&pki, 10_000);
@@ -49,7 +49,7 @@ fn memory_does_not_grow_with_the_faults_of_a_peer() {
 
 /// Returns the memory of a member whose peer has crashed, left and been partitioned `rounds` times each.
 fn memory_after(rounds: usize) -> usize {
-    let mut net = Network::new(1);
+    let mut net = Simulation::new(1);
     net.set_reordering(true);
     let mut members = net.start(2, echo);
 
@@ -95,7 +95,7 @@ async fn echo(builder: Builder<Virtual>) -> Result<Client, StartError> {
 }
 
 /// Has both members make calls to each other, and abandon some of them.
-fn communicate(net: &mut Network, members: &[Client]) {
+fn communicate(net: &mut Simulation, members: &[Client]) {
     net.run_for(SETTLE_TIME);
 
     let pairs = [(&members[0], members[1].id()), (&members[1], members[0].id())];

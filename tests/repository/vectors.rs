@@ -1,14 +1,14 @@
 //! Checks that the certificates and revocation list in `core/tests/vectors` match the CA's current
 //! output byte for byte. A difference means that the format has changed, which affects every member
-//! of a running network. Commit such a change only if it is intentional.
+//! of a running cluster. Commit such a change only if it is intentional.
 //!
 //! `UPDATE=1 cargo test --test repository vectors::` regenerates the vectors. The `no_std` check also
 //! uses them.
 
 use ifrit_core::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     crypto::{P256Signer, Signer},
-    params::NetworkSpec,
+    params::ClusterSpec,
     records::{RevocationEntry, RevocationFields},
 };
 use ifrit_node::pki::Authority;
@@ -38,12 +38,12 @@ fn assert_matches_vector(name: &str, bytes: &[u8]) {
 fn issued_certificates_match_vectors() {
     let ca = Authority::create(
         signer(1),
-        NetworkId([3; 32]),
-        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
+        ClusterId([3; 32]),
+        &ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() },
         START,
         END,
     )
-    .expect("network parameters are valid");
+    .expect("cluster parameters are valid");
     assert_matches_vector("root.der", ca.root().der());
     let entries =
         [5, 1, 9].map(|id| RevocationEntry { id: MemberId([id; 32]), until: END }).to_vec();

@@ -1,10 +1,10 @@
 //! The network conditions that the test of an application can set.
 
 use ifrit_driver::{Bytes, Client, Handlers};
-use ifrit_sim::app::{Network, Preset};
+use ifrit_sim::app::{Preset, Simulation};
 use std::time::Duration;
 
-fn start(net: &mut Network) -> Vec<Client> {
+fn start(net: &mut Simulation) -> Vec<Client> {
     let members = net.start(3, |builder| {
         builder.handlers(Handlers::new().on_request(|_, _| async { Ok(Bytes::new()) })).start()
     });
@@ -13,7 +13,7 @@ fn start(net: &mut Network) -> Vec<Client> {
 }
 
 /// Returns the virtual milliseconds that a request of `len` bytes takes, or `None` if it fails.
-fn latency(net: &mut Network, from: &Client, to: &Client, len: usize) -> Option<u128> {
+fn latency(net: &mut Simulation, from: &Client, to: &Client, len: usize) -> Option<u128> {
     let began = net.now();
     net.run(async { from.request(to.id(), vec![0; len]).await }).ok()?;
     Some((net.now() - began).as_millis())
@@ -21,10 +21,10 @@ fn latency(net: &mut Network, from: &Client, to: &Client, len: usize) -> Option<
 
 #[test]
 fn conditions_of_a_member_affect_only_its_own_calls() {
-    let mut net = Network::new(1);
+    let mut net = Simulation::new(1);
     let members = start(&mut net);
     let both =
-        |net: &mut Network| [1, 2].map(|from| latency(net, &members[from], &members[0], 10_000));
+        |net: &mut Simulation| [1, 2].map(|from| latency(net, &members[from], &members[0], 10_000));
 
     net.set_member_delay(2, Duration::from_millis(50));
     assert!(matches!(both(&mut net), [Some(..100), Some(100..)]));
@@ -44,7 +44,12 @@ fn conditions_of_a_member_affect_only_its_own_calls() {
 
 #[test]
 fn jitter_lowers_the_throughput_only_with_reordering() {
-    let [ordered, reordered] = [Network::new(1), crate::network(1)].map(|mut net| {
+    let [ordered, reordered] = [false, true].map(|reorders| {
+        let mut net = Simulation::new(1);
+        if reorders {
+            net.set_reordering(true);
+        }
+
         net.set_delay(Duration::from_millis(10), Duration::from_millis(12));
         let members = start(&mut net);
         latency(&mut net, &members[1], &members[0], 1_000_000).unwrap()
@@ -55,7 +60,7 @@ fn jitter_lowers_the_throughput_only_with_reordering() {
 #[test]
 fn preset_sets_the_time_to_detect_a_crash() {
     let peers = [Preset::Lan, Preset::Wan].map(|preset| {
-        let mut net = Network::builder(1).preset(preset).build();
+        let mut net = Simulation::builder(1).preset(preset).build();
         let members = start(&mut net);
         net.crash(2);
         net.run_for(Duration::from_secs(5));

@@ -454,7 +454,7 @@ fn warm_world_idle_traffic_matches_bootstrapped_world() {
         let after = sum(&world);
         assert!(
             world.observations_since(since).is_empty(),
-            "idle network should produce no notifications"
+            "idle cluster should produce no notifications"
         );
         (after.0 - before.0, after.1 - before.1)
     };

@@ -13,7 +13,7 @@ use ifrit_sim::{
 };
 use std::sync::Arc;
 
-/// A time at which the network's certificates are valid: 2026-01-01.
+/// A time at which the cluster's certificates are valid: 2026-01-01.
 const WALL_START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 pub fn now(ms: u64) -> Now {

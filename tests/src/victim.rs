@@ -2,10 +2,10 @@
 //! certificates.
 
 use ifrit_core::{
-    Action, Config, Input, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now,
+    Action, ClusterId, Config, Input, Lane, LocalIdentity, MemberId, Mono, Notification, Now,
     PersistedState, Protocol, Refused, RngSeed, Seeds, Wall,
     crypto::{P256Signer, Signer, hash},
-    params::NetworkSpec,
+    params::ClusterSpec,
     records::{self, Accusation, Mask, Note, NoteFields},
 };
 use ifrit_node::pki::{Authority, RingVerifier};
@@ -74,8 +74,8 @@ impl Victim {
     /// Creates a victim that knows no peers and has `seeds` unresponsive contacts.
     pub fn with_seeds(seeds: u16) -> Self {
         let key = P256Signer::from_scalar(&[1; 32]).expect("scalar is in range");
-        let ca = Authority::create(key, NetworkId([3; 32]), &NetworkSpec::default(), START, END)
-            .expect("network parameters are valid");
+        let ca = Authority::create(key, ClusterId([3; 32]), &ClusterSpec::default(), START, END)
+            .expect("cluster parameters are valid");
         let me = peer(&ca, 0);
         let config = Config {
             has_packets: true,

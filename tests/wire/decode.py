@@ -12,7 +12,7 @@ import sys
 from hashlib import sha256
 from ipaddress import ip_address
 
-NETWORK = bytes([3] * 32)
+CLUSTER = bytes([3] * 32)
 RINGS = 23
 
 DOMAINS = {1: "note", 2: "accusation", 3: "revocations", 4: "broadcast", 5: "application", 6: "values", 7: "probe", 8: "answer"}
@@ -94,7 +94,7 @@ class Reader:
 def record(r, key):
     version = r.number(1, "version")
     domain = DOMAINS[r.number(1, "domain", DOMAINS)]
-    r.take(8, "network")
+    r.take(8, "cluster")
     if domain in ("probe", "answer"):
         return probe(r, domain, key)
     end = len(r.data) - 64
@@ -177,7 +177,7 @@ def address(raw):
 
 def params(r):
     r.number(1, "version")
-    r.take(32, "network")
+    r.take(32, "cluster")
     r.number(1, "rings")
     for name in ["members", "attackers", "risk"]:
         r.number(4, name)
@@ -324,7 +324,7 @@ def lane(r):
 def packet(r):
     words = {}
     for number, name in enumerate(["knock", "knock-answer"]):
-        word = bytearray(sha256(b"ifrit knock 1" + NETWORK + bytes([number])).digest()[:8])
+        word = bytearray(sha256(b"ifrit knock 1" + CLUSTER + bytes([number])).digest()[:8])
         word[0] = 64 + word[0] // 4
         words[bytes(word)] = name
     r.take(8, "packet", lambda raw: words[raw])
@@ -385,7 +385,7 @@ def broadcast(r):
 def hashed(r, name):
     r.take(len(f"ifrit {name} 1"), "text", lambda raw: f'"{raw.decode()}"')
     if name == "ring":
-        r.take(32, "network")
+        r.take(32, "cluster")
         r.number(1, "ring")
     r.take(32, "id")
     if name == "leaf":

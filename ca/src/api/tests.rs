@@ -2,7 +2,7 @@ mod tokens;
 
 use super::BURST;
 use super::*;
-use ifrit_core::{Mono, Wall, params::NetworkSpec};
+use ifrit_core::{Mono, Wall, params::ClusterSpec};
 use ifrit_node::{
     internals::base32,
     pki::{Invite, generate_csr, generate_key},
@@ -15,7 +15,7 @@ const SOURCE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
 fn service() -> (tempfile::TempDir, HttpApi) {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW.wall).expect("CA is initialised");
+    let ca = Ca::init(dir.path(), &ClusterSpec::default(), NOW.wall).expect("CA is initialised");
     (dir, HttpApi::new(Arc::new(ca)))
 }
 
@@ -116,7 +116,7 @@ fn rejections_have_expected_status_and_code() {
     );
 }
 
-/// An entire network may share a single IP address.
+/// An entire cluster may share a single IP address.
 #[test]
 fn authenticated_requests_bypass_source_rate_limit() {
     let (_dir, service) = service();

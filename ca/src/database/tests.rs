@@ -24,7 +24,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 fn temp_ca() -> (tempfile::TempDir, Ca) {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created");
+    let ca = Ca::init(dir.path(), &ClusterSpec::default(), NOW).expect("CA is created");
     (dir, ca)
 }
 
@@ -88,7 +88,7 @@ fn second_init_leaves_ca_unchanged() {
     let (dir, ca) = temp_ca();
     let root = ca.root().clone();
     drop(ca);
-    assert!(matches!(Ca::init(dir.path(), &NetworkSpec::default(), NOW), Err(CaError::Exists(_))));
+    assert!(matches!(Ca::init(dir.path(), &ClusterSpec::default(), NOW), Err(CaError::Exists(_))));
     assert_eq!(Ca::open(dir.path()).expect("CA opens").root(), root);
 }
 
@@ -101,7 +101,7 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
     fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("file is writable");
     let error = Ca::open(dir.path()).expect_err("database is corrupt");
     assert!(error.to_string().contains("restore it from a backup"), "{error}");
-    let spec = NetworkSpec { rings: Some(4), ..NetworkSpec::default() };
+    let spec = ClusterSpec { rings: Some(4), ..ClusterSpec::default() };
     let other = tempfile::tempdir().expect("temp dir is created");
     assert!(matches!(
         Ca::init(other.path(), &spec, NOW),

@@ -39,7 +39,7 @@ kind: StatefulSet
 metadata: { name: ifrit-ca }
 spec:
   serviceName: ifrit-ca
-  replicas: 1 # a second replica would create a separate network
+  replicas: 1 # a second replica would create a separate Ifrit cluster
   selector:
     matchLabels: { app.kubernetes.io/name: ifrit-ca }
   template:

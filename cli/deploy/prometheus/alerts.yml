@@ -1,7 +1,7 @@
-# Prometheus alerting rules for an Ifrit network. Add this file to `rule_files`, and scrape every agent
+# Prometheus alerting rules for an Ifrit cluster. Add this file to `rule_files`, and scrape every agent
 # (`ifrit agent --metrics`) and the CA (`ifrit ca serve --metrics`) every 15 s. The rules are tested at that interval.
 #
-# If one Prometheus scrapes several networks, add the label that identifies the network to each `by` and
+# If one Prometheus scrapes several clusters, add the label that identifies the cluster to each `by` and
 # `on` clause.
 #
 # Each rule is tested with a real Prometheus: it fires in the incident that it names, and clears afterwards.

@@ -28,7 +28,7 @@ use tokio::time::timeout;
 /// Timeout after which an unresponsive member is considered hung and should be restarted.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Maximum number of services in the metrics. In an open network, any member can invent services.
+/// Maximum number of services in the metrics. In an open cluster, any member can invent services.
 const SERVICES_MAX: usize = 1000;
 
 /// `Content-Type` of the `/metrics` response.

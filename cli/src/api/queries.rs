@@ -119,7 +119,7 @@ pub(super) async fn revocations(
         })?;
         client.set_revocations(list).await.map_err(|error| match error {
             ClientError::Refused(Refused::WrongRevocations) => ApiError::bad_request(
-                "this network's CA has not signed that list: it belongs to another network",
+                "this cluster's CA has not signed that list: it belongs to another cluster",
             ),
             error => error.into(),
         })?;
@@ -142,21 +142,21 @@ pub(super) async fn problems(
 pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<AboutRow, ApiError> {
     let client = &agent.client;
     let now = client.now();
-    let network = client.query(|node| node.view().root().params).await?;
+    let cluster = client.query(|node| node.view().root().params).await?;
     let dir = std::path::absolute(settings.dir()).map_err(anyhow::Error::from)?;
 
     Ok(AboutRow {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         id: client.id().to_string(),
-        network: network.id.to_string(),
+        cluster: cluster.id.to_string(),
         dir: dir.display().to_string(),
         listens: client.local_addr().to_string(),
         pid: std::process::id(),
         uptime_ms: now.mono.as_nanos() / 1_000_000,
         joined: client.query(|node| node.view().is_ready()).await?,
         open: client.query(|node| node.view().root().is_open()).await?,
-        rings: network.rings,
-        patience_ms: network.patience_ms,
+        rings: cluster.rings,
+        patience_ms: cluster.patience_ms,
         warnings: client.warnings().iter().map(ToString::to_string).collect(),
         problems: problems(client, &agent.catalog.latest()).await?,
         settings: as_toml(settings).iter().map(|(key, value)| format!("{key} = {value}")).collect(),
@@ -223,7 +223,7 @@ fn revoked(view: &View<'_>) -> Vec<MemberView> {
 /// Finds a member by its id, an id prefix or its attested name.
 ///
 /// Any member can declare any name, so a declared name must be written as `declared:NAME`, except
-/// in an open network. Live members come first, because those they replaced may share their name.
+/// in an open cluster. Live members come first, because those they replaced may share their name.
 pub(super) async fn resolve(client: &Client, text: &str) -> Result<MemberId, ApiError> {
     find(client, text, None).await
 }

@@ -57,7 +57,7 @@ pub(crate) struct Running {
     pub(crate) hide_after: Duration,
 }
 
-/// A client asks the agent to leave the network.
+/// A client asks the agent to leave the cluster.
 pub(crate) struct LeaveRequest {
     /// Takes the result.
     pub(crate) done: oneshot::Sender<Result<(), String>>,

@@ -6,7 +6,7 @@ use crate::{
     settings::{DEFAULT, Flags, Loaded, Settings, agent::AgentSettings, as_toml},
 };
 use clap::{Args, Subcommand};
-use ifrit_core::params::NetworkParams;
+use ifrit_core::params::ClusterParams;
 use ifrit_driver::store::load_identity;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -21,14 +21,14 @@ pub(crate) enum ConfigCommand {
 #[command(after_help = "\
 Examples:
   ifrit config show --dir node1
-  ifrit config show --dir node1 --effective        include the network parameters
+  ifrit config show --dir node1 --effective        include the cluster parameters
   ifrit config show --config ifrit.toml --json | jq .settings.listen
 
 Shows the settings that an agent would use if started now with the same flags and environment. Without \
 --dir and --config, these are the settings of the packaged agent, if /etc/ifrit/agent.toml exists. For the \
 settings of a running agent, use `GET /v1/agent`.")]
 pub(crate) struct ConfigShowArgs {
-    /// Also print the network parameters and derived values. Requires an enrolled directory.
+    /// Also print the cluster parameters and derived values. Requires an enrolled directory.
     #[arg(long)]
     pub(crate) effective: bool,
     #[command(flatten)]
@@ -45,12 +45,12 @@ pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
     }
     loaded.warn_about_misspelt_variables();
 
-    let network = if args.effective { Some(network(&loaded.settings)?) } else { None };
-    out.print(&as_json(&loaded, network.as_ref()), text(&loaded, network.as_ref()))
+    let cluster = if args.effective { Some(cluster(&loaded.settings)?) } else { None };
+    out.print(&as_json(&loaded, cluster.as_ref()), text(&loaded, cluster.as_ref()))
 }
 
-/// Loads the network parameters from the identity in the agent's directory.
-fn network(settings: &AgentSettings) -> anyhow::Result<NetworkParams> {
+/// Loads the cluster parameters from the identity in the agent's directory.
+fn cluster(settings: &AgentSettings) -> anyhow::Result<ClusterParams> {
     let Some(dir) = &settings.dir else {
         return Err(bad_input(
             "--effective requires a directory: pass --dir DIR or set `dir` in the config file",
@@ -58,11 +58,11 @@ fn network(settings: &AgentSettings) -> anyhow::Result<NetworkParams> {
     };
 
     let identity = load_identity(dir)
-        .map_err(|error| bad_input(format!("failed to read the network parameters: {error}")))?;
+        .map_err(|error| bad_input(format!("failed to read the cluster parameters: {error}")))?;
     Ok(identity.root.params)
 }
 
-fn as_json(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> Value {
+fn as_json(loaded: &Loaded<AgentSettings>, cluster: Option<&ClusterParams>) -> Value {
     let values = as_toml(&loaded.settings);
     let row = |(key, origin): (&String, &String)| {
         let live = AgentSettings::LIVE.contains(&key.as_str());
@@ -71,14 +71,14 @@ fn as_json(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> V
     let settings: serde_json::Map<_, _> = loaded.origins.iter().map(row).collect();
 
     let mut report = json!({ "file": loaded.file, "settings": settings });
-    if let Some(network) = network {
-        report["network"] = parameters::json(&parameters::fixed(network));
-        report["derived"] = parameters::json(&parameters::all(network));
+    if let Some(cluster) = cluster {
+        report["cluster"] = parameters::json(&parameters::fixed(cluster));
+        report["derived"] = parameters::json(&parameters::all(cluster));
     }
     report
 }
 
-fn text(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> String {
+fn text(loaded: &Loaded<AgentSettings>, cluster: Option<&ClusterParams>) -> String {
     let values = as_toml(&loaded.settings);
     let row = |(key, origin): (&String, &String)| {
         let live = if AgentSettings::LIVE.contains(&key.as_str()) { " *" } else { "" };
@@ -89,11 +89,11 @@ fn text(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> Stri
 
     let note = paint(DIM, "* reloaded on SIGHUP; other settings require a restart");
     let mut parts = vec![columns(loaded.origins.iter().map(row)), note];
-    if let Some(network) = network {
-        parts.push(paint(BOLD, "Network parameters, set by `ifrit ca init`"));
-        parts.push(columns(parameters::rows(&parameters::fixed(network))));
+    if let Some(cluster) = cluster {
+        parts.push(paint(BOLD, "Cluster parameters, set by `ifrit ca init`"));
+        parts.push(columns(parameters::rows(&parameters::fixed(cluster))));
         parts.push(paint(BOLD, "Derived values, identical for all members"));
-        parts.push(columns(parameters::rows(&parameters::all(network))));
+        parts.push(columns(parameters::rows(&parameters::all(cluster))));
     }
     parts.join("\n\n")
 }

@@ -1,4 +1,4 @@
-//! `ifrit leave`: makes a running agent leave the network.
+//! `ifrit leave`: makes a running agent leave the cluster.
 
 use super::args::RunningAgent;
 use crate::output::{GOOD, Out, format_duration, paint};
@@ -29,7 +29,7 @@ pub(crate) fn run(args: &LeaveArgs, out: Out) -> anyhow::Result<()> {
     out.print(
         &json!({ "left": true, "ms": elapsed.as_millis() as u64 }),
         format!(
-            "{} the network in {}; the agent has stopped",
+            "{} the cluster in {}; the agent has stopped",
             paint(GOOD, "left"),
             format_duration(elapsed)
         ),

@@ -28,7 +28,7 @@ States:
   live         this agent considers the member running
   accused      still live, but a peer has accused it of not responding, and this agent is probing it
   down         it did not answer this agent's probes, or its host has reported that its process exited
-  left         it has left the network
+  left         it has left the cluster
   expired      its certificate has expired
   revoked      the CA has revoked it
   remembered   known, but it has not answered this agent yet
@@ -38,7 +38,7 @@ member's own claims.
 
 HEARD is the time since this agent last received anything from the member. LOSS is the share of this agent's last 20 \
 pings that the member missed. `via NAME` means that the member answers only through that relay, a third member that \
-forwards probes. In a large network, an agent is in contact with few members: use `ifrit ping` for the others.")]
+forwards probes. In a large cluster, an agent is in contact with few members: use `ifrit ping` for the others.")]
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,

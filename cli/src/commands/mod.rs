@@ -91,7 +91,7 @@ const EXAMPLES: &str = "\
 Examples:
   ifrit demo                               run a short local demo
 
-  ifrit ca init --dir ca                   create a network
+  ifrit ca init --dir ca                   create a cluster
   ifrit ca serve --dir ca &                admit members (leave it running)
   ifrit ca invite --dir ca > invite        create an invite for one member
   ifrit agent --dir node1 --join @invite   run a member
@@ -99,9 +99,9 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a short demo of a local network, including a crash and a Byzantine member.
+    /// Run a short demo of a local cluster, including a crash and a Byzantine member.
     Demo(demo::DemoArgs),
-    /// Create a network and admit members.
+    /// Create a cluster and admit members.
     #[command(subcommand)]
     Ca(ca::CaCommand),
     /// Run a member.
@@ -128,9 +128,9 @@ pub(crate) enum Command {
     Request(request::RequestArgs),
     /// List revoked members, or import the CA's revocation list.
     Revocations(revocations::RevocationsArgs),
-    /// Make a running agent leave the network and stop.
+    /// Make a running agent leave the cluster and stop.
     Leave(leave::LeaveArgs),
-    /// Estimate a network's resource usage and Byzantine fault tolerance.
+    /// Estimate a cluster's resource usage and Byzantine fault tolerance.
     Plan(plan::PlanArgs),
     /// Show an agent's settings.
     #[command(subcommand)]

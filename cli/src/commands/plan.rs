@@ -1,4 +1,4 @@
-//! `ifrit plan`: estimates a network's resource usage and Byzantine fault tolerance.
+//! `ifrit plan`: estimates a cluster's resource usage and Byzantine fault tolerance.
 //!
 //! Most values come from [`ifrit_core::params`]; the constants below are based on measurements.
 
@@ -9,9 +9,9 @@ use crate::{
 };
 use clap::Args;
 use ifrit_core::{
-    NetworkId,
+    ClusterId,
     internals::VALUES_CHANGE,
-    params::{NetworkParams, NetworkSpec, Params},
+    params::{ClusterParams, ClusterSpec, Params},
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -25,7 +25,7 @@ Examples:
 Members are arranged on several rings, in a different order on each. A member's predecessor on a ring is its \
 monitor, which pings it. More rings tolerate more Byzantine monitors.
 
-To create the planned network, run `ifrit ca init` with the same flags.")]
+To create the planned cluster, run `ifrit ca init` with the same flags.")]
 pub(crate) struct PlanArgs {
     /// Expected number of members.
     #[arg(long, value_name = "COUNT", default_value_t = 1000,
@@ -48,7 +48,7 @@ pub(crate) struct PlanArgs {
     /// Value rate, which limits how often members can change the key-value pairs that they publish. It is the most
     /// traffic, in bytes per second, that all tolerated attackers together can cause at each member with such
     /// changes. From 2000 to 1000000.
-    #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
+    #[arg(long, value_name = "BYTES", default_value_t = ClusterSpec::default().values_rate)]
     pub(crate) values_rate: u32,
 }
 
@@ -63,7 +63,7 @@ const AUDIT_BYTES: f64 = 366.0;
 const MEMBER_BYTES: f64 = 975.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 6.5;
-/// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench
+/// Memory of an idle agent in a small cluster, most of it code. Measured with `cargo bench
 /// --profile dist --bench discovery`.
 const PROCESS_BYTES: u64 = 16_000_000;
 /// Charge for a value change of 128 bytes (R29).
@@ -85,12 +85,12 @@ fn expected_distinct(peers: u32, samples: u32) -> f64 {
 
 #[derive(Clone, Copy, Debug)]
 struct Plan {
-    network: NetworkParams,
+    cluster: ClusterParams,
     params: Params,
     members: u32,
 }
 
-/// The number of attackers that cannot delay a detection in a network of a given size.
+/// The number of attackers that cannot delay a detection in a cluster of a given size.
 struct Tolerance {
     members: u32,
     attackers: u32,
@@ -103,20 +103,20 @@ pub(crate) fn run(args: &PlanArgs, out: Out) -> anyhow::Result<()> {
 
 impl Plan {
     fn new(args: &PlanArgs) -> anyhow::Result<Self> {
-        let spec = NetworkSpec {
+        let spec = ClusterSpec {
             members: args.members,
             byzantine_ppm: args.byzantine.0,
             epsilon_ppm: args.epsilon.0,
             preset: args.preset.into(),
             patience: args.patience,
             values_rate: args.values_rate,
-            ..NetworkSpec::default()
+            ..ClusterSpec::default()
         };
-        let network = NetworkParams::new(NetworkId([0; 32]), &spec)
+        let cluster = ClusterParams::new(ClusterId([0; 32]), &spec)
             .map_err(|error| bad_input(error.to_string()))?;
-        let params = Params::derive(&network);
+        let params = Params::derive(&cluster);
 
-        Ok(Self { members: args.members, network, params })
+        Ok(Self { members: args.members, cluster, params })
     }
 
     /// Returns the expected number of distinct monitors per member.
@@ -143,20 +143,20 @@ impl Plan {
 
     /// Returns the number of shares into which the value budget is divided (R29).
     fn value_shares(&self) -> f64 {
-        (f64::from(self.members) * f64::from(self.network.byzantine_ppm) / 1e6).floor().max(1.0)
+        (f64::from(self.members) * f64::from(self.cluster.byzantine_ppm) / 1e6).floor().max(1.0)
     }
 
     /// Returns the sustained interval between small changes to one member's values. A correct member
     /// uses half of its share of the budget (R29).
     fn value_change_interval(&self) -> Duration {
-        let share = f64::from(self.network.values_rate) / self.value_shares();
+        let share = f64::from(self.cluster.values_rate) / self.value_shares();
         Duration::from_millis((1e3 * SMALL_CHANGE_BYTES / (share / 2.0)).round() as u64)
     }
 
     /// Returns the bytes per second that reach each member if all members exhaust their value budgets.
     fn value_bytes_max(&self) -> f64 {
         let attackers = self.value_shares();
-        let share = f64::from(self.network.values_rate) / attackers;
+        let share = f64::from(self.cluster.values_rate) / attackers;
         share * (attackers + (f64::from(self.members) - attackers) / 2.0)
     }
 
@@ -165,7 +165,7 @@ impl Plan {
         PROCESS_BYTES + view + self.links().round() as u64 * LINK_BYTES
     }
 
-    /// Returns the tolerance of smaller networks with the same number of rings, largest first.
+    /// Returns the tolerance of smaller clusters with the same number of rings, largest first.
     fn tolerance_at_smaller_sizes(&self) -> Vec<Tolerance> {
         let mut sizes: Vec<u32> =
             [2, 5, 10, 20, 50, 100].iter().map(|part| self.members / part).collect();
@@ -175,18 +175,18 @@ impl Plan {
         sizes.dedup();
 
         let tolerance = |members| {
-            let attackers = self.network.tolerated_byzantine(members);
+            let attackers = self.cluster.tolerated_byzantine(members);
             Tolerance { members, attackers }
         };
         sizes.into_iter().map(tolerance).collect()
     }
 
-    /// Returns plans for the same network with a range of patience values.
+    /// Returns plans for the same cluster with a range of patience values.
     fn with_other_patience(&self) -> Vec<Self> {
         let with_patience = |patience_ms| {
-            let network = NetworkParams { patience_ms, ..self.network };
-            let params = Params::derive(&network);
-            network.check().is_ok().then_some(Self { network, params, ..*self })
+            let cluster = ClusterParams { patience_ms, ..self.cluster };
+            let params = Params::derive(&cluster);
+            cluster.check().is_ok().then_some(Self { cluster, params, ..*self })
         };
         [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with_patience).collect()
     }
@@ -194,27 +194,27 @@ impl Plan {
     fn json(&self) -> Value {
         let other_patience = self.with_other_patience().into_iter().map(|other| {
             json!({
-                "patience_ms": other.network.patience_ms,
+                "patience_ms": other.cluster.patience_ms,
                 "expected_detection_ms": other.expected_detection().as_millis() as u64,
                 "idle_bytes_per_s": other.idle_bytes().round() as u64,
             })
         });
         let smaller_sizes = self.tolerance_at_smaller_sizes().into_iter().map(|tolerance| {
             let Tolerance { members, attackers } = tolerance;
-            let risk = self.network.risk_with(members, attackers);
+            let risk = self.cluster.risk_with(members, attackers);
             json!({ "members": members, "attackers": attackers, "risk": risk })
         });
 
         let mut plan = json!({
             "members": self.members,
-            "byzantine": f64::from(self.network.byzantine_ppm) / 1e6,
-            "epsilon": f64::from(self.network.epsilon_ppm) / 1e6,
-            "preset": parameters::preset(self.network.preset),
-            "attackers": self.network.byzantine_max(),
+            "byzantine": f64::from(self.cluster.byzantine_ppm) / 1e6,
+            "epsilon": f64::from(self.cluster.epsilon_ppm) / 1e6,
+            "preset": parameters::preset(self.cluster.preset),
+            "attackers": self.cluster.byzantine_max(),
             "rings": self.params.rings,
-            "risk": self.network.risk(0),
-            "risk_until_all_are_replaced": self.network.risk(self.members),
-            "patience_ms": self.network.patience_ms,
+            "risk": self.cluster.risk(0),
+            "risk_until_all_are_replaced": self.cluster.risk(self.members),
+            "patience_ms": self.cluster.patience_ms,
             "audit_bound_ms": self.audit_bound().as_millis() as u64,
             "lease_ms": self.params.lease.as_millis() as u64,
             "monitors": round(self.monitors()),
@@ -227,7 +227,7 @@ impl Plan {
             "with_other_patience": Vec::from_iter(other_patience),
             "tolerance_at_smaller_sizes": Vec::from_iter(smaller_sizes),
         });
-        for parameter in parameters::all(&self.network) {
+        for parameter in parameters::all(&self.cluster) {
             plan[parameter.key] = parameter.value;
         }
         plan
@@ -241,7 +241,7 @@ impl Plan {
         let heading = format!(
             "{} members, preset {}",
             self.members,
-            parameters::preset(self.network.preset),
+            parameters::preset(self.cluster.preset),
         );
         let mut parts = vec![
             paint(BOLD, heading),
@@ -251,12 +251,12 @@ impl Plan {
         ];
 
         let smaller_sizes = self.tolerance_at_smaller_sizes();
-        if self.network.byzantine_max() > 0 && !smaller_sizes.is_empty() {
+        if self.cluster.byzantine_max() > 0 && !smaller_sizes.is_empty() {
             parts.push(paint(BOLD, "With fewer live members"));
             parts.push(self.tolerance_table(&smaller_sizes));
         }
 
-        if self.network.byzantine_max() == 0 {
+        if self.cluster.byzantine_max() == 0 {
             let delay = format_duration(self.params.audit_bound(self.members, true));
             parts.push(format!(
                 "This cluster is too small to promise fast detection with an attacker in it.\n\
@@ -280,26 +280,26 @@ impl Plan {
     }
 
     fn estimates_table(&self) -> String {
-        let Self { network, params, .. } = self;
+        let Self { cluster, params, .. } = self;
 
         let row =
             |name: &str, value: String, description: String| [name.to_owned(), value, description];
         let rows = [
-            row("rings", params.rings.to_string(), parameters::describe_tolerance(network)),
+            row("rings", params.rings.to_string(), parameters::describe_tolerance(cluster)),
             row(
                 "attackers",
-                network.byzantine_max().to_string(),
+                cluster.byzantine_max().to_string(),
                 "tolerated Byzantine members; more can delay the detection of a crash, but not prevent it"
                     .to_owned(),
             ),
             row(
                 "risk",
-                parameters::odds(network.risk(0)),
+                parameters::odds(cluster.risk(0)),
                 "probability that these attackers can delay a detection, at any given time".to_owned(),
             ),
             row(
                 "",
-                parameters::odds(network.risk(self.members)),
+                parameters::odds(cluster.risk(self.members)),
                 "the same probability, while every member is replaced once".to_owned(),
             ),
             row(
@@ -338,14 +338,14 @@ impl Plan {
             row(
                 "idle traffic",
                 format!("{:.0} B/s", self.idle_bytes()),
-                "sent by each member, regardless of network size".to_owned(),
+                "sent by each member, regardless of cluster size".to_owned(),
             ),
             row(
                 "value changes",
                 format_duration(self.value_change_interval()),
                 format!(
                     "time between a member's small changes once it has used up its burst, with --values-rate {}",
-                    network.values_rate
+                    cluster.values_rate
                 ),
             ),
             row(
@@ -385,7 +385,7 @@ impl Plan {
                 "members detect crashes quickly despite".to_owned(),
                 attackers.to_string(),
                 format!("Byzantine ({share:.1} %)"),
-                format!("risk {}", parameters::odds(self.network.risk_with(members, attackers))),
+                format!("risk {}", parameters::odds(self.cluster.risk_with(members, attackers))),
             ]
         }))
     }
@@ -405,7 +405,7 @@ mod tests {
 
     fn plan(members: u32, byzantine: u32, preset: Preset) -> anyhow::Result<Plan> {
         Plan::new(&PlanArgs {
-            values_rate: NetworkSpec::default().values_rate,
+            values_rate: ClusterSpec::default().values_rate,
             members,
             byzantine: Ppm(byzantine),
             epsilon: Ppm(1_000),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_matches_network_created_by_ca() {
+    fn plan_matches_cluster_created_by_ca() {
         let plan = plan(1000, 100_000, Preset::Lan).expect("valid plan");
         let json = plan.json();
         assert_eq!((&json["rings"], &json["tolerance"]), (&json!(23), &json!(11)));
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn small_networks_have_fewer_monitors_than_rings() {
+    fn small_clusters_have_fewer_monitors_than_rings() {
         let monitors =
             |members| plan(members, 100_000, Preset::Lan).expect("valid plan").monitors();
         assert!(monitors(5) > 3.0 && monitors(5) <= 4.0);
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn small_network_counts_only_attackers_that_cannot_delay_a_detection() {
+    fn small_cluster_counts_only_attackers_that_cannot_delay_a_detection() {
         for (members, byzantine, attackers) in
             [(10, 100_000, 1), (20, 200_000, 4), (5, 100_000, 0), (4, 10_000, 0), (3, 100_000, 0)]
         {

@@ -63,7 +63,7 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
     let about: AboutRow = api.get("/v1/agent")?;
     let own: Vec<LocalService> = api.get("/v1/agent/services")?;
     if about.open {
-        warn("this is an open network: any member can offer any service");
+        warn("this is an open cluster: any member can offer any service");
     }
 
     out.rows(&rows, || {

@@ -1,10 +1,10 @@
-//! Network parameters and derived values, as printed by `ifrit config show --effective` and `ifrit
+//! Cluster parameters and derived values, as printed by `ifrit config show --effective` and `ifrit
 //! plan`.
 
 use super::format_duration;
 use ifrit_core::{
     internals::{SERVED_MIN, SERVED_RATE},
-    params::{NetworkParams, Params, Preset},
+    params::{ClusterParams, Params, Preset},
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -43,11 +43,11 @@ pub(crate) fn preset(preset: Preset) -> &'static str {
     }
 }
 
-/// Describes the fault tolerance provided by the network's rings.
-pub(crate) fn describe_tolerance(network: &NetworkParams) -> String {
+/// Describes the fault tolerance provided by the cluster's rings.
+pub(crate) fn describe_tolerance(cluster: &ClusterParams) -> String {
     format!(
         "a crash is detected quickly unless the member has Byzantine monitors on more than {} rings",
-        network.rings - 1 - Params::derive(network).tolerance
+        cluster.rings - 1 - Params::derive(cluster).tolerance
     )
 }
 
@@ -63,14 +63,14 @@ pub(crate) fn odds(probability: f64) -> String {
 }
 
 /// Returns the parameters set by `ifrit ca init`.
-pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
-    let preset = preset(network.preset);
+pub(crate) fn fixed(cluster: &ClusterParams) -> Vec<Derived> {
+    let preset = preset(cluster.preset);
     vec![
         Derived {
-            key: "network",
-            value: json!(network.id.to_string()),
-            text: network.id.to_string(),
-            description: "network id",
+            key: "cluster",
+            value: json!(cluster.id.to_string()),
+            text: cluster.id.to_string(),
+            description: "cluster id",
         },
         Derived {
             key: "preset",
@@ -78,42 +78,42 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             text: preset.to_owned(),
             description: "kind of network; with the patience, it determines all timeouts",
         },
-        number("members", network.members, "expected number of members"),
-        share("byzantine", network.byzantine_ppm, "fraction of members that may be Byzantine"),
+        number("members", cluster.members, "expected number of members"),
+        share("byzantine", cluster.byzantine_ppm, "fraction of members that may be Byzantine"),
         Derived {
             key: "epsilon",
-            value: json!(f64::from(network.epsilon_ppm) / 1e6),
-            text: (f64::from(network.epsilon_ppm) / 1e6).to_string(),
+            value: json!(f64::from(cluster.epsilon_ppm) / 1e6),
+            text: (f64::from(cluster.epsilon_ppm) / 1e6).to_string(),
             description: "accepted risk that Byzantine monitors can delay the detection of a crash",
         },
-        number("rings", network.rings, "number of rings; a member has one monitor per ring"),
+        number("rings", cluster.rings, "number of rings; a member has one monitor per ring"),
         time(
             "patience_ms",
-            network.patience(),
+            cluster.patience(),
             "maximum time a member can pause without being reported down",
         ),
         time(
             "lease_ms",
-            Duration::from_secs(network.lease_s.into()),
+            Duration::from_secs(cluster.lease_s.into()),
             "time within which a member that does not return is removed from all views",
         ),
         Derived {
             key: "values_rate",
-            value: json!(network.values_rate),
-            text: format!("{} B/s", network.values_rate),
+            value: json!(cluster.values_rate),
+            text: format!("{} B/s", cluster.values_rate),
             description: "value rate, which limits changes of values; `ifrit plan` shows its effect",
         },
         time(
             "max_clock_skew_ms",
-            Duration::from_secs(network.max_clock_skew_s.into()),
+            Duration::from_secs(cluster.max_clock_skew_s.into()),
             "largest tolerated difference between the clocks of correct members",
         ),
     ]
 }
 
-/// Returns the values derived from the network parameters, which are the same for every member.
-pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
-    let params = Params::derive(network);
+/// Returns the values derived from the cluster parameters, which are the same for every member.
+pub(crate) fn all(cluster: &ClusterParams) -> Vec<Derived> {
+    let params = Params::derive(cluster);
     vec![
         number(
             "tolerance",

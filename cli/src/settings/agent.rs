@@ -44,7 +44,7 @@ pub(crate) struct AgentSettings {
     /// Invite from `ifrit ca invite`, or @FILE to read it from a file
     ///
     /// An enrolled agent uses the invite only if its certificate can no longer be renewed. Keep it
-    /// secret: anyone who has it can join the network. Command lines are visible to all local
+    /// secret: anyone who has it can join the cluster. Command lines are visible to all local
     /// users, so prefer a file or the environment variable.
     #[arg(long, value_name = "@FILE", help_heading = "Identity")]
     pub(crate) join: Option<Secret>,
@@ -65,10 +65,10 @@ pub(crate) struct AgentSettings {
     /// Directory from `ifrit ca issue`, such as a mounted Secret, to copy if --dir has no identity
     #[arg(long, value_name = "DIR", help_heading = "Identity")]
     pub(crate) identity: Option<PathBuf>,
-    /// Root certificate of a network without a CA, used instead of an invite
+    /// Root certificate of a cluster without a CA, used instead of an invite
     ///
     /// Created by `ifrit ca init --open`. Anyone who has it can add any number of members, so such
-    /// a network has no Byzantine fault tolerance.
+    /// a cluster has no Byzantine fault tolerance.
     #[arg(long, value_name = "FILE", help_heading = "Identity")]
     pub(crate) open: Option<PathBuf>,
 
@@ -207,11 +207,11 @@ pub(crate) struct AgentSettings {
     /// or too slow, recording stops and the agent keeps running.
     ///
     /// Keep a recording secret. It has no private key, but contains the payloads of one-way messages. Whoever holds
-    /// it can hide a crash from this agent until the recorded process exits, and can join an open network.
+    /// it can hide a crash from this agent until the recorded process exits, and can join an open cluster.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 
-    /// Leave the network when stopped by Ctrl-C or SIGTERM
+    /// Leave the cluster when stopped by Ctrl-C or SIGTERM
     ///
     /// If false, these signals mean a restart in place, like SIGUSR2, and a host that does not return is
     /// reported down.
@@ -283,7 +283,7 @@ impl AgentSettings {
         self.token()?;
         self.open_root()?;
 
-        // Only the identity is copied, so the member would otherwise found a network of its own.
+        // Only the identity is copied, so the member would otherwise found a cluster of its own.
         let is_copied = self.identity.is_some() && !self.is_enrolled();
         if is_copied && self.ca.is_none() && self.seed_addr.is_empty() {
             return Err(bad_input("--identity requires --ca or --seed-addr"));
@@ -425,7 +425,7 @@ impl AgentSettings {
         Ok(())
     }
 
-    /// Returns the root certificate of the open network, if one is configured.
+    /// Returns the root certificate of the open cluster, if one is configured.
     pub(crate) fn open_root(&self) -> anyhow::Result<Option<Vec<u8>>> {
         let read =
             |file: &PathBuf| read_trusted(file).map_err(|error| unreadable(file.display(), &error));

@@ -14,8 +14,8 @@ use toml::de::{DeTable, Error};
 /// Name of the config file that is read implicitly from the directory.
 const FILE_NAME: &str = "ifrit.toml";
 
-/// Network-wide parameters that users may mistakenly put in the config file.
-const NETWORK_KEYS: [&str; 9] = [
+/// Cluster-wide parameters that users may mistakenly put in the config file.
+const CLUSTER_KEYS: [&str; 9] = [
     "members",
     "byzantine",
     "epsilon",
@@ -129,8 +129,8 @@ fn unknown_key_message<S: Settings>(key: &str) -> Option<String> {
 
     if known.contains(&key) {
         None
-    } else if NETWORK_KEYS.contains(&key) {
-        Some("network-wide parameter; set it with `ifrit ca init`".to_owned())
+    } else if CLUSTER_KEYS.contains(&key) {
+        Some("cluster-wide parameter; set it with `ifrit ca init`".to_owned())
     } else if let Some(suggestion) = nearest(key, known.iter().copied()) {
         Some(format!("unknown key; did you mean `{suggestion}`?"))
     } else {

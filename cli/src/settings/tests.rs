@@ -66,7 +66,7 @@ fn errors_include_file_line_key_and_suggestion() {
         ("leave_on_stop = 1", &["leave_on_stop: ", "boolean"]),
         ("[service]\nname = \"a\"", &["ifrit.toml:1: service: write [[service]]"]),
         ("dns = ", &["ifrit.toml:1: "]),
-        ("patience = \"1s\"", &["patience: network-wide parameter", "ifrit ca init"]),
+        ("patience = \"1s\"", &["patience: cluster-wide parameter", "ifrit ca init"]),
     ] {
         let (_dir, path) = with_file(text);
         let error = load(&["--dir", &path]).expect_err(text);

@@ -98,12 +98,12 @@ pub(crate) struct Ca {
 }
 
 impl Ca {
-    /// Creates a small network with the `local` preset.
+    /// Creates a small cluster with the `local` preset.
     pub(crate) fn init(world: &World, name: &str) -> Self {
         Self::init_with(world, name, &[])
     }
 
-    /// Creates a network whose certificates last 8 s, with a max clock skew of 2 s.
+    /// Creates a cluster whose certificates last 8 s, with a max clock skew of 2 s.
     pub(crate) fn with_short_certificates(world: &World, name: &str) -> Self {
         Self::init_with(world, name, &["--lease", "32s", "--cert-lifetime", "8s"])
     }

@@ -55,14 +55,14 @@ fn multihomed_host_can_change_advertised_address() {
 
 #[test]
 #[ignore = "needs root, ip and nft"]
-fn members_can_swap_addresses_and_networks_do_not_mix() {
+fn members_can_swap_addresses_and_clusters_do_not_mix() {
     let mut site = Site::joined(4);
     let mut other = Site::joined(1);
     other.stop(0);
     for agent in 2..4 {
         site.stop(agent);
     }
-    // Start a member of another network at agent 2's former address.
+    // Start a member of another cluster at agent 2's former address.
     other.start_with(site.lab.on(2, &ifrit()), 0, &["--seed-addr", &format!("{}:8301", ip(0))]);
     site.agents[0].wait_for_log(&format!("incoming handshake failed addr={}", ip(2)));
     site.start(2, 3, &[]);

@@ -1,11 +1,11 @@
-//! A test network with the CA in a lab's hub and the agents on its hosts.
+//! A test cluster with the CA in a lab's hub and the agents on its hosts.
 
 use super::hosts::{HUB, Lab, unavailable_reason};
 use crate::common::{Agent, Ca, Process, World, ifrit, wait_with_context};
 use serde_json::Value;
 use std::process::Command;
 
-/// A test network. The field order determines the drop order.
+/// A test cluster. The field order determines the drop order.
 pub(crate) struct Site {
     pub(crate) agents: Vec<Agent>,
     /// `ifrit monitor` processes by agent index, kept after an agent exits so that no events are
@@ -24,13 +24,13 @@ impl Site {
     }
 
     /// Like [`Self::new`], but with custom `ca init` flags.
-    pub(crate) fn with_params(hosts: usize, network: &[&str]) -> Self {
+    pub(crate) fn with_params(hosts: usize, cluster: &[&str]) -> Self {
         if let Some(reason) = unavailable_reason() {
             panic!("network namespaces need root, ip and nft: {reason}");
         }
         let (lab, world) = (Lab::new(hosts), World::new());
         let dir = world.path("ca").to_str().unwrap().to_owned();
-        world.ok(&[&["ca", "init", "--dir", &dir], network].concat());
+        world.ok(&[&["ca", "init", "--dir", &dir], cluster].concat());
         let mut site = Self {
             agents: Vec::new(),
             monitors: Vec::new(),

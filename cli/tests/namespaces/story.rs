@@ -1,4 +1,4 @@
-//! Takes a five-host network through partitions, loss, delay and restarts. This is a
+//! Takes a five-host cluster through partitions, loss, delay and restarts. This is a
 //! single test because each phase builds on the previous one.
 
 use super::{
@@ -18,7 +18,7 @@ const DELAY: Duration = Duration::from_millis(25);
 /// Minimum number of pings that must be delayed.
 const SLOW_PINGS: u64 = 100;
 
-/// The network under test.
+/// The cluster under test.
 struct Story {
     site: Site,
     relays: Vec<Relay>,

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
-    Config, PersistedState, Rng, RngSeed, Seeds, SendError, Wall, params::NetworkSpec,
-    testing::TestNetwork,
+    Config, PersistedState, Rng, RngSeed, Seeds, SendError, Wall, params::ClusterSpec,
+    testing::TestCluster,
 };
 use alloc::vec;
 
@@ -23,7 +23,7 @@ struct TestMember {
 
 /// Members on a network that keeps each connection in order, and interleaves them at random.
 struct World {
-    network: TestNetwork,
+    cluster: TestCluster,
     hosts: BTreeMap<u8, TestMember>,
     /// The other end of each open connection.
     remote: BTreeMap<End, End>,
@@ -36,7 +36,7 @@ struct World {
 }
 
 fn id(n: u8) -> MemberId {
-    TestNetwork::id(n)
+    TestCluster::id(n)
 }
 
 fn addr(n: u8) -> SocketAddr {
@@ -51,7 +51,7 @@ fn member_at(addr: SocketAddr) -> u8 {
 impl World {
     fn new(seed: u8) -> Self {
         Self {
-            network: TestNetwork::new(&NetworkSpec::default()).unwrap(),
+            cluster: TestCluster::new(&ClusterSpec::default()).unwrap(),
             hosts: BTreeMap::new(),
             remote: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -76,9 +76,9 @@ impl World {
     /// Starts member `n`, whose seeds are the members from 1 to `seeds`.
     fn start(&mut self, n: u8, seeds: u16) {
         let seeds = Seeds::named(seeds);
-        let config = Config { addrs: vec![addr(n)], seeds, ..Config::new(self.network.root()) };
+        let config = Config { addrs: vec![addr(n)], seeds, ..Config::new(self.cluster.root()) };
         let seed = RngSeed([self.rng.below(256) as u8; 32]).child(&alloc::format!("{n}"));
-        let identity = self.network.identity(n);
+        let identity = self.cluster.identity(n);
         let protocol = Protocol::new(config, identity, PersistedState::default(), seed, self.now);
 
         let adapter = StreamAdapter::new(protocol.unwrap());
@@ -171,7 +171,7 @@ impl World {
         let (n, id) = ends[self.rng.below(ends.len() as u64) as usize];
         match self.in_flight.get_mut(&(n, id)).unwrap().pop_front().unwrap() {
             Segment::Handshake(peer) => {
-                let certificate = self.network.identity(peer).certificate;
+                let certificate = self.cluster.identity(peer).certificate;
                 self.adapter(n).on_authenticated(id, &certificate);
             }
             Segment::Bytes(bytes) => self.adapter(n).on_received(id, &bytes),
@@ -405,7 +405,7 @@ fn dial_that_reaches_another_member_fails_with_its_reason() {
     world.turn(1);
     world.send(1, 2, b"hello").unwrap();
 
-    let impostor = world.network.identity(3).certificate;
+    let impostor = world.cluster.identity(3).certificate;
     // The first dial was for the rings, so the message gets one of its own.
     for _ in 0..2 {
         let dials = world.adapter(1).connections.select(id(2), |_| true);

@@ -156,7 +156,7 @@ pub enum Misbehaviour {
     IllegalMask,
     /// A frame that exceeds its size limit.
     TooLarge,
-    /// A certificate from another network.
+    /// A certificate from another cluster.
     ForeignCertificate,
     /// A frame on [`Lane::App`] was lost, duplicated or reordered. Unless the peer is Byzantine, the
     /// transport is not reliable.
@@ -170,7 +170,7 @@ pub enum Misbehaviour {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum Notification {
-    /// This member has joined: it has obtained a view of the network (R9).
+    /// This member has joined: it has obtained a view of the cluster (R9).
     Joined {
         /// Whether fewer contacts responded than the guarantees require. If so, the member keeps
         /// trying other contacts.
@@ -259,7 +259,7 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// The network's root has been rotated ([`View::root`](crate::protocol::view::View::root)).
+    /// The cluster's root has been rotated ([`View::root`](crate::protocol::view::View::root)).
     /// Renew this member's certificate before `until`, when certificates issued under the old root
     /// become invalid.
     RootRotated {
@@ -307,7 +307,7 @@ pub enum Notification {
         ahead_ms: i64,
     },
     /// A round trip took longer than half the [gossip time](crate::params::Params::gossip_time), so
-    /// the network's gossip time is too short for this peer (R5).
+    /// the cluster's gossip time is too short for this peer (R5).
     ///
     /// This is also reported if all round trips to a member exceed the preset's [max round-trip
     /// time](crate::params::Params::max_round_trip) (R1). Until the local member restarts, that case
@@ -361,7 +361,7 @@ pub enum Notification {
         member: MemberId,
     },
     /// The event loop fired a timer late. Peers accuse a stalled member, and report it down if the
-    /// stall exceeds the network's patience.
+    /// stall exceeds the cluster's patience.
     Stalled {
         /// The delay in milliseconds.
         late_ms: u64,
@@ -518,7 +518,7 @@ impl Notification {
     }
 
     /// Returns the member that this notification refers to, or `None` if it concerns the local
-    /// member or the network.
+    /// member or the cluster.
     pub fn subject(&self) -> Option<MemberId> {
         match self {
             Self::Up { member, .. }

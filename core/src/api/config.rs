@@ -12,16 +12,16 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::net::{Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
-/// The network and this member's settings.
+/// The cluster and this member's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The network's root certificate, including the previous root after a rotation.
+    /// The cluster's root certificate, including the previous root after a rotation.
     pub root: Root,
     /// Addresses advertised to other members; at most [`ADDRS_MAX`], and none [undialable](Undialable).
     pub addrs: Vec<SocketAddr>,
     /// Application data to include in this member's note; at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
-    /// Seeds through which to join the network.
+    /// Seeds through which to join the cluster.
     pub seeds: Seeds,
     /// Whether the transport can send and receive plain UDP, and so performs
     /// [`Action::Packet`](crate::Action::Packet). Defaults to `true`.
@@ -71,7 +71,7 @@ impl Seeds {
 }
 
 impl Config {
-    /// Returns the default configuration for the network of `root`: no addresses, tags or seeds,
+    /// Returns the default configuration for the cluster of `root`: no addresses, tags or seeds,
     /// and the built-in signature verifier.
     ///
     /// ```
@@ -191,7 +191,7 @@ pub struct PersistedState {
 }
 
 impl PersistedState {
-    /// Returns `true` if the previous generation left a network that had other members.
+    /// Returns `true` if the previous generation left a cluster that had other members.
     pub(crate) fn has_left_peers(&self) -> bool {
         Frame::decode_saved(&self.records).is_ok_and(|saved| saved.has_left_peers)
     }
@@ -228,7 +228,7 @@ impl PersistedState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The certificate is invalid or belongs to another network.
+    /// The certificate is invalid or belongs to another cluster.
     #[error("invalid certificate: {0}")]
     Certificate(#[from] CertificateError),
     /// The key does not match the certificate.

@@ -102,7 +102,7 @@ counts! {
         pub not_accusable: u64,
         /// Accusations with a live member between the accuser and the accused (R2).
         pub blocked: u64,
-        /// Accusations from a newer protocol version or another network.
+        /// Accusations from a newer protocol version or another cluster.
         pub foreign: u64,
         /// Accusations that failed to parse.
         pub malformed: u64,

@@ -121,11 +121,11 @@ pub enum Input<'a> {
     /// A command from the application or operator.
     Command(Command),
     /// A UDP packet from any sender, which needs no link: a probe, an answer (R10) or a will (R21).
-    /// Use [`NetworkParams::is_packet`](crate::params::NetworkParams::is_packet) if the socket also
+    /// Use [`ClusterParams::is_packet`](crate::params::ClusterParams::is_packet) if the socket also
     /// carries other traffic. A rejected packet can be dropped.
     ///
     /// Bind the socket to one address, or else drop the
-    /// [relay requests](crate::params::NetworkParams::is_relay_request) that were not addressed to this host.
+    /// [relay requests](crate::params::ClusterParams::is_relay_request) that were not addressed to this host.
     Packet {
         /// The source address, which is not authenticated.
         from: SocketAddr,
@@ -223,7 +223,7 @@ pub enum Inbox {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Command {
-    /// Leaves the network by signing a final note with the `leaving` flag.
+    /// Leaves the cluster by signing a final note with the `leaving` flag.
     ///
     /// The note can overtake earlier messages, and their recipients then refuse those messages.
     /// Wait for the outstanding [`Sent`](crate::Notification::Sent) notifications before you leave.
@@ -236,7 +236,7 @@ pub enum Command {
     SetCertificate(Vec<u8>),
     /// Replaces the seeds.
     SetSeeds(Seeds),
-    /// Applies a [revocation list](crate::records) signed by the network's CA (R18). It adds to the
+    /// Applies a [revocation list](crate::records) signed by the cluster's CA (R18). It adds to the
     /// stored lists, and never readmits a member.
     SetRevocations(Vec<u8>),
     /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented
@@ -299,8 +299,8 @@ pub enum Refused {
     /// this lane.
     #[error("input queue is full; try again later")]
     Backpressure,
-    /// The packet is malformed, belongs to another network, or is an outdated will. Drop it.
-    #[error("not a probe, an answer or a current will of this network")]
+    /// The packet is malformed, belongs to another cluster, or is an outdated will. Drop it.
+    #[error("not a probe, an answer or a current will of this cluster")]
     InvalidPacket,
     /// The command's data exceeds a limit.
     #[error("exceeds the limit of {limit}")]
@@ -311,14 +311,14 @@ pub enum Refused {
     /// An advertised address cannot be dialled.
     #[error(transparent)]
     Undialable(#[from] Undialable),
-    /// The certificate is invalid, or does not belong to this member and network.
-    #[error("certificate is not valid for this member and network")]
+    /// The certificate is invalid, or does not belong to this member and cluster.
+    #[error("certificate is not valid for this member and cluster")]
     WrongCertificate,
-    /// The data is not a revocation list signed by this network's CA.
-    #[error("not a revocation list signed by this network's CA")]
+    /// The data is not a revocation list signed by this cluster's CA.
+    #[error("not a revocation list signed by this cluster's CA")]
     WrongRevocations,
-    /// The network's new root requires a later version of Ifrit.
-    #[error("this version of Ifrit is too old for the network's new root: upgrade this member")]
+    /// The cluster's new root requires a later version of Ifrit.
+    #[error("this version of Ifrit is too old for the cluster's new root: upgrade this member")]
     Later,
     /// The member has left. All that remains is to send `Wake` and drain the actions.
     #[error("the member has left")]

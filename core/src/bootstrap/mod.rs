@@ -1,4 +1,4 @@
-//! Joining the network and healing partitions (R9).
+//! Joining the cluster and healing partitions (R9).
 //!
 //! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
 //! or the operator (seeds), or come from the view that its previous generation saved. [`join`]
@@ -53,7 +53,7 @@ pub(crate) struct Bootstrap {
     first_linked: Option<Mono>,
     /// Time since which the CA or the operator has stated that there are no other members.
     alone_since: Option<Mono>,
-    /// Whether the previous generation left a network that had other members.
+    /// Whether the previous generation left a cluster that had other members.
     has_left_peers: bool,
     /// Whether the previous generation saved other members.
     has_saved_view: bool,

@@ -13,8 +13,8 @@
 //! | basic constraints | critical, CA | absent or not CA |
 //! | key usage | critical, keyCertSign and cRLSign | absent |
 //! | extended key usage | absent | absent, or server and client authentication |
-//! | subject alternative name | absent | one URI, `ifrit://NETWORK/ID` |
-//! | [`PARAMS_OID`] | the [`NetworkParams`] | ignored |
+//! | subject alternative name | absent | one URI, `ifrit://CLUSTER/ID` |
+//! | [`PARAMS_OID`] | the [`ClusterParams`] | ignored |
 //! | [`GRANT_OID`] | ignored | optional, not critical: the [`Grant`] |
 //! | any other critical extension | rejected as a later version | rejected |
 //!
@@ -29,10 +29,10 @@ mod succession;
 mod tests;
 
 use crate::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     codes::HASH_RECORD,
     crypto::{Hash, PublicKey, Signature, Verifier, hash},
-    params::NetworkParams,
+    params::ClusterParams,
 };
 use alloc::{boxed::Box, format, string::String, sync::Arc};
 use core::time::Duration;
@@ -43,14 +43,14 @@ pub use open::{OPEN_SERIAL, open_id, open_signer};
 pub use params::PARAMS_OID;
 pub use succession::FormerRoot;
 
-/// The CA's certificate, which defines the network.
+/// The CA's certificate, which defines the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Root {
-    /// Network parameters from the certificate's extension.
-    pub params: NetworkParams,
+    /// Cluster parameters from the certificate's extension.
+    pub params: ClusterParams,
     /// The CA's public key.
     pub key: PublicKey,
-    /// Serial number, or 0 if it is longer than 8 bytes. The CA numbers the roots of a network
+    /// Serial number, or 0 if it is longer than 8 bytes. The CA numbers the roots of a cluster
     /// from 1.
     pub serial: u64,
     /// Start of the validity period.
@@ -63,7 +63,7 @@ pub struct Root {
     der: Arc<[u8]>,
     /// DER-encoded subject, which is the issuer of every member certificate.
     subject: Arc<[u8]>,
-    /// DER-encoded validity period shared by all certificates. Only set in an open network.
+    /// DER-encoded validity period shared by all certificates. Only set in an open cluster.
     open: Option<Arc<[u8]>>,
     /// The previous root, if certificates issued by it may still be valid.
     former: Option<Arc<FormerRoot>>,
@@ -106,18 +106,18 @@ pub enum CertificateError {
     NewerVersion,
     /// The root's parameters are in a format that this version no longer supports.
     #[error(
-        "this network was created by an older version of Ifrit and is no longer supported: run that version, or create a new network"
+        "this cluster was created by an older version of Ifrit and is no longer supported: run that version, or create a new cluster"
     )]
     OlderVersion,
-    /// The certificate belongs to another network.
-    #[error("certificate belongs to another network")]
-    OtherNetwork,
-    /// The certificate belongs to this network but has an unknown issuer: either a successor of the
+    /// The certificate belongs to another cluster.
+    #[error("certificate belongs to another cluster")]
+    OtherCluster,
+    /// The certificate belongs to this cluster but has an unknown issuer: either a successor of the
     /// trusted root or a forgery.
-    #[error("certificate was issued by an unknown root of this network")]
+    #[error("certificate was issued by an unknown root of this cluster")]
     UnknownRoot,
     /// The certificate was not signed by the root.
-    #[error("not signed by this network's CA")]
+    #[error("not signed by this cluster's CA")]
     BadSignature,
 }
 
@@ -172,7 +172,7 @@ impl Root {
 }
 
 impl Certificate {
-    /// Parses a member certificate and checks its profile and network, but not its signature or
+    /// Parses a member certificate and checks its profile and cluster, but not its signature or
     /// validity period. A certificate issued by the former root expires no later than trust in that
     /// root.
     ///
@@ -322,14 +322,14 @@ pub fn expiry_of(der: &[u8]) -> Result<Wall, CertificateError> {
     profile::not_after(Envelope::open(der)?.tbs(der))
 }
 
-/// Returns the id in a member certificate of the network of `root`, regardless of its issuer and
+/// Returns the id in a member certificate of the cluster of `root`, regardless of its issuer and
 /// without verifying it.
 pub fn claimed_id(der: &[u8], root: &Root) -> Option<MemberId> {
     profile::claimed_id(Envelope::open(der).ok()?.tbs(der), root)
 }
 
-/// Returns the URI used in a member certificate: `ifrit://NETWORK/ID`, with 16 hex digits and 52
+/// Returns the URI used in a member certificate: `ifrit://CLUSTER/ID`, with 16 hex digits and 52
 /// base32 characters.
-pub fn member_uri(network: &NetworkId, id: &MemberId) -> String {
-    format!("{}{network}/{}", profile::SCHEME, id.base32())
+pub fn member_uri(cluster: &ClusterId, id: &MemberId) -> String {
+    format!("{}{cluster}/{}", profile::SCHEME, id.base32())
 }

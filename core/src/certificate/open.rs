@@ -1,52 +1,52 @@
-//! Open networks, which anyone can join and which provide no guarantees.
+//! Open clusters, which anyone can join and which provide no guarantees.
 //!
-//! The root's private key is not secret: it is derived from the network id in the root certificate.
-//! Anyone who has the root can therefore issue certificates and detect that the network is open. A
+//! The root's private key is not secret: it is derived from the cluster id in the root certificate.
+//! Anyone who has the root can therefore issue certificates and detect that the cluster is open. A
 //! single machine can run any number of members, and can grind keys to choose its ring positions.
 //!
 //! The contents of a certificate must be fully determined by its key. Otherwise an attacker could
 //! issue a certificate for another member's key that expires tomorrow and supersedes that member's
 //! own certificate (R18). Each key thus has exactly one TBS: the id is the hash of the key, the
-//! validity period is that of the root, and all other fields are fixed. An open network expires
+//! validity period is that of the root, and all other fields are fixed. An open cluster expires
 //! with its root and does not support revocation.
 
 use super::{CertificateError, Root};
 use crate::{
-    MemberId, NetworkId,
+    ClusterId, MemberId,
     codes::HASH_OPEN,
     crypto::{P256Signer, PublicKey, Signer, hash},
 };
 use CertificateError::Profile;
 
-/// Serial number of all member certificates in an open network. The root has serial number 1.
+/// Serial number of all member certificates in an open cluster. The root has serial number 1.
 pub const OPEN_SERIAL: u8 = 2;
 
-/// Derives the root signing key of an open network.
-pub fn open_signer(network: &NetworkId) -> P256Signer {
-    let scalar = |attempt: u8| hash(HASH_OPEN, &[&network.0, &[attempt]]);
+/// Derives the root signing key of an open cluster.
+pub fn open_signer(cluster: &ClusterId) -> P256Signer {
+    let scalar = |attempt: u8| hash(HASH_OPEN, &[&cluster.0, &[attempt]]);
     let key = (0..=u8::MAX).find_map(|attempt| P256Signer::from_scalar(&scalar(attempt)));
     key.expect("each hash is a valid scalar except with probability 2⁻³²")
 }
 
-/// Derives a member id from its key in an open network.
+/// Derives a member id from its key in an open cluster.
 pub fn open_id(key: &PublicKey) -> MemberId {
     MemberId(hash(b"", &[&key.0]))
 }
 
 impl Root {
-    /// Returns `true` if the network is open, meaning that anyone can create members and no
+    /// Returns `true` if the cluster is open, meaning that anyone can create members and no
     /// guarantees apply.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
     }
 }
 
-/// Returns `true` if `key` is the public root key of an open network.
-pub(super) fn is_open(network: &NetworkId, key: &PublicKey) -> bool {
-    open_signer(network).public_key() == *key
+/// Returns `true` if `key` is the public root key of an open cluster.
+pub(super) fn is_open(cluster: &ClusterId, key: &PublicKey) -> bool {
+    open_signer(cluster).public_key() == *key
 }
 
-/// Checks that a certificate is the canonical one for `key` in an open network.
+/// Checks that a certificate is the canonical one for `key` in an open cluster.
 pub(super) fn check(
     id: &MemberId,
     key: &PublicKey,
@@ -54,13 +54,13 @@ pub(super) fn check(
     is_plain: bool,
 ) -> Result<(), CertificateError> {
     if *id != open_id(key) {
-        return Err(Profile("id must be the hash of the key in an open network"));
+        return Err(Profile("id must be the hash of the key in an open cluster"));
     }
     if !has_root_dates {
-        return Err(Profile("validity period must match the root in an open network"));
+        return Err(Profile("validity period must match the root in an open cluster"));
     }
     if !is_plain {
-        return Err(Profile("non-canonical fields are not allowed in an open network"));
+        return Err(Profile("non-canonical fields are not allowed in an open cluster"));
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! Encoding of the network parameters in the root certificate's extension.
+//! Encoding of the cluster parameters in the root certificate's extension.
 
 use crate::{
-    NetworkId,
-    params::{NetworkParams, Preset},
+    ClusterId,
+    params::{ClusterParams, Preset},
     util::read::Reader,
 };
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 /// Format of the parameters, which is their first byte.
 pub(super) const VERSION: u8 = 3;
 
-impl NetworkParams {
+impl ClusterParams {
     /// Encodes the parameters for the root's extension, as specified in WIRE.md.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -34,8 +34,8 @@ impl NetworkParams {
         bytes
     }
 
-    /// Decodes the output of [`NetworkParams::encode`]. Returns `None` if the input is malformed or
-    /// [`NetworkParams::check`] fails.
+    /// Decodes the output of [`ClusterParams::encode`]. Returns `None` if the input is malformed or
+    /// [`ClusterParams::check`] fails.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
@@ -43,7 +43,7 @@ impl NetworkParams {
         }
 
         let params = Self {
-            id: NetworkId(reader.array()?),
+            id: ClusterId(reader.array()?),
             rings: reader.u8()?,
             members: read_u32(&mut reader)?,
             byzantine_ppm: read_u32(&mut reader)?,

@@ -5,9 +5,9 @@ use crate::{
     MemberId, Wall,
     crypto::{PublicKey, Signature},
     limits::CERTIFICATE_MAX,
-    params::NetworkParams,
+    params::ClusterParams,
 };
-use CertificateError::{Malformed, NewerVersion, OtherNetwork, Profile, UnknownRoot};
+use CertificateError::{Malformed, NewerVersion, OtherCluster, Profile, UnknownRoot};
 use alloc::{sync::Arc, vec::Vec};
 use der::{
     Decode, Encode, Header, Reader, SliceReader, Tag,
@@ -71,7 +71,7 @@ impl Envelope {
         let signature = decode_signature(signature).ok_or(Malformed)?;
         if !signature.is_low_s() {
             return Err(Profile(
-                "signature has a high s; other tools produce that half of the time, so let the network's CA issue the certificate",
+                "signature has a high s; other tools produce that half of the time, so let the cluster's CA issue the certificate",
             ));
         }
         Ok(envelope)
@@ -122,7 +122,7 @@ fn decode_signature(bit_string: &[u8]) -> Option<Signature> {
 
 pub(super) struct RootFields {
     pub(super) serial: u64,
-    pub(super) params: NetworkParams,
+    pub(super) params: ClusterParams,
     pub(super) key: PublicKey,
     pub(super) not_before: Wall,
     pub(super) not_after: Wall,
@@ -149,7 +149,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
             EXTENDED_KEY_USAGE | ALTERNATIVE_NAME => {
                 return Err(Profile("root has a member-only extension"));
             }
-            oid if oid.arcs().eq(PARAMS_OID) => params = Some(network_params(value)?),
+            oid if oid.arcs().eq(PARAMS_OID) => params = Some(cluster_params(value)?),
             _ => reject_if_critical(extension)?,
         }
     }
@@ -158,7 +158,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     }
 
     let (not_before, not_after) = tbs.dates()?;
-    let params = params.ok_or(Profile("root has no network parameters"))?;
+    let params = params.ok_or(Profile("root has no cluster parameters"))?;
     Ok(RootFields {
         params,
         validity: tbs.validity()?.into(),
@@ -237,7 +237,7 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
             BASIC_CONSTRAINTS => return Err(Profile("member certificate is marked as a CA")),
             KEY_USAGE => {
                 return Err(Profile(
-                    "member certificate has a key usage extension, which other tools add by default; let the network's CA issue the certificate",
+                    "member certificate has a key usage extension, which other tools add by default; let the cluster's CA issue the certificate",
                 ));
             }
             EXTENDED_KEY_USAGE if value != SERVER_AND_CLIENT_AUTH => {
@@ -276,7 +276,7 @@ pub(super) fn claimed_id(tbs: &[u8], root: &Root) -> Option<MemberId> {
 /// Extracts the member id from a `SubjectAltName` with exactly one URI.
 fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
     const INVALID_SAN: CertificateError =
-        Profile("subject alternative name must be a single `ifrit://NETWORK/ID` URI");
+        Profile("subject alternative name must be a single `ifrit://CLUSTER/ID` URI");
 
     // A valid URI is 77 bytes long, so both headers use the short length form.
     let (&[0x30, outer, 0x86, inner], uri) = value.split_first_chunk().ok_or(INVALID_SAN)? else {
@@ -288,27 +288,27 @@ fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
 
     let uri = core::str::from_utf8(uri).map_err(|_| INVALID_SAN)?;
     let path = uri.strip_prefix(SCHEME).ok_or(INVALID_SAN)?;
-    let (network, id) = path.split_once('/').ok_or(INVALID_SAN)?;
+    let (cluster, id) = path.split_once('/').ok_or(INVALID_SAN)?;
     let id = MemberId::from_base32(id).map_err(|_| INVALID_SAN)?;
     if uri == super::member_uri(&root.params.id, &id) {
         return Ok(id);
     }
 
-    // Only a URI that is otherwise canonical counts as that of another network.
-    let is_network = network.len() == 16
-        && network.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    Err(if is_network && uri.ends_with(&id.base32()) { OtherNetwork } else { INVALID_SAN })
+    // Only a URI that is otherwise canonical counts as that of another cluster.
+    let is_cluster = cluster.len() == 16
+        && cluster.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    Err(if is_cluster && uri.ends_with(&id.base32()) { OtherCluster } else { INVALID_SAN })
 }
 
 /// Decodes the parameters from the extension's OCTET STRING.
-fn network_params(value: &[u8]) -> Result<NetworkParams, CertificateError> {
+fn cluster_params(value: &[u8]) -> Result<ClusterParams, CertificateError> {
     let octets = <&OctetStringRef>::from_der(value).map_err(|_| Malformed)?;
     let bytes = octets.as_bytes();
 
     match bytes.first() {
         Some(&version) if version < params::VERSION => Err(CertificateError::OlderVersion),
         Some(&version) if version > params::VERSION => Err(NewerVersion),
-        _ => NetworkParams::decode(bytes).ok_or(Profile("invalid network parameters")),
+        _ => ClusterParams::decode(bytes).ok_or(Profile("invalid cluster parameters")),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Root rotation (PROTOCOL.md, "Certificates and revocation").
 //!
-//! The network id and all parameters except the timing stay the same. Like every root, the new
+//! The cluster id and all parameters except the timing stay the same. Like every root, the new
 //! root is self-signed. The old root issues a *cross certificate* for the new root's name and key.
 //! Until the cross certificate expires, certificates from both roots are valid, and members renew
 //! theirs. After that, plus the max clock skew, certificates from the old root are invalid
@@ -23,7 +23,7 @@ use crate::{
     crypto::{Hash, Verifier},
     limits::BUNDLE_MAX,
 };
-use CertificateError::{BadSignature, Malformed, NewerVersion, OtherNetwork, Profile};
+use CertificateError::{BadSignature, Malformed, NewerVersion, OtherCluster, Profile};
 use alloc::{sync::Arc, vec::Vec};
 
 /// A root that has been replaced.
@@ -97,7 +97,7 @@ impl Root {
     ///
     /// # Errors
     /// Returns a [`CertificateError`] unless `former` issued `cross` for this root and both belong
-    /// to the same network, which must not be open.
+    /// to the same cluster, which must not be open.
     pub fn with_former(
         self,
         former: Self,
@@ -105,13 +105,13 @@ impl Root {
         verifier: &dyn Verifier,
     ) -> Result<Self, CertificateError> {
         if former.params.id != self.params.id {
-            return Err(OtherNetwork);
+            return Err(OtherCluster);
         }
         if !self.params.can_replace(&former.params) {
             return Err(Profile("successor root changes parameters other than the timing"));
         }
         if self.is_open() || former.is_open() {
-            return Err(Profile("open networks do not support root rotation"));
+            return Err(Profile("open clusters do not support root rotation"));
         }
         if former.subject == self.subject || former.key == self.key {
             return Err(Profile("successor root must have a new name and a new key"));

@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::{
-    NetworkId,
+    ClusterId,
     crypto::{P256Signer, P256Verifier, Signer},
     intake::trust::Trust,
     membership::shared::NoInterning,
-    params::{NetworkSpec, Preset},
+    params::{ClusterSpec, Preset},
     records::revocation,
 };
 use alloc::{string::ToString, vec, vec::Vec};
@@ -45,7 +45,7 @@ fn extension(oid: &[u8], critical: bool, value: &[u8]) -> Vec<u8> {
     sequence(&[tlv(6, oid), flag, tlv(4, value)])
 }
 
-/// The variable parts of a certificate. `member()` returns a valid member certificate for network 1.
+/// The variable parts of a certificate. `member()` returns a valid member certificate for cluster 1.
 #[derive(Clone)]
 struct Fields {
     version: Vec<u8>,
@@ -77,10 +77,10 @@ fn uri(text: &str) -> Vec<u8> {
 
 const ID: MemberId = MemberId([9; 32]);
 
-fn network_params() -> NetworkParams {
-    NetworkParams::new(
-        NetworkId([1; 32]),
-        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
+fn cluster_params() -> ClusterParams {
+    ClusterParams::new(
+        ClusterId([1; 32]),
+        &ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() },
     )
     .expect("default spec is valid")
 }
@@ -95,7 +95,7 @@ fn member() -> Fields {
         until: tlv(0x17, b"270101000000Z"),
         key: spki(&signer(2).public_key()),
         extensions: vec![
-            extension(SAN, true, &uri(&member_uri(&NetworkId([1; 32]), &ID))),
+            extension(SAN, true, &uri(&member_uri(&ClusterId([1; 32]), &ID))),
             extension(EKU, false, &SERVER_AND_CLIENT_AUTH),
         ],
         outer_algorithm: ECDSA.into(),
@@ -112,7 +112,7 @@ fn root_fields() -> Fields {
         extensions: vec![
             extension(BC, true, &[0x30, 3, 1, 1, 0xff]),
             extension(USAGE, true, &[3, 2, 1, 6]),
-            extension(PARAMS, false, &tlv(4, &network_params().encode())),
+            extension(PARAMS, false, &tlv(4, &cluster_params().encode())),
         ],
         ..member()
     }
@@ -165,7 +165,7 @@ fn conforming_certificate_is_accepted() {
     assert_eq!((certificate.der(), certificate.tbs()), (&der[..], &member().tbs()[..]));
     assert_eq!(certificate.hash, hash(HASH_RECORD, &[&member().tbs()]));
     assert!(certificate.verify(&root(), &P256Verifier));
-    assert_eq!(root().params, network_params());
+    assert_eq!(root().params, cluster_params());
     assert_eq!(root().key, signer(1).public_key());
 
     let mut harmless = member();
@@ -205,7 +205,7 @@ fn nonconforming_member_certificate_is_rejected() {
                 extension(EKU, false, &[&[0x30, 10], &SERVER_AND_CLIENT_AUTH[12..]].concat())
         }),
         ("two names", |f| {
-            let one = tlv(0x86, member_uri(&NetworkId([1; 32]), &ID).as_bytes());
+            let one = tlv(0x86, member_uri(&ClusterId([1; 32]), &ID).as_bytes());
             f.extensions[0] = extension(SAN, true, &sequence(&[one.clone(), one]));
         }),
         ("DNS name", |f| {
@@ -232,7 +232,7 @@ fn nonconforming_member_certificate_is_rejected() {
             "{case}: {error:?}"
         );
     }
-    let good = member_uri(&NetworkId([1; 32]), &ID);
+    let good = member_uri(&ClusterId([1; 32]), &ID);
     for text in [
         good.to_uppercase(),
         good.replace("ifrit:", "http:"),
@@ -245,7 +245,7 @@ fn nonconforming_member_certificate_is_rejected() {
     ] {
         assert!(matches!(uri_is(&text), Err(CertificateError::Profile(_))), "{text}");
     }
-    assert_eq!(uri_is(&member_uri(&NetworkId([2; 32]), &ID)), Err(CertificateError::OtherNetwork));
+    assert_eq!(uri_is(&member_uri(&ClusterId([2; 32]), &ID)), Err(CertificateError::OtherCluster));
     assert_eq!(
         parse(&Fields { issuer: "ifrit 2", ..member() }),
         Err(CertificateError::UnknownRoot)
@@ -264,13 +264,13 @@ fn nonconforming_root_is_rejected() {
         ("no keyCertSign", |f| f.extensions[1] = extension(USAGE, true, &[3, 2, 7, 0x80])),
         ("no parameters", |f| drop(f.extensions.remove(2))),
         ("no octet string", |f| {
-            f.extensions[2] = extension(PARAMS, false, &network_params().encode())
+            f.extensions[2] = extension(PARAMS, false, &cluster_params().encode())
         }),
         ("not self-issued", |f| f.issuer = "ifrit 2"),
         ("member URI", |f| f.extensions.push(member().extensions[0].clone())),
         ("unknown critical", |f| f.extensions.push(extension(&[0x2a, 3], true, b""))),
         ("even ring count", |f| {
-            let params = NetworkParams { rings: 22, ..network_params() };
+            let params = ClusterParams { rings: 22, ..cluster_params() };
             f.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
         }),
     ];
@@ -373,7 +373,7 @@ fn r18_root_requiring_newer_version_is_not_misbehaviour() {
     let mut receive = |succession: Vec<u8>| {
         let fields = revocation::RevocationFields { sequence: 1, entries: vec![], succession };
         trust.verify_list(
-            &fields.sign(&network_params(), &mut signer(4)).expect("list is within limits"),
+            &fields.sign(&cluster_params(), &mut signer(4)).expect("list is within limits"),
         )
     };
 
@@ -478,13 +478,13 @@ fn r18_successor_requires_matching_cross_certificate() {
     assert!(bundle(&root, &former, &member().signed(1)).is_err());
 
     let mut other = successor_fields();
-    let params = NetworkParams::new(
-        NetworkId([2; 32]),
-        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
+    let params = ClusterParams::new(
+        ClusterId([2; 32]),
+        &ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() },
     )
     .expect("default spec is valid");
     other.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
-    assert_eq!(bundle(&other.signed(4), &former, &cross), Err(CertificateError::OtherNetwork));
+    assert_eq!(bundle(&other.signed(4), &former, &cross), Err(CertificateError::OtherCluster));
 
     assert!(
         matches!(bundle(&former, &former, &cross), Err(CertificateError::Profile(_))),
@@ -615,7 +615,7 @@ fn validity_allows_clock_skew_at_both_ends() {
 
 #[test]
 fn parameter_encoding_is_stable() {
-    let params = NetworkParams { patience_ms: 0x373, ..network_params() };
+    let params = ClusterParams { patience_ms: 0x373, ..cluster_params() };
     let bytes = params.encode();
     assert_eq!(bytes[..2], [3, 1]);
     assert_eq!(
@@ -625,13 +625,13 @@ fn parameter_encoding_is_stable() {
             0, 0, 2, 0x58, 0, 0, 7, 0xd0
         ]
     );
-    assert_eq!(NetworkParams::decode(&bytes), Some(params));
+    assert_eq!(ClusterParams::decode(&bytes), Some(params));
 
-    let faster = NetworkParams { values_rate: 0x1_0000, ..params };
+    let faster = ClusterParams { values_rate: 0x1_0000, ..params };
     assert_eq!(faster.encode(), [&bytes[..59], &[0, 1, 0, 0]].concat());
-    assert_eq!(NetworkParams::decode(&faster.encode()), Some(faster));
-    assert_eq!(NetworkParams::decode(&bytes[..62]), None);
-    assert_eq!(NetworkParams::decode(&[&bytes[..], &[0]].concat()), None);
+    assert_eq!(ClusterParams::decode(&faster.encode()), Some(faster));
+    assert_eq!(ClusterParams::decode(&bytes[..62]), None);
+    assert_eq!(ClusterParams::decode(&[&bytes[..], &[0]].concat()), None);
 }
 
 proptest! {
@@ -640,7 +640,7 @@ proptest! {
         let _ = Root::parse(&bytes, &P256Verifier);
         let _ = Certificate::parse(&bytes, &root());
         let _ = Root::from_bundle(&bytes, &P256Verifier);
-        let _ = NetworkParams::decode(&bytes);
+        let _ = ClusterParams::decode(&bytes);
     }
 
     #[test]
@@ -684,13 +684,13 @@ proptest! {
         epsilon_ppm in 0u32..1_100_000, preset in 0usize..3, numbers in any::<[u32; 3]>(),
     ) {
         bytes[0] = bytes[0].max(1);
-        let params = NetworkParams {
-            id: NetworkId(bytes), rings, members, byzantine_ppm, epsilon_ppm,
+        let params = ClusterParams {
+            id: ClusterId(bytes), rings, members, byzantine_ppm, epsilon_ppm,
             preset: [Preset::Lan, Preset::Wan, Preset::Local][preset],
             patience_ms: numbers[0] % 40_000, lease_s: numbers[1], max_clock_skew_s: numbers[2],
             values_rate: 1_999 + numbers[1] % 4,
         };
-        let decoded = NetworkParams::decode(&params.encode());
+        let decoded = ClusterParams::decode(&params.encode());
         prop_assert_eq!(decoded, params.check().is_ok().then_some(params));
     }
 }

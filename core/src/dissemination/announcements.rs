@@ -118,7 +118,7 @@ impl Announcements {
     ///
     /// The pause is one hop time after a single change, a sixteenth of the gossip time after
     /// several changes, and an eighth after many. An isolated change is thus announced immediately,
-    /// while changes during network startup are announced in batches of hundreds.
+    /// while changes during cluster startup are announced in batches of hundreds.
     pub(crate) fn send(
         &mut self,
         to: Vec<MemberId>,
@@ -166,11 +166,11 @@ impl Announcements {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, accuse, before, id, network, now, world};
+    use crate::membership::fixture::{RINGS, accuse, before, cluster, id, now, world};
 
     #[test]
     fn r7_changes_after_announcement_are_batched() {
-        let members = world(&network(RINGS));
+        let members = world(&cluster(RINGS));
         let mut announcements = Announcements::default();
         let at = now(1_000).mono;
 
@@ -186,10 +186,10 @@ mod tests {
 
     #[test]
     fn r7_extra_accusations_are_announced_later_unless_rebutted() {
-        let network = network(RINGS);
-        let mut members = world(&network);
+        let cluster = cluster(RINGS);
+        let mut members = world(&cluster);
         let near = before(&members, 0, 0)[0];
-        members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
+        members.accuse(accuse(&cluster, near, 0, 0, 1), now(1).mono);
 
         let mut announcements = Announcements::default();
         let at = now(1).mono;

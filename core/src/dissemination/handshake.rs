@@ -306,7 +306,7 @@ mod tests {
     use super::*;
     use crate::{
         api::action::Action,
-        membership::fixture::{RINGS, accuse, before, id, ix, network, now, world},
+        membership::fixture::{RINGS, accuse, before, cluster, id, ix, now, world},
     };
 
     const PEER: u8 = 0;
@@ -314,10 +314,10 @@ mod tests {
 
     /// Sets up a link to an accused member.
     fn link_to_accused() -> (Membership, Handshakes, Outbox) {
-        let network = network(RINGS);
-        let mut members = world(&network);
+        let cluster = cluster(RINGS);
+        let mut members = world(&cluster);
         let near = before(&members, PEER, 0)[0];
-        members.accuse(accuse(&network, near, PEER, 0, 1), now(1).mono);
+        members.accuse(accuse(&cluster, near, PEER, 0, 1), now(1).mono);
         let (mut handshakes, mut out) = (Handshakes::new(), Outbox::default());
         handshakes.on_link_up(id(PEER));
         out.link_up(id(PEER));

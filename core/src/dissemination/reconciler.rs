@@ -258,12 +258,12 @@ mod tests {
     use super::*;
     use crate::{
         RngSeed,
-        membership::fixture::{RINGS, id, ix, network, world},
+        membership::fixture::{RINGS, cluster, id, ix, world},
     };
 
     #[test]
     fn r7_only_differing_records_of_other_members_are_requested() {
-        let mut members = world(&network(RINGS));
+        let mut members = world(&cluster(RINGS));
         let mut out = Outbox::default();
         out.link_up(id(1));
         members.digest();

@@ -410,12 +410,12 @@ mod tests {
     use super::*;
     use crate::{
         RngSeed,
-        membership::fixture::{RINGS, id, network, world},
+        membership::fixture::{RINGS, cluster, id, world},
     };
 
     #[test]
     fn r23_giving_up_on_peer_does_not_trigger_full_scan() {
-        let members = world(&network(RINGS));
+        let members = world(&cluster(RINGS));
         let mut out = Outbox::default();
         let mut rng = RngSeed([0; 32]).rng();
 

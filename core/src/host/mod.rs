@@ -20,7 +20,7 @@ use crate::{
     limits::{SLOWDOWN_MAX, STALL_REPORT_MIN},
     links::Outbox,
     membership::Membership,
-    params::{NetworkParams, Params},
+    params::{ClusterParams, Params},
 };
 use core::time::Duration;
 use persistence::Persistence;
@@ -125,11 +125,11 @@ impl HostHealth {
     pub(crate) fn reseed(
         &mut self,
         rng: &mut Rng,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         signer: &mut dyn Signer,
         now: Mono,
     ) -> bool {
-        self.reseed.poll(rng, network, signer, now)
+        self.reseed.poll(rng, cluster, signer, now)
     }
 
     /// Returns how late `now` is for a deadline, not counting the time before the `previous` input.

@@ -5,7 +5,7 @@ use crate::{
     codes::{BODY_RESEED, BODY_VERSION},
     crypto::{Signer, hash},
     limits::RESEED_INTERVAL,
-    params::NetworkParams,
+    params::ClusterParams,
 };
 
 /// The schedule of reseeds. It needs no timer, because the generator is only used while handling an input.
@@ -26,7 +26,7 @@ impl Reseed {
     pub(crate) fn poll(
         &mut self,
         rng: &mut Rng,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         signer: &mut dyn Signer,
         now: Mono,
     ) -> bool {
@@ -37,7 +37,7 @@ impl Reseed {
 
         let state = [(); 4].map(|()| rng.next_u64().to_be_bytes());
         let body =
-            [&[BODY_VERSION, BODY_RESEED][..], &network.id.prefix(), state.as_flattened()].concat();
+            [&[BODY_VERSION, BODY_RESEED][..], &cluster.id.prefix(), state.as_flattened()].concat();
         let signature = signer.sign(&body);
 
         *rng = RngSeed(hash(b"ifrit reseed 1", &[&body, &signature.0])).rng();
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
     use crate::{
         crypto::P256Signer,
-        membership::fixture::{RINGS, network},
+        membership::fixture::{RINGS, cluster},
     };
 
     #[test]
@@ -58,7 +58,7 @@ mod tests {
         let draw = |key: u8, now: Mono| {
             let mut rng = RngSeed([1; 32]).rng();
             let mut signer = P256Signer::from_scalar(&[key; 32]).unwrap();
-            Reseed::new(Mono(0)).poll(&mut rng, &network(RINGS), &mut signer, now);
+            Reseed::new(Mono(0)).poll(&mut rng, &cluster(RINGS), &mut signer, now);
             rng.next_u64()
         };
 

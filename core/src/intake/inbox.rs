@@ -5,7 +5,7 @@ use crate::{
     limits::{FRAME_MAX, INBOX_BYTES_MAX, QUEUE_PER_LINK, RECORD_MAX},
     links::Links,
     membership::Membership,
-    params::NetworkParams,
+    params::ClusterParams,
     records::accusation::Accusation,
     wire::Bundle,
 };
@@ -86,10 +86,10 @@ impl Sender {
         me: MemberId,
         has_joined: bool,
         members: &Membership,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
     ) {
         if has_joined && !self.is_neighbour && !self.is_solicited {
-            let filter = unsolicited_filter(bundles, self.id, me, members, network);
+            let filter = unsolicited_filter(bundles, self.id, me, members, cluster);
             bundles.retain(filter);
         }
     }
@@ -103,7 +103,7 @@ fn unsolicited_filter<'a>(
     from: MemberId,
     me: MemberId,
     members: &'a Membership,
-    network: &NetworkParams,
+    cluster: &ClusterParams,
 ) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
     let own_note = members.by_id(&me).map(|peer| &peer.note);
     // An accusation for the current epoch is always verified, so a forgery closes the link.
@@ -116,7 +116,7 @@ fn unsolicited_filter<'a>(
         .iter()
         .find(|bundle| bundle.id == me)
         .and_then(|bundle| bundle.accusations.first())
-        .and_then(|bytes| Accusation::parse(bytes, network).ok())
+        .and_then(|bytes| Accusation::parse(bytes, cluster).ok())
         .filter(is_current);
 
     move |bundle| {
@@ -319,7 +319,7 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, accuse, before, id, network, now, world};
+    use crate::membership::fixture::{RINGS, accuse, before, cluster, id, now, world};
 
     fn queued(id: u8, bytes: usize) -> PendingBundle {
         let accusations = alloc::vec![alloc::vec![0; bytes]];
@@ -367,14 +367,14 @@ mod tests {
 
     #[test]
     fn r8_non_neighbour_may_send_only_accusation_dependencies() {
-        let network = network(RINGS);
-        let members = world(&network);
+        let cluster = cluster(RINGS);
+        let members = world(&cluster);
         let [near, accuser, beyond, from, ..] = before(&members, 0, 0)[..] else {
             panic!("expected six other members")
         };
 
         let accepted = |epoch| {
-            let accusation = accuse(&network, accuser, 0, 0, epoch);
+            let accusation = accuse(&cluster, accuser, 0, 0, epoch);
             let note = |of| Bundle {
                 id: id(of),
                 certificate: None,
@@ -388,7 +388,7 @@ mod tests {
             };
             let bundles = [note(from), note(beyond), note(near), note(accuser), of_me];
 
-            let is_accepted = unsolicited_filter(&bundles, id(from), id(0), &members, &network);
+            let is_accepted = unsolicited_filter(&bundles, id(from), id(0), &members, &cluster);
             bundles
                 .iter()
                 .filter(|bundle| is_accepted(bundle))
@@ -402,11 +402,11 @@ mod tests {
 
     #[test]
     fn r23_bundles_are_verified_in_priority_order() {
-        let network = network(RINGS);
+        let cluster = cluster(RINGS);
         let me = id(6);
-        let mut members = world(&network);
+        let mut members = world(&cluster);
         let near = before(&members, 0, 0)[0];
-        members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
+        members.accuse(accuse(&cluster, near, 0, 0, 1), now(1).mono);
 
         let about = |member, note| Bundle {
             id: id(member),

@@ -181,7 +181,7 @@ impl Validator<'_> {
             Err(CertificateError::UnknownRoot | CertificateError::NewerVersion) => {
                 Err(Rejection::Unacceptable("the certificate has an unknown root or version"))
             }
-            Err(CertificateError::OtherNetwork) => {
+            Err(CertificateError::OtherCluster) => {
                 Err(Rejection::Misbehaviour(Misbehaviour::ForeignCertificate))
             }
             Ok(_) | Err(_) => Err(Rejection::Misbehaviour(Misbehaviour::Malformed)),
@@ -309,10 +309,10 @@ impl Validator<'_> {
 
     fn parse_note(&self, bundle: &PendingBundle) -> Result<Note, Rejection> {
         let bytes = bundle.note.as_deref().ok_or(Rejection::Duplicate)?;
-        match Note::parse(bytes, self.trust.network()) {
+        match Note::parse(bytes, self.trust.cluster()) {
             Ok(note) if note.id() == bundle.id => Ok(note),
-            Err(NoteError::NewerVersion | NoteError::OtherNetwork) => {
-                Err(Rejection::Unacceptable("the note is for another version or network"))
+            Err(NoteError::NewerVersion | NoteError::OtherCluster) => {
+                Err(Rejection::Unacceptable("the note is for another version or cluster"))
             }
             Err(NoteError::IllegalMask) => Err(Rejection::Misbehaviour(Misbehaviour::IllegalMask)),
             Ok(_) | Err(NoteError::Malformed) => {
@@ -412,11 +412,11 @@ impl Validator<'_> {
         accused: &MemberId,
         bytes: &[u8],
     ) -> Result<Accusation, Rejection> {
-        match Accusation::parse(bytes, self.trust.network()) {
+        match Accusation::parse(bytes, self.trust.cluster()) {
             Ok(accusation) if accusation.accused == *accused => Ok(accusation),
-            Err(AccusationError::NewerVersion | AccusationError::OtherNetwork) => {
+            Err(AccusationError::NewerVersion | AccusationError::OtherCluster) => {
                 self.counts.foreign += 1;
-                Err(Rejection::Unacceptable("the accusation is for another version or network"))
+                Err(Rejection::Unacceptable("the accusation is for another version or cluster"))
             }
             Ok(_) | Err(AccusationError::Malformed) => {
                 self.counts.malformed += 1;
@@ -467,9 +467,9 @@ pub(crate) fn revocations(
     trust: &mut Trust,
     now: Wall,
 ) -> Result<(Revocations, Root), Rejection> {
-    let list = Revocations::parse(bytes, trust.network()).map_err(|error| match error {
-        RevocationsError::NewerVersion | RevocationsError::OtherNetwork => {
-            Rejection::Unacceptable("the list is for another version or network")
+    let list = Revocations::parse(bytes, trust.cluster()).map_err(|error| match error {
+        RevocationsError::NewerVersion | RevocationsError::OtherCluster => {
+            Rejection::Unacceptable("the list is for another version or cluster")
         }
         RevocationsError::Malformed => Rejection::Misbehaviour(Misbehaviour::Malformed),
     })?;

@@ -1,4 +1,4 @@
-//! Reports members that flood the network with notes (R24). They are not throttled further; that is
+//! Reports members that flood the cluster with notes (R24). They are not throttled further; that is
 //! left to the operator.
 
 use crate::{

@@ -10,7 +10,7 @@ use crate::{
     limits::RECORD_MAX,
     links::Links,
     membership::Membership,
-    params::{NetworkParams, Params},
+    params::{ClusterParams, Params},
     records::{accusation::Accusation, note::Note},
     wire::Bundle,
 };
@@ -142,7 +142,7 @@ impl Intake {
         &self,
         bytes: &[u8],
         members: &Membership,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         now: Mono,
     ) -> Result<Note, Refused> {
         if bytes.len() > RECORD_MAX {
@@ -154,7 +154,7 @@ impl Intake {
             stored.is_some_and(|stored| note.epoch() > stored.note.epoch())
                 && members.is_last_will(note)
         };
-        let note = Note::parse(bytes, network).ok().filter(is_current);
+        let note = Note::parse(bytes, cluster).ok().filter(is_current);
         let note = note.ok_or(Refused::InvalidPacket)?;
 
         if self.notes.admits_will(now) { Ok(note) } else { Err(Refused::Backpressure) }

@@ -8,7 +8,7 @@ use crate::{
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
     limits::{FAILED_MEMORY, VERIFIES_PER_INPUT},
     membership::shared::RecordInterner,
-    params::NetworkParams,
+    params::ClusterParams,
     records::{accusation::Accusation, note::Note, revocation::Revocations},
 };
 use alloc::{
@@ -34,7 +34,7 @@ pub(crate) struct RootChange {
 /// members in a process.
 #[derive(Debug)]
 pub(crate) struct Trust {
-    network: NetworkParams,
+    cluster: ClusterParams,
     root: Root,
     verifier: Arc<dyn Verifier>,
     store: Arc<dyn RecordInterner>,
@@ -52,7 +52,7 @@ impl Trust {
         store: Arc<dyn RecordInterner>,
     ) -> Self {
         Self {
-            network: root.params,
+            cluster: root.params,
             root,
             verifier,
             store,
@@ -63,8 +63,8 @@ impl Trust {
         }
     }
 
-    pub(crate) fn network(&self) -> &NetworkParams {
-        &self.network
+    pub(crate) fn cluster(&self) -> &ClusterParams {
+        &self.cluster
     }
 
     pub(crate) fn root(&self) -> &Root {
@@ -86,7 +86,7 @@ impl Trust {
             former_until = Some(until);
         }
 
-        self.network = root.params;
+        self.cluster = root.params;
         self.root = root;
         RootChange { has_new_key, former_until, has_new_timing, notification }
     }
@@ -124,14 +124,14 @@ impl Trust {
             .ok_or(Refused::WrongCertificate)
     }
 
-    /// Validates a revocation list from the network's CA (R18). Returns the list and the root to
+    /// Validates a revocation list from the cluster's CA (R18). Returns the list and the root to
     /// trust afterwards.
     pub(crate) fn validate_revocations(
         &self,
         bytes: &[u8],
     ) -> Result<(Revocations, Root), Refused> {
         let list =
-            Revocations::parse(bytes, self.network()).map_err(|_| Refused::WrongRevocations)?;
+            Revocations::parse(bytes, self.cluster()).map_err(|_| Refused::WrongRevocations)?;
 
         match list.root_after(self.root(), self.verifier()) {
             Some(root) => Ok((list, root)),
@@ -204,7 +204,7 @@ impl Trust {
 
     /// Checks that the cached parameters are the root's, and that the cache of failures is consistent and bounded.
     pub(crate) fn assert_invariants(&self) {
-        debug_assert_eq!(self.network, self.root.params, "the parameters are not the root's");
+        debug_assert_eq!(self.cluster, self.root.params, "the parameters are not the root's");
         debug_assert_eq!(
             self.bad.set.len(),
             self.bad.order.len(),

@@ -55,7 +55,7 @@ impl DirectProbes {
             return None;
         }
 
-        let signed = answer.signed(&member, ANY_GENERATION, &ctx.network)?;
+        let signed = answer.signed(&member, ANY_GENERATION, &ctx.cluster)?;
         if !trust.verify(&ctx.members.peer(ix).certificate.key(), &signed) {
             return None;
         }

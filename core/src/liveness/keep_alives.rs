@@ -70,12 +70,12 @@ mod tests {
     use super::*;
     use crate::{
         limits::TRAIN_ROUNDS,
-        membership::fixture::{RINGS, id, network},
+        membership::fixture::{RINGS, cluster, id},
     };
 
     #[test]
     fn r35_keep_alive_fails_only_after_two_trains_and_the_patience() {
-        let params = Params::derive(&network(RINGS));
+        let params = Params::derive(&cluster(RINGS));
         let mut keep_alives = KeepAlives::default();
         assert!(keep_alives.start(id(1), &params, Mono(0)));
         assert!(!keep_alives.start(id(1), &params, Mono(0)), "one keep-alive per link");

@@ -54,7 +54,7 @@ use crate::{
     limits::{ALARM_MAX, BULK, CHECKS_PER_SECOND, INDIRECT_AUDITS_MAX, JUST_STARTED},
     links::{Dialer, Outbox},
     membership::{Ix, Membership},
-    params::{NetworkParams, Params},
+    params::{ClusterParams, Params},
     records::note::Note,
     util::{
         id_map::IdSet,
@@ -102,7 +102,7 @@ impl Path {
 pub(crate) struct Context<'a> {
     pub(crate) me: MemberId,
     pub(crate) members: &'a Membership,
-    pub(crate) network: NetworkParams,
+    pub(crate) cluster: ClusterParams,
     pub(crate) has_packets: bool,
     /// Whether the observer runs audits and sends alarms (R15, R16).
     pub(crate) is_auditing: bool,
@@ -444,7 +444,7 @@ impl Liveness {
         // (R10).
         let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
 
-        let signed = answer.signed(&id, answered.probe().challenge.generation, &ctx.network)?;
+        let signed = answer.signed(&id, answered.probe().challenge.generation, &ctx.cluster)?;
         if !trust.verify(&peer.certificate.key(), &signed) {
             return None;
         }

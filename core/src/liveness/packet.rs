@@ -10,7 +10,7 @@ use crate::{
     },
     crypto::{P256Verifier, PublicKey, ShortHash, Signed, Signer, hash},
     limits::{ANSWER_BATCH_MAX, DATAGRAM_MAX},
-    params::NetworkParams,
+    params::ClusterParams,
     types::id::IdPrefix,
     util::read::Reader,
 };
@@ -62,11 +62,11 @@ pub(crate) struct Answer<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// Returns `None` unless `bytes` are a well-formed probe or answer of this network.
-    pub(crate) fn parse(bytes: &'a [u8], network: &NetworkParams) -> Option<Self> {
+    /// Returns `None` unless `bytes` are a well-formed probe or answer of this cluster.
+    pub(crate) fn parse(bytes: &'a [u8], cluster: &ClusterParams) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let [version, domain] = reader.array()?;
-        if version != BODY_VERSION || reader.array()? != network.id.prefix() {
+        if version != BODY_VERSION || reader.array()? != cluster.id.prefix() {
             return None;
         }
 
@@ -91,8 +91,8 @@ impl<'a> Packet<'a> {
     }
 }
 
-impl NetworkParams {
-    /// Returns `true` if `bytes` ask a member of this network to relay a probe (R17).
+impl ClusterParams {
+    /// Returns `true` if `bytes` ask a member of this cluster to relay a probe (R17).
     ///
     /// A socket that is bound to all interfaces also receives broadcast and multicast packets. Drop such a
     /// request unless it was addressed to this host, or every member on the subnet would forward it.
@@ -119,25 +119,25 @@ pub struct ExternalProbe {
 
 impl ExternalProbe {
     /// Returns the packet to send.
-    pub fn encode(&self, network: &NetworkParams) -> Vec<u8> {
+    pub fn encode(&self, cluster: &ClusterParams) -> Vec<u8> {
         probe(
             &self.member,
             &Challenge { nonce: self.nonce, generation: ANY_GENERATION },
             None,
-            network,
+            cluster,
         )
     }
 
     /// Returns the nonce of the probe that `bytes` claim to answer.
-    pub fn answered_nonce(bytes: &[u8], network: &NetworkParams) -> Option<Nonce> {
-        let Packet::Answer(answer) = Packet::parse(bytes, network)? else { return None };
+    pub fn answered_nonce(bytes: &[u8], cluster: &ClusterParams) -> Option<Nonce> {
+        let Packet::Answer(answer) = Packet::parse(bytes, cluster)? else { return None };
         Some(answer.nonce)
     }
 
     /// Returns `true` if `bytes` answer this probe, and `key` has signed them.
-    pub fn is_answered_by(&self, bytes: &[u8], key: &PublicKey, network: &NetworkParams) -> bool {
-        let Some(Packet::Answer(answer)) = Packet::parse(bytes, network) else { return false };
-        let signed = answer.signed(&self.member, ANY_GENERATION, network);
+    pub fn is_answered_by(&self, bytes: &[u8], key: &PublicKey, cluster: &ClusterParams) -> bool {
+        let Some(Packet::Answer(answer)) = Packet::parse(bytes, cluster) else { return false };
+        let signed = answer.signed(&self.member, ANY_GENERATION, cluster);
         answer.nonce == self.nonce && signed.is_some_and(|signed| signed.verify(&P256Verifier, key))
     }
 }
@@ -149,7 +149,7 @@ impl Answer<'_> {
         &self,
         member: &MemberId,
         generation: u64,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
     ) -> Option<Signed> {
         let leaf = leaf(&Challenge { nonce: self.nonce, generation });
         let root = self.path.iter().enumerate().fold(leaf, |own, (level, sibling)| {
@@ -157,13 +157,13 @@ impl Answer<'_> {
             if is_left { node(&own, sibling) } else { node(sibling, &own) }
         });
 
-        let body = body(member, self.values, &root, network);
+        let body = body(member, self.values, &root, cluster);
         Signed::from_bytes(&[&body, self.signature].concat())
     }
 }
 
-fn body(member: &MemberId, values: u64, root: &[u8; 16], network: &NetworkParams) -> Vec<u8> {
-    [&header(BODY_ANSWER, network)[..], &member.0, &values.to_be_bytes(), root].concat()
+fn body(member: &MemberId, values: u64, root: &[u8; 16], cluster: &ClusterParams) -> Vec<u8> {
+    [&header(BODY_ANSWER, cluster)[..], &member.0, &values.to_be_bytes(), root].concat()
 }
 
 /// Returns one answer for each of up to [`ANSWER_BATCH_MAX`] challenges, using a single signature.
@@ -171,7 +171,7 @@ pub(crate) fn answers(
     me: &MemberId,
     values: u64,
     challenges: &[Challenge],
-    network: &NetworkParams,
+    cluster: &ClusterParams,
     signer: &mut dyn Signer,
 ) -> Vec<Vec<u8>> {
     let mut level: Vec<[u8; 16]> = challenges.iter().map(leaf).collect();
@@ -184,10 +184,10 @@ pub(crate) fn answers(
     }
 
     let root = level[0];
-    let signature = signer.sign(&body(me, values, &root, network));
+    let signature = signer.sign(&body(me, values, &root, cluster));
 
     let answer = |(index, Challenge { nonce, .. }): (usize, &Challenge)| {
-        let mut out = [&header(BODY_ANSWER, network)[..], &me.prefix(), nonce].concat();
+        let mut out = [&header(BODY_ANSWER, cluster)[..], &me.prefix(), nonce].concat();
         out.extend(values.to_be_bytes());
         out.push(index as u8);
         out.extend(signature.0);
@@ -211,10 +211,10 @@ pub(crate) fn probe(
     target: &MemberId,
     challenge: &Challenge,
     observer: Option<&MemberId>,
-    network: &NetworkParams,
+    cluster: &ClusterParams,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(PROBE_LEN);
-    out.extend(header(BODY_PROBE, network));
+    out.extend(header(BODY_PROBE, cluster));
     out.extend(target.prefix());
     out.extend(challenge.nonce);
     out.extend(challenge.generation.to_be_bytes());
@@ -223,8 +223,8 @@ pub(crate) fn probe(
     out
 }
 
-fn header(domain: u8, network: &NetworkParams) -> [u8; 10] {
-    let [a, b, c, d, e, f, g, h] = network.id.prefix();
+fn header(domain: u8, cluster: &ClusterParams) -> [u8; 10] {
+    let [a, b, c, d, e, f, g, h] = cluster.id.prefix();
     [BODY_VERSION, domain, a, b, c, d, e, f, g, h]
 }
 
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
     use crate::{
         crypto::P256Signer,
-        membership::fixture::{RINGS, id, network},
+        membership::fixture::{RINGS, cluster, id},
     };
 
     const GENERATION: u64 = 5;
@@ -254,7 +254,7 @@ mod tests {
         let challenges: Vec<_> = (0..count)
             .map(|at| Challenge { nonce: [at as u8; 16], generation: GENERATION })
             .collect();
-        super::answers(&id(1), 6, &challenges, &network(RINGS), &mut signer())
+        super::answers(&id(1), 6, &challenges, &cluster(RINGS), &mut signer())
     }
 
     fn signer() -> P256Signer {
@@ -262,10 +262,10 @@ mod tests {
     }
 
     fn verifies(bytes: &[u8], member: u8, generation: u64) -> bool {
-        let network = network(RINGS);
-        let Some(Packet::Answer(answer)) = Packet::parse(bytes, &network) else { return false };
+        let cluster = cluster(RINGS);
+        let Some(Packet::Answer(answer)) = Packet::parse(bytes, &cluster) else { return false };
         let signed =
-            answer.signed(&id(member), generation, &network).expect("signature is present");
+            answer.signed(&id(member), generation, &cluster).expect("signature is present");
         signed.verify(&P256Verifier, &signer().public_key())
     }
 
@@ -275,7 +275,7 @@ mod tests {
             &id(1),
             &Challenge { nonce: [0; 16], generation: GENERATION },
             None,
-            &network(RINGS),
+            &cluster(RINGS),
         );
 
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
@@ -284,9 +284,9 @@ mod tests {
             }
         }
 
-        assert_eq!(Packet::parse(&probe[..probe.len() - 1], &network(RINGS)), None);
+        assert_eq!(Packet::parse(&probe[..probe.len() - 1], &cluster(RINGS)), None);
         assert_eq!(
-            Packet::parse(&[probe, alloc::vec![0; DATAGRAM_MAX]].concat(), &network(RINGS)),
+            Packet::parse(&[probe, alloc::vec![0; DATAGRAM_MAX]].concat(), &cluster(RINGS)),
             None
         );
     }

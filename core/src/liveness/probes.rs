@@ -17,7 +17,7 @@ use crate::{
     crypto::Signer,
     links::{Links, Outbox},
     membership::Membership,
-    params::NetworkParams,
+    params::ClusterParams,
     types::id::IdPrefix,
 };
 
@@ -66,14 +66,14 @@ impl Probes {
         &mut self,
         me: &MemberId,
         values: impl FnOnce() -> u64,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         signer: &mut dyn Signer,
         out: &mut Outbox,
         now: Mono,
     ) -> bool {
         let Some((paths, challenges)) = self.responder.poll(now) else { return false };
 
-        let answers = packet::answers(me, values(), &challenges, network, signer);
+        let answers = packet::answers(me, values(), &challenges, cluster, signer);
         for (path, answer) in paths.into_iter().zip(answers) {
             path.send(answer, out);
         }
@@ -97,7 +97,7 @@ impl Probes {
 
         if self.forwarder.on_probe(requester, challenge.nonce, from, ctx.now.mono) {
             // The forwarded probe names no observer, so its recipient does not forward it again.
-            to.send(packet::probe(&target, challenge, None, &ctx.network), ctx.out);
+            to.send(packet::probe(&target, challenge, None, &ctx.cluster), ctx.out);
         }
     }
 

@@ -43,7 +43,7 @@ impl SentProbe {
         };
 
         if let Some(path) = path {
-            path.send(packet::probe(target, &challenge, observer, &ctx.network), ctx.out);
+            path.send(packet::probe(target, &challenge, observer, &ctx.cluster), ctx.out);
         }
         Self { challenge, route }
     }

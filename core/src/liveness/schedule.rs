@@ -154,7 +154,7 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, network};
+    use crate::membership::fixture::{RINGS, cluster};
 
     /// Runs a check whose observer stalls for `stall` before step `stalled`. Returns the time of
     /// each round and of the failure.
@@ -173,7 +173,7 @@ mod tests {
     /// Any `TRAIN_ROUNDS` rounds suffice, whichever of them are lost, so losses need no enumeration.
     #[test]
     fn r11_a_train_escapes_every_pause_at_every_stall() {
-        let params = Params::derive(&network(RINGS));
+        let params = Params::derive(&cluster(RINGS));
         for stalled in 0..=2 * TRAIN_ROUNDS {
             for stall in [0, 1, 9, 10, 149, 151, 1000, 1999, 2000, 5000] {
                 let (sent, failed) = run(&params, stalled, Duration::from_millis(stall));
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn r25_slow_observer_waits_longer_but_sends_no_more() {
-        let params = Params { slowdown: 32, ..Params::derive(&network(RINGS)) };
+        let params = Params { slowdown: 32, ..Params::derive(&cluster(RINGS)) };
         let (sent, failed) = run(&params, 2 * TRAIN_ROUNDS, params.patience);
 
         assert_eq!(sent.len(), 2 * TRAIN_ROUNDS);
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn r11_late_observer_repeats_the_second_train() {
-        let params = Params::derive(&network(RINGS));
+        let params = Params::derive(&cluster(RINGS));
         let (sent, failed) = run(&params, 0, Duration::ZERO);
         assert_eq!(sent.len(), 2 * TRAIN_ROUNDS);
         assert!(failed <= sent[0] + params.check_duration());

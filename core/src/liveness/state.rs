@@ -21,7 +21,7 @@ pub enum State {
     /// The member did not answer the local member's probes (R12), or its process has terminated
     /// (R21).
     Down,
-    /// The member has left the network.
+    /// The member has left the cluster.
     Left,
     /// The member's certificate has expired.
     Expired,

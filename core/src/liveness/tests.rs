@@ -6,7 +6,7 @@ use crate::{
     api::action::Action,
     limits::TRAIN_ROUNDS,
     membership::fixture::{
-        DummySigner, MEMBERS, accuse, before, certificate, id, ix, network, note, note_fields, now,
+        DummySigner, MEMBERS, accuse, before, certificate, cluster, id, ix, note, note_fields, now,
         world,
     },
     records::note::NoteFields,
@@ -17,7 +17,7 @@ use alloc::sync::Arc;
 struct Observer {
     liveness: Liveness,
     members: Membership,
-    network: NetworkParams,
+    cluster: ClusterParams,
     out: Outbox,
     rng: Rng,
     ms: u64,
@@ -30,8 +30,8 @@ struct Observer {
 
 impl Observer {
     fn new() -> Self {
-        let (network, mut out) = (network(35), Outbox::default());
-        let mut members = world(&network);
+        let (cluster, mut out) = (cluster(35), Outbox::default());
+        let mut members = world(&cluster);
         members.changes().take_unreviewed();
         (0..MEMBERS).for_each(|member| out.link_up(id(member)));
         let mut rng = RngSeed([1; 32]).rng();
@@ -39,7 +39,7 @@ impl Observer {
         Self {
             liveness,
             members,
-            network,
+            cluster,
             out,
             rng,
             ms: 0,
@@ -50,12 +50,12 @@ impl Observer {
     }
 
     fn call(&mut self, call: impl FnOnce(&mut Liveness, &mut Context<'_>)) {
-        let Self { liveness, members, network, out, rng, ms, .. } = self;
+        let Self { liveness, members, cluster, out, rng, ms, .. } = self;
         let (dialer, now) = (&mut Dialer::new(true), now(*ms));
         let mut ctx = Context {
             me: id(0),
             members,
-            network: *network,
+            cluster: *cluster,
             has_packets: true,
             is_auditing: true,
             dialer,
@@ -77,7 +77,7 @@ impl Observer {
             while let Some(Action::Datagram { to, bytes, .. }) = self.out.pop() {
                 // Nobody relays.
                 let Some(Packet::Probe { challenge, observer: None, .. }) =
-                    Packet::parse(&bytes[1..], &self.network)
+                    Packet::parse(&bytes[1..], &self.cluster)
                 else {
                     continue;
                 };
@@ -114,13 +114,13 @@ impl Observer {
     fn accuse(&mut self, member: u8, distance: usize) {
         self.silent.insert(id(member));
         let accuser = before(&self.members, member, 0)[distance];
-        let accusation = accuse(&self.network, accuser, member, 0, 1);
+        let accusation = accuse(&self.cluster, accuser, member, 0, 1);
         self.members.accuse(accusation, now(self.ms).mono);
     }
 
     fn set_leaving(&mut self, member: u8, leaving: bool) {
         let peer = self.members.by_id(&id(member)).unwrap();
-        let note = note(&self.network, member, peer.note.epoch() + 1, &[], leaving);
+        let note = note(&self.cluster, member, peer.note.epoch() + 1, &[], leaving);
         self.members.apply_note(peer.certificate.clone(), note, now(self.ms));
     }
 
@@ -138,8 +138,8 @@ impl Observer {
     }
 }
 
-fn nonce(probe: &[u8], network: &NetworkParams) -> packet::Nonce {
-    match Packet::parse(probe, network) {
+fn nonce(probe: &[u8], cluster: &ClusterParams) -> packet::Nonce {
+    match Packet::parse(probe, cluster) {
         Some(Packet::Probe { challenge, .. }) => challenge.nonce,
         other => panic!("expected a probe, got {other:?}"),
     }
@@ -169,9 +169,9 @@ fn r11_decisive_check_sends_every_round_to_every_address() {
     let mut prober = Prober::default();
 
     let addrs = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], 1)));
-    let fields = NoteFields { addrs: addrs.into(), ..note_fields(&observer.network, 1, 1) };
-    let note = fields.sign(&observer.network, &mut DummySigner);
-    let accusation = accuse(&observer.network, 2, 1, 0, 1);
+    let fields = NoteFields { addrs: addrs.into(), ..note_fields(&observer.cluster, 1, 1) };
+    let note = fields.sign(&observer.cluster, &mut DummySigner);
+    let accusation = accuse(&observer.cluster, 2, 1, 0, 1);
 
     for _ in 0..2 {
         observer.call(|_, ctx| {
@@ -186,7 +186,7 @@ fn r11_decisive_check_sends_every_round_to_every_address() {
                 .call(|liveness, ctx| assert!(prober.poll(&note, &liveness.shared, ctx).is_none()));
             while let Some(action) = observer.out.pop() {
                 if let Action::Packet { to, bytes, .. } = action {
-                    nonces[usize::from(to == addrs[1])].push(nonce(&bytes, &observer.network));
+                    nonces[usize::from(to == addrs[1])].push(nonce(&bytes, &observer.cluster));
                 }
             }
         }
@@ -200,9 +200,9 @@ fn r11_decisive_check_sends_every_round_to_every_address() {
 
 #[test]
 fn r11_check_without_packets_dials_despite_the_backoff() {
-    let Observer { liveness, mut members, network, mut rng, .. } = Observer::new();
+    let Observer { liveness, mut members, cluster, mut rng, .. } = Observer::new();
     let addrs = [SocketAddr::from(([192, 0, 2, 1], 1))].into();
-    let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
+    let note = NoteFields { addrs, ..note_fields(&cluster, 1, 2) }.sign(&cluster, &mut DummySigner);
     members.apply_note(certificate(1), Arc::new(note.clone()), now(0));
 
     let mut dialer = Dialer::new(false);
@@ -216,7 +216,7 @@ fn r11_check_without_packets_dials_despite_the_backoff() {
     let mut ctx = Context {
         me: id(0),
         members: &members,
-        network,
+        cluster,
         has_packets: false,
         is_auditing: true,
         dialer: &mut dialer,
@@ -226,7 +226,7 @@ fn r11_check_without_packets_dials_despite_the_backoff() {
     };
 
     let mut prober = Prober::default();
-    prober.start(Some(accuse(&network, 2, 1, 0, 2)), &note, now.mono);
+    prober.start(Some(accuse(&cluster, 2, 1, 0, 2)), &note, now.mono);
     prober.poll(&note, &liveness.shared, &mut ctx);
 
     assert!(matches!(ctx.out.pop(), Some(Action::Dial { .. })));

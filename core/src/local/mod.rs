@@ -10,7 +10,7 @@ use crate::{
     crypto::Signer,
     limits::SIGNS_PER_INPUT,
     membership::{Ix, Membership},
-    params::NetworkParams,
+    params::ClusterParams,
     rebuttal::LocalNote,
     records::accusation::{Accusation, AccusationFields},
 };
@@ -123,14 +123,14 @@ impl LocalMember {
         accused: Ix,
         ring: u8,
         members: &Membership,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
     ) -> Option<Accusation> {
         self.signatures_left = self.signatures_left.checked_sub(1)?;
 
         let note = &members.peer(accused).note;
         let fields =
             AccusationFields { accused: note.id(), epoch: note.epoch(), ring, accuser: self.id };
-        Some(fields.sign(network, &mut *self.signer))
+        Some(fields.sign(cluster, &mut *self.signer))
     }
 
     // ---- departure ----

@@ -3,7 +3,7 @@
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Whether the local member is currently part of the network. Displays as a sentence.
+/// Whether the local member is currently part of the cluster. Displays as a sentence.
 ///
 /// Only the CA's signature or the member's own certificate can end readiness. Peers cannot, so the
 /// last survivor of a cluster stays ready.

@@ -125,14 +125,14 @@ impl Changes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, ix, network, note, world};
+    use crate::membership::fixture::{RINGS, cluster, ix, note, world};
 
     #[test]
     fn review_gets_the_note_before_the_first_change() {
-        let (network, mut changes) = (network(RINGS), Changes::default());
-        let member = ix(&world(&network), 1);
+        let (cluster, mut changes) = (cluster(RINGS), Changes::default());
+        let member = ix(&world(&cluster), 1);
         for epoch in [1, 2] {
-            changes.mark_unreviewed(member, Some(&note(&network, 1, epoch, &[], false)));
+            changes.mark_unreviewed(member, Some(&note(&cluster, 1, epoch, &[], false)));
         }
         assert_eq!(changes.take_unreviewed()[&member].as_ref().map(|it| it.epoch()), Some(1));
         assert!(changes.take_unreviewed().is_empty());
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn too_many_changes_count_as_a_change_of_every_member() {
-        let (members, mut changes) = (world(&network(RINGS)), Changes::default());
+        let (members, mut changes) = (world(&cluster(RINGS)), Changes::default());
         for (count, is_touched) in [(TRACKED_MAX, false), (TRACKED_MAX + 1, true)] {
             (0..count).for_each(|n| changes.mark_changed(ix(&members, n as u8 % 2)));
             let touched = changes.take_touched().expect("members have changed");

@@ -65,14 +65,14 @@ impl RecordTree {
 mod tests {
     use super::*;
     use crate::membership::{
-        fixture::{RINGS, ix, network, world},
+        fixture::{RINGS, cluster, ix, world},
         shared::NoInterning,
     };
     use alloc::vec;
 
     #[test]
     fn r8_stale_leaf_is_withheld_until_it_is_replaced() {
-        let members = world(&network(RINGS));
+        let members = world(&cluster(RINGS));
         let mut tree = RecordTree::default();
         let roster = members.records.roster();
         let member = ix(&members, 1);

@@ -2,10 +2,10 @@
 
 use super::{Ix, Membership};
 use crate::{
-    MemberId, Mono, NetworkId, Now, Wall,
+    ClusterId, MemberId, Mono, Now, Wall,
     certificate::Certificate,
     crypto::{PublicKey, Signature, Signer},
-    params::{NetworkParams, NetworkSpec},
+    params::{ClusterParams, ClusterSpec},
     records::{
         accusation::{self, Accusation},
         mask::Mask,
@@ -31,9 +31,9 @@ impl Signer for DummySigner {
     }
 }
 
-pub(crate) fn network(rings: u8) -> NetworkParams {
-    let spec = NetworkSpec { rings: Some(rings), ..NetworkSpec::default() };
-    NetworkParams::new(NetworkId([9; 32]), &spec).expect("network spec should be valid")
+pub(crate) fn cluster(rings: u8) -> ClusterParams {
+    let spec = ClusterSpec { rings: Some(rings), ..ClusterSpec::default() };
+    ClusterParams::new(ClusterId([9; 32]), &spec).expect("cluster spec should be valid")
 }
 
 pub(crate) fn id(member: u8) -> MemberId {
@@ -51,29 +51,29 @@ pub(crate) fn certificate(member: u8) -> Arc<Certificate> {
 }
 
 pub(crate) fn note(
-    network: &NetworkParams,
+    cluster: &ClusterParams,
     member: u8,
     epoch: u64,
     disabled: &[u8],
     leaving: bool,
 ) -> Arc<Note> {
-    let mut mask = Mask::all(network.rings);
-    for ring in disabled.iter().take(usize::from(network.tolerance())) {
-        mask.disable(ring % network.rings);
+    let mut mask = Mask::all(cluster.rings);
+    for ring in disabled.iter().take(usize::from(cluster.tolerance())) {
+        mask.disable(ring % cluster.rings);
     }
 
-    let fields = note::NoteFields { leaving, mask, ..note_fields(network, member, epoch) };
-    Arc::new(fields.sign(network, &mut DummySigner))
+    let fields = note::NoteFields { leaving, mask, ..note_fields(cluster, member, epoch) };
+    Arc::new(fields.sign(cluster, &mut DummySigner))
 }
 
-pub(crate) fn note_fields(network: &NetworkParams, member: u8, epoch: u64) -> note::NoteFields {
+pub(crate) fn note_fields(cluster: &ClusterParams, member: u8, epoch: u64) -> note::NoteFields {
     note::NoteFields {
         id: id(member),
         epoch,
         leaving: false,
         draining: false,
         rebuttal: false,
-        mask: Mask::all(network.rings),
+        mask: Mask::all(cluster.rings),
         addrs: Vec::new(),
         tags: Vec::new(),
         generation: None,
@@ -82,7 +82,7 @@ pub(crate) fn note_fields(network: &NetworkParams, member: u8, epoch: u64) -> no
 }
 
 pub(crate) fn accuse(
-    network: &NetworkParams,
+    cluster: &ClusterParams,
     accuser: u8,
     accused: u8,
     ring: u8,
@@ -90,15 +90,15 @@ pub(crate) fn accuse(
 ) -> Arc<Accusation> {
     let fields =
         accusation::AccusationFields { accused: id(accused), epoch, ring, accuser: id(accuser) };
-    Arc::new(fields.sign(network, &mut DummySigner))
+    Arc::new(fields.sign(cluster, &mut DummySigner))
 }
 
-pub(crate) fn world(network: &NetworkParams) -> Membership {
-    let mut state = Membership::new(network, Mono(0));
+pub(crate) fn world(cluster: &ClusterParams) -> Membership {
+    let mut state = Membership::new(cluster, Mono(0));
     state.accusations.resume_ages(state.timing.params(), Mono(0));
 
     for member in 0..MEMBERS {
-        state.apply_note(certificate(member), note(network, member, 1, &[], false), now(0));
+        state.apply_note(certificate(member), note(cluster, member, 1, &[], false), now(0));
     }
     state.add_newcomers(Mono(0));
     state

@@ -46,7 +46,7 @@ use crate::{
     crypto::{self, Hash, ShortHash},
     limits::NEWCOMER_TIME,
     merkle::sync::{self, Differences, SyncRequest, SyncResponse},
-    params::{NetworkParams, Params},
+    params::{ClusterParams, Params},
     records::{note::Note, revocation::Revocations, revocation_set::RevocationSet},
     types::id::IdPrefix,
 };
@@ -77,13 +77,13 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// Creates an empty view. Ages are paused until [`Membership::end_joining`] is called.
-    pub(crate) fn new(network: &NetworkParams, now: Mono) -> Self {
+    pub(crate) fn new(cluster: &ClusterParams, now: Mono) -> Self {
         let mut accusations = Accusations::default();
         accusations.pause_ages(now);
 
         Self {
-            timing: Timing::new(network),
-            records: Records::new(network),
+            timing: Timing::new(cluster),
+            records: Records::new(cluster),
             accusations,
             tree: RecordTree::default(),
             changes: Changes::new(),
@@ -136,8 +136,8 @@ impl Membership {
     }
 
     /// Applies the CA's change to the parameters (R18).
-    pub(crate) fn change_timing(&mut self, network: &NetworkParams, now: Mono) {
-        self.timing.change(network, now);
+    pub(crate) fn change_timing(&mut self, cluster: &ClusterParams, now: Mono) {
+        self.timing.change(cluster, now);
         self.accusations.update_timers(self.timing.params());
     }
 

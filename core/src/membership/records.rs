@@ -2,7 +2,7 @@
 
 use super::{Ix, Peer, Roster, Sorted};
 use crate::{
-    MemberId, Mono, certificate::Certificate, params::NetworkParams, records::note::Note,
+    MemberId, Mono, certificate::Certificate, params::ClusterParams, records::note::Note,
     rings::Rings,
 };
 use alloc::{sync::Arc, vec::Vec};
@@ -21,10 +21,10 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) fn new(network: &NetworkParams) -> Self {
+    pub(super) fn new(cluster: &ClusterParams) -> Self {
         Self {
             roster: Roster::default(),
-            rings: Rings::new(network.id, network.rings),
+            rings: Rings::new(cluster.id, cluster.rings),
             newcomers: Vec::new(),
             expiries: Sorted::default(),
             departed: 0,

@@ -7,7 +7,7 @@ use crate::{
     crypto::Verifier,
     membership::{Ix, Membership, Roster},
     merkle::ChunkStore,
-    params::NetworkParams,
+    params::ClusterParams,
     records::{accusation::Accusation, note::Note, revocation_set::RevocationSet},
     wire::{Bundle, Frame},
 };
@@ -53,16 +53,16 @@ impl RecordInterner for NoInterning {
 /// copy-on-write.
 #[derive(Clone, Debug)]
 pub struct SharedView {
-    network: NetworkParams,
+    cluster: ClusterParams,
     members: Arc<Membership>,
     store: Arc<dyn RecordInterner>,
 }
 
 impl SharedView {
     /// Creates an empty view. Members that start from it share their records through `store`.
-    pub fn empty(network: NetworkParams, store: Arc<dyn RecordInterner>) -> Self {
-        let members = Membership::new(&network, Mono(0)).sharing(Arc::clone(&store));
-        Self { network, members: Arc::new(members), store }
+    pub fn empty(cluster: ClusterParams, store: Arc<dyn RecordInterner>) -> Self {
+        let members = Membership::new(&cluster, Mono(0)).sharing(Arc::clone(&store));
+        Self { cluster, members: Arc::new(members), store }
     }
 
     /// Returns this view extended with `records`, one certificate and note per member. Records that
@@ -115,10 +115,10 @@ impl SharedView {
         )
     }
 
-    /// Returns the initial state for a member that starts from this view, or `None` if `network`
+    /// Returns the initial state for a member that starts from this view, or `None` if `cluster`
     /// does not match.
-    pub(crate) fn membership(&self, network: &NetworkParams, now: Mono) -> Option<Membership> {
-        (self.network == *network).then(|| self.members.fork(now))
+    pub(crate) fn membership(&self, cluster: &ClusterParams, now: Mono) -> Option<Membership> {
+        (self.cluster == *cluster).then(|| self.members.fork(now))
     }
 
     pub(crate) fn store(&self) -> Arc<dyn RecordInterner> {
@@ -144,8 +144,8 @@ pub struct ViewSnapshot {
 pub(crate) struct PreviousGeneration {
     /// Whether that generation joined with enough contacts.
     pub(crate) is_confirmed: bool,
-    /// Whether that generation left a network that had other members. If those members had left
-    /// too, none of them is saved, but this member is still not the first of its network.
+    /// Whether that generation left a cluster that had other members. If those members had left
+    /// too, none of them is saved, but this member is still not the first of its cluster.
     pub(crate) has_left_peers: bool,
 }
 

@@ -1,8 +1,8 @@
 use super::{
     AccusationCheck, Membership,
-    fixture::{MEMBERS, RINGS, accuse, before, certificate, ix, network, note, now, world},
+    fixture::{MEMBERS, RINGS, accuse, before, certificate, cluster, ix, note, now, world},
 };
-use crate::{MemberId, Now, params::NetworkParams};
+use crate::{MemberId, Now, params::ClusterParams};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use proptest::prelude::*;
 
@@ -24,10 +24,10 @@ fn record() -> impl Strategy<Value = Record> {
     ]
 }
 
-fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: Now) {
+fn offer(state: &mut Membership, cluster: &ClusterParams, record: &Record, at: Now) {
     match record {
         Record::Note { member, epoch, off, leaving } => {
-            let new = note(network, *member, *epoch, off, *leaving);
+            let new = note(cluster, *member, *epoch, off, *leaving);
             let stored = state.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
             let better = stored.is_none_or(|(epoch, hash)| {
                 (new.epoch(), hash) > (epoch, *new.hash()) && *new.hash() != hash
@@ -38,7 +38,7 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
             }
         }
         Record::Accusation { accuser, accused, ring, epoch } => {
-            let new = accuse(network, *accuser, *accused, *ring, *epoch);
+            let new = accuse(cluster, *accuser, *accused, *ring, *epoch);
             if state.check(&new) == AccusationCheck::Fresh {
                 state.accuse(new, at.mono);
             }
@@ -47,10 +47,10 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
 }
 
 /// Offers all records repeatedly until the state converges.
-fn offer_all(state: &mut Membership, network: &NetworkParams, records: &[Record], at: Now) {
+fn offer_all(state: &mut Membership, cluster: &ClusterParams, records: &[Record], at: Now) {
     for _ in 0..records.len() + 2 {
         for record in records {
-            offer(state, network, record, at);
+            offer(state, cluster, record, at);
         }
     }
 }
@@ -90,7 +90,7 @@ proptest! {
         second in prop::collection::vec(record(), 0..12),
         shuffle in any::<u64>(),
     ) {
-        let network = network(RINGS);
+        let cluster = cluster(RINGS);
         let shuffled = |records: &[Record]| {
             let mut records = records.to_vec();
             let mut rng = crate::types::seed::RngSeed([shuffle as u8; 32]).child(&alloc::format!("{shuffle}")).rng();
@@ -100,8 +100,8 @@ proptest! {
             records
         };
 
-        let mut ordered = world(&network);
-        let mut reordered = world(&network);
+        let mut ordered = world(&cluster);
+        let mut reordered = world(&cluster);
 
         // Runs until no timers remain.
         let converge = |state: &mut Membership, records: &[Record], from: u64| {
@@ -109,7 +109,7 @@ proptest! {
             while step < 6 || state.next_timer().is_some() {
                 let at = now(from + step * 5_000);
                 fire_all(state, at);
-                offer_all(state, &network, records, at);
+                offer_all(state, &cluster, records, at);
                 step += 1;
                 assert!(step < 100, "state did not converge");
             }
@@ -131,15 +131,15 @@ proptest! {
     fn r5_timers_are_derived_from_stored_accusations(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
     ) {
-        let network = network(RINGS);
-        let mut state = world(&network);
+        let cluster = cluster(RINGS);
+        let mut state = world(&cluster);
         let mut ms = 1;
 
         for (record, wait) in steps {
             ms += wait;
             state.set_slowdown(if wait % 7 == 0 { 2 } else { 1 });
             fire_all(&mut state, now(ms));
-            offer(&mut state, &network, &record, now(ms));
+            offer(&mut state, &cluster, &record, now(ms));
             state.accusations.force_oracle();
         }
     }
@@ -151,13 +151,13 @@ proptest! {
         records in prop::collection::vec(record(), 1..120),
         is_joining in any::<bool>(),
     ) {
-        let network = network(RINGS);
-        let mut state = world(&network);
+        let cluster = cluster(RINGS);
+        let mut state = world(&cluster);
         if is_joining {
             state.accusations.begin_joining();
         }
         for record in &records {
-            offer(&mut state, &network, record, now(1));
+            offer(&mut state, &cluster, record, now(1));
         }
         let before = stored_accusations(&state);
         let members: Vec<_> = state.iter().map(|(id, ix)| (*id, ix)).collect();
@@ -166,7 +166,7 @@ proptest! {
         // Only the members that still have their initial note expire.
         let me = ix(&state, 0);
         state.accusations.force_oracle();
-        state.expire(me, now(u64::from(network.lease_s) * 1000 + 1));
+        state.expire(me, now(u64::from(cluster.lease_s) * 1000 + 1));
 
         let is_known = |id| state.ix(&id).is_some();
         let (kept, dropped): (Vec<_>, Vec<_>) = before
@@ -189,12 +189,12 @@ proptest! {
     fn every_state_change_is_reported(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
     ) {
-        let network = network(RINGS);
-        let (mut state, mut ms, mut reported) = (world(&network), 1, BTreeMap::new());
+        let cluster = cluster(RINGS);
+        let (mut state, mut ms, mut reported) = (world(&cluster), 1, BTreeMap::new());
         for (record, wait) in steps {
             ms += wait;
             fire_all(&mut state, now(ms));
-            offer(&mut state, &network, &record, now(ms));
+            offer(&mut state, &cluster, &record, now(ms));
             let status = |state: &Membership, ix| (!state.is_skippable(ix), state.is_suspected(ix), *state.peer(ix).note.hash());
             for ix in state.changes().take_unreviewed().into_keys() {
                 reported.insert(state.id(ix), status(&state, ix));
@@ -207,44 +207,44 @@ proptest! {
 }
 
 /// Returns half the rebuttal timeout in ms.
-fn half(network: &NetworkParams) -> u64 {
-    network.rebuttal_timeout().as_millis() as u64 / 2
+fn half(cluster: &ClusterParams) -> u64 {
+    cluster.rebuttal_timeout().as_millis() as u64 / 2
 }
 
 #[test]
 fn r2_accusation_is_valid_iff_it_skips_only_skippable_members() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let chain = before(&state, 0, 0);
     let near = chain[0];
     let far = chain[1];
 
-    assert_eq!(state.check(&accuse(&network, far, 0, 0, 1)), AccusationCheck::Blocked);
-    assert_eq!(state.check(&accuse(&network, near, 0, 0, 2)), AccusationCheck::Future);
-    assert_eq!(state.check(&accuse(&network, near, 0, 0, 0)), AccusationCheck::Stale);
-    assert_eq!(state.check(&accuse(&network, 99, 0, 0, 1)), AccusationCheck::UnknownAccuser);
-    assert_eq!(state.check(&accuse(&network, near, 99, 0, 1)), AccusationCheck::NotAccusable);
+    assert_eq!(state.check(&accuse(&cluster, far, 0, 0, 1)), AccusationCheck::Blocked);
+    assert_eq!(state.check(&accuse(&cluster, near, 0, 0, 2)), AccusationCheck::Future);
+    assert_eq!(state.check(&accuse(&cluster, near, 0, 0, 0)), AccusationCheck::Stale);
+    assert_eq!(state.check(&accuse(&cluster, 99, 0, 0, 1)), AccusationCheck::UnknownAccuser);
+    assert_eq!(state.check(&accuse(&cluster, near, 99, 0, 1)), AccusationCheck::NotAccusable);
 
-    state.apply_note(certificate(near), note(&network, near, 2, &[], true), now(5));
-    let skips_departed = accuse(&network, far, 0, 0, 1);
+    state.apply_note(certificate(near), note(&cluster, near, 2, &[], true), now(5));
+    let skips_departed = accuse(&cluster, far, 0, 0, 1);
     assert_eq!(state.check(&skips_departed), AccusationCheck::Fresh);
     state.accuse(Arc::clone(&skips_departed), now(5).mono);
     assert!(state.is_suspected(ix(&state, 0)));
     assert_eq!(state.check(&skips_departed), AccusationCheck::Duplicate);
 
     // The accuser's own state is irrelevant (R3).
-    state.apply_note(certificate(far), note(&network, far, 2, &[], true), now(6));
+    state.apply_note(certificate(far), note(&cluster, far, 2, &[], true), now(6));
     assert!(state.is_suspected(ix(&state, 0)));
 
     // Accusations on a disabled ring are rejected.
-    state.apply_note(certificate(0), note(&network, 0, 2, &[0], false), now(7));
-    assert_eq!(state.check(&accuse(&network, far, 0, 0, 2)), AccusationCheck::RingDisabled);
+    state.apply_note(certificate(0), note(&cluster, 0, 2, &[0], false), now(7));
+    assert_eq!(state.check(&accuse(&cluster, far, 0, 0, 2)), AccusationCheck::RingDisabled);
 }
 
 #[test]
 fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let chain = before(&state, 0, 0);
     let near = chain[0];
     let far = chain[1];
@@ -252,11 +252,11 @@ fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
     for epoch in 2..=8 {
         state.apply_note(
             certificate(near),
-            note(&network, near, epoch, &[], epoch % 2 == 0),
+            note(&cluster, near, epoch, &[], epoch % 2 == 0),
             now(SETTLED),
         );
         if epoch == 2 {
-            state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED).mono);
+            state.accuse(accuse(&cluster, far, 0, 0, 1), now(SETTLED).mono);
         }
     }
     assert_eq!(state.changes().take_pushes().len(), 1);
@@ -267,24 +267,24 @@ fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
 
 #[test]
 fn r2_suspected_member_cannot_be_skipped() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let chain = before(&state, 0, 0);
     let near = chain[0];
     let far = chain[1];
 
-    state.accuse(accuse(&network, far, near, 0, 1), now(SETTLED + 1).mono);
+    state.accuse(accuse(&cluster, far, near, 0, 1), now(SETTLED + 1).mono);
     assert!(state.is_suspected(ix(&state, near)));
 
     // The accusation is parked: stored, but neither valid, hashed nor pushed.
     let root = state.rehash();
-    state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED + 1).mono);
+    state.accuse(accuse(&cluster, far, 0, 0, 1), now(SETTLED + 1).mono);
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
     assert_eq!(state.changes.clone().take_pushes().len(), 1);
 
     // The accusation becomes valid once the skipped member is skippable.
-    let later = now(SETTLED + 1 + 2 * half(&network));
+    let later = now(SETTLED + 1 + 2 * half(&cluster));
     fire_all(&mut state, later);
     assert!(state.is_skippable(ix(&state, near)));
     assert!(state.is_suspected(ix(&state, 0)));
@@ -292,12 +292,12 @@ fn r2_suspected_member_cannot_be_skipped() {
 
 #[test]
 fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let near = before(&state, 0, 0)[0];
-    let timeout = 2 * half(&network);
+    let timeout = 2 * half(&cluster);
 
-    state.accuse(accuse(&network, near, 0, 0, 1), now(SETTLED + 10).mono);
+    state.accuse(accuse(&cluster, near, 0, 0, 1), now(SETTLED + 10).mono);
     fire_all(&mut state, now(SETTLED + 10 + timeout - 1));
     assert!(!state.is_skippable(ix(&state, 0)));
 
@@ -310,7 +310,7 @@ fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     assert!(state.is_skippable(ix(&state, 0)));
 
     // A newer note immediately ends the member's skippable state.
-    state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + timeout));
+    state.apply_note(certificate(0), note(&cluster, 0, 2, &[], false), now(SETTLED + 61 + timeout));
     assert!(!state.is_skippable(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);
 }
@@ -319,10 +319,10 @@ fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
 /// full patience.
 #[test]
 fn r5_ageing_is_delayed_by_gossip_time_after_last_note() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
 
-    state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
+    state.accuse(accuse(&cluster, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
     assert_eq!(
         state.next_timer(),
         Some(now(0).mono + state.gossip_time() + state.params().rebuttal_timeout)
@@ -332,12 +332,12 @@ fn r5_ageing_is_delayed_by_gossip_time_after_last_note() {
 /// Without the cap, a peer could keep crashed members alive by keeping this member busy.
 #[test]
 fn r25_rebuttal_timeout_is_at_most_eight_times_as_long() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let near = before(&state, 0, 0)[0];
     let gossip_time = state.gossip_time();
 
-    state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
+    state.accuse(accuse(&cluster, near, 0, 0, 1), now(10).mono);
     state.set_slowdown(crate::limits::SLOWDOWN_MAX);
     assert_eq!(
         state.next_timer(),
@@ -349,13 +349,13 @@ fn r25_rebuttal_timeout_is_at_most_eight_times_as_long() {
 /// seen it.
 #[test]
 fn r5_closer_accusation_restarts_age() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let chain = before(&state, 0, 0);
 
-    state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), now(5));
-    state.accuse(accuse(&network, chain[1], 0, 0, 1), now(10).mono);
-    state.accuse(accuse(&network, chain[0], 0, 0, 1), now(900).mono);
+    state.apply_note(certificate(chain[0]), note(&cluster, chain[0], 2, &[], true), now(5));
+    state.accuse(accuse(&cluster, chain[1], 0, 0, 1), now(10).mono);
+    state.accuse(accuse(&cluster, chain[0], 0, 0, 1), now(900).mono);
 
     assert_eq!(state.next_timer(), Some(now(900).mono + state.params().rebuttal_timeout));
     assert_eq!(state.suspicion(ix(&state, 0)).expect("member should be accused").slots.len(), 1);
@@ -365,14 +365,14 @@ fn r5_closer_accusation_restarts_age() {
 /// takes effect only one rebuttal timeout after its last note.
 #[test]
 fn r5_new_note_from_skipped_member_restarts_age() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let chain = before(&state, 0, 0);
-    let half = half(&network);
-    let leaving_note = |epoch| note(&network, chain[0], epoch, &[], true);
+    let half = half(&cluster);
+    let leaving_note = |epoch| note(&cluster, chain[0], epoch, &[], true);
 
     state.apply_note(certificate(chain[0]), leaving_note(2), now(5));
-    state.accuse(accuse(&network, chain[1], 0, 0, 1), now(10).mono);
+    state.accuse(accuse(&cluster, chain[1], 0, 0, 1), now(10).mono);
 
     for round in 1..20 {
         state.apply_note(certificate(chain[0]), leaving_note(2 + round), now(10 + round * half));
@@ -395,9 +395,9 @@ fn r5_new_note_from_skipped_member_restarts_age() {
 /// skippable, and an accusation on another ring skips that second member.
 #[test]
 fn r5_transitive_dependency_change_restarts_age() {
-    let network = network(RINGS);
-    let mut state = world(&network);
-    let half = half(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
+    let half = half(&cluster);
 
     let (attacker, middle, victim, ring) = (0..RINGS)
         .flat_map(|ring| (0..MEMBERS).map(move |victim| (ring, victim)))
@@ -411,15 +411,15 @@ fn r5_transitive_dependency_change_restarts_age() {
     let far = before(&state, middle, 0)[1];
     let farther = before(&state, victim, ring)[1];
 
-    state.apply_note(certificate(attacker), note(&network, attacker, 2, &[], true), now(5));
-    state.accuse(accuse(&network, far, middle, 0, 1), now(SETTLED + 6).mono);
+    state.apply_note(certificate(attacker), note(&cluster, attacker, 2, &[], true), now(5));
+    state.accuse(accuse(&cluster, far, middle, 0, 1), now(SETTLED + 6).mono);
     fire_all(&mut state, now(SETTLED + 6 + 2 * half));
-    state.accuse(accuse(&network, farther, victim, ring, 1), now(SETTLED + 7 + 2 * half).mono);
+    state.accuse(accuse(&cluster, farther, victim, ring, 1), now(SETTLED + 7 + 2 * half).mono);
     assert!(state.is_skippable(ix(&state, middle)) && state.is_suspected(ix(&state, victim)));
 
     state.apply_note(
         certificate(attacker),
-        note(&network, attacker, 3, &[], true),
+        note(&cluster, attacker, 3, &[], true),
         now(SETTLED + 6 + 4 * half),
     );
     fire_all(&mut state, now(SETTLED + 7 + 4 * half));
@@ -436,33 +436,33 @@ fn r5_transitive_dependency_change_restarts_age() {
 
 #[test]
 fn r3_member_without_support_is_no_longer_skippable() {
-    let network = network(RINGS);
-    let half = half(&network);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let half = half(&cluster);
+    let mut state = world(&cluster);
     let chain = before(&state, 0, 0);
 
-    state.accuse(accuse(&network, chain[1], chain[0], 0, 1), now(SETTLED + 1).mono);
+    state.accuse(accuse(&cluster, chain[1], chain[0], 0, 1), now(SETTLED + 1).mono);
     fire_all(&mut state, now(SETTLED + 1 + 2 * half));
-    state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
+    state.accuse(accuse(&cluster, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
     fire_all(&mut state, now(SETTLED + 2 + 4 * half));
     assert!(state.is_skippable(ix(&state, 0)));
 
     // The skipped member returns, so the accusation now skips a live member.
     let back = now(SETTLED + 3 + 4 * half);
-    state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
+    state.apply_note(certificate(chain[0]), note(&cluster, chain[0], 2, &[], false), back);
     assert!(!state.is_skippable(ix(&state, 0)) && !state.is_suspected(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);
 }
 
 #[test]
 fn r20_expired_members_are_removed_with_their_accusations() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
     let near = before(&state, 0, 0)[0];
-    state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
+    state.accuse(accuse(&cluster, near, 0, 0, 1), now(10).mono);
 
     let me = ix(&state, 6);
-    let end = now(u64::from(network.lease_s) * 1000 + 1);
+    let end = now(u64::from(cluster.lease_s) * 1000 + 1);
     state.expire(me, end);
     assert_eq!(state.len(), 1);
     assert_eq!(state.next_timer(), None);
@@ -472,19 +472,19 @@ fn r20_expired_members_are_removed_with_their_accusations() {
 /// the accused is skippable.
 #[test]
 fn r3_leave_at_same_epoch_applies_before_and_after_timeout() {
-    let network = network(RINGS);
-    let stays = note(&network, 0, 2, &[], false);
-    let leaves = note(&network, 0, 2, &[], true);
-    let mut late = world(&network);
-    let mut early = world(&network);
+    let cluster = cluster(RINGS);
+    let stays = note(&cluster, 0, 2, &[], false);
+    let leaves = note(&cluster, 0, 2, &[], true);
+    let mut late = world(&cluster);
+    let mut early = world(&cluster);
     let near = before(&late, 0, 0)[0];
 
     late.apply_note(certificate(0), stays, now(5));
-    late.accuse(accuse(&network, near, 0, 0, 2), now(SETTLED + 10).mono);
-    fire_all(&mut late, now(SETTLED + 20 + 2 * half(&network)));
+    late.accuse(accuse(&cluster, near, 0, 0, 2), now(SETTLED + 10).mono);
+    fire_all(&mut late, now(SETTLED + 20 + 2 * half(&cluster)));
     assert!(late.is_skippable(ix(&late, 0)));
 
-    let end = now(SETTLED + 30 + 2 * half(&network));
+    let end = now(SETTLED + 30 + 2 * half(&cluster));
     late.apply_note(certificate(0), Arc::clone(&leaves), end);
     early.apply_note(certificate(0), leaves, end);
     assert!(late.records.has_left(ix(&late, 0)) && late.timed_out().len() == 0);
@@ -493,10 +493,10 @@ fn r3_leave_at_same_epoch_applies_before_and_after_timeout() {
 
 #[test]
 fn r18_renewal_right_after_a_newcomer_sees_it_on_the_rings() {
-    let network = network(RINGS);
-    let mut state = world(&network);
+    let cluster = cluster(RINGS);
+    let mut state = world(&cluster);
 
-    state.apply_note(certificate(MEMBERS), note(&network, MEMBERS, 1, &[], false), now(1));
+    state.apply_note(certificate(MEMBERS), note(&cluster, MEMBERS, 1, &[], false), now(1));
     state.replace_certificate(ix(&state, 0), certificate(0), now(1));
     assert!(!state.records.has_newcomers());
 }

@@ -3,7 +3,7 @@
 use crate::{
     Mono,
     limits::SLOWDOWN_MAX,
-    params::{NetworkParams, Params},
+    params::{ClusterParams, Params},
 };
 
 #[derive(Clone, Debug)]
@@ -14,8 +14,8 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    pub(super) fn new(network: &NetworkParams) -> Self {
-        Self { params: Params::derive(network), pending: None }
+    pub(super) fn new(cluster: &ClusterParams) -> Self {
+        Self { params: Params::derive(cluster), pending: None }
     }
 
     pub(super) fn params(&self) -> &Params {
@@ -33,9 +33,9 @@ impl Timing {
     /// Applies the CA's change, which peers may not have seen yet. For two rebuttal timeouts, this
     /// member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long
     /// as the longer patience allows.
-    pub(super) fn change(&mut self, network: &NetworkParams, now: Mono) {
+    pub(super) fn change(&mut self, cluster: &ClusterParams, now: Mono) {
         let old = self.params;
-        let new = Params::derive(network);
+        let new = Params::derive(cluster);
 
         self.params = Params {
             gossip_time: old.gossip_time.min(new.gossip_time),

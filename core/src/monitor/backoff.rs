@@ -36,11 +36,11 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, network};
+    use crate::membership::fixture::{RINGS, cluster};
 
     #[test]
     fn r1_backoff_is_capped_at_patience_and_decays() {
-        let params = Params::derive(&network(RINGS));
+        let params = Params::derive(&cluster(RINGS));
         let mut backoff = Backoff::default();
         for _ in 0..100 {
             backoff.raise(params.patience / 2, &params, Mono(0));

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
     use crate::{
         RngSeed,
-        membership::fixture::{RINGS, network},
+        membership::fixture::{RINGS, cluster},
     };
 
     const NOBODY: Drained = Drained { total: 0, lower: 0, members: 12 };
@@ -212,7 +212,7 @@ mod tests {
     /// Runs 100 rounds among 11 monitored members, all of whose pings are missed. `answer` returns the delay of a
     /// member's answer in a round, or `None` if it is lost.
     fn run(detector: &mut LossDetector, drained: Drained, answer: impl Fn(u8, u8) -> Option<u64>) {
-        let params = Params::derive(&network(RINGS));
+        let params = Params::derive(&cluster(RINGS));
         let mut rng = RngSeed([1; 32]).rng();
         (0..CHECK_MISSES).for_each(|_| detector.on_ping(true));
 

@@ -120,7 +120,7 @@ impl Monitor {
         self.targets.get(id).is_some_and(Target::is_silent)
     }
 
-    /// Notifies the application if a round trip is too long for the network's gossip time or preset (R5).
+    /// Notifies the application if a round trip is too long for the cluster's gossip time or preset (R5).
     pub(crate) fn report_if_slow(
         &mut self,
         peer: MemberId,

@@ -155,13 +155,13 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, accuse, id, network, now, world};
+    use crate::membership::fixture::{RINGS, accuse, cluster, id, now, world};
 
     #[test]
     fn r1_successor_of_accused_member_is_also_monitored() {
-        let network = network(RINGS);
+        let cluster = cluster(RINGS);
         let me = id(0);
-        let mut members = world(&network);
+        let mut members = world(&cluster);
 
         let after: Vec<Ix> = members.successors(0, &me).take(2).collect();
         let monitored = |members: &Membership| {
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(monitored(&members), [true, false]);
 
         let next = members.id(after[0]).0[0];
-        members.accuse(accuse(&network, 0, next, 0, 1), now(1).mono);
+        members.accuse(accuse(&cluster, 0, next, 0, 1), now(1).mono);
         assert_eq!(monitored(&members), [true, true]);
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     limits::TRAIN_ROUNDS,
-    membership::fixture::{RINGS, id, network, now, world},
+    membership::fixture::{RINGS, cluster, id, now, world},
 };
 
 /// A monitor whose members all acknowledge its pings at once, except one.
@@ -20,7 +20,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let members = world(&network(RINGS));
+        let members = world(&cluster(RINGS));
         let mut monitor = Monitor::new(id(0), true, Mono(0));
         monitor.on_changes(&Touched::all(), &members, now(0));
         let suspect = *monitor.targets.keys().next().unwrap();

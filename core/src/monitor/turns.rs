@@ -45,8 +45,8 @@ pub(super) fn next_turn(
 mod tests {
     use super::*;
     use crate::{
-        NetworkId, Wall,
-        params::{NetworkParams, NetworkSpec},
+        ClusterId, Wall,
+        params::{ClusterParams, ClusterSpec},
     };
     use alloc::vec::Vec;
     use proptest::prelude::*;
@@ -54,9 +54,9 @@ mod tests {
     proptest! {
         #[test]
         fn r1_monitors_take_turns(id in any::<[u8; 32]>(), wall in 0..1u64 << 50, off in 0..12u8) {
-            let spec = NetworkSpec { rings: Some(23), ..NetworkSpec::default() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid network parameters");
-            let params = Params::derive(&network);
+            let spec = ClusterSpec { rings: Some(23), ..ClusterSpec::default() };
+            let cluster = ClusterParams::new(ClusterId([0; 32]), &spec).expect("valid cluster parameters");
+            let params = Params::derive(&cluster);
             let id = MemberId(id);
 
             let mut enabled = Mask::all(23);

@@ -2,16 +2,16 @@ use super::*;
 
 /// Returns the default spec with an accepted risk of 10⁻³, for which the expected values below were
 /// derived.
-fn spec_with_23_rings() -> NetworkSpec {
-    NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
+fn spec_with_23_rings() -> ClusterSpec {
+    ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() }
 }
 
 #[test]
 fn r36_default_risk_stays_low_over_ten_turnovers() {
     for members in [10, 100, 1_000] {
-        let spec = NetworkSpec { members, ..NetworkSpec::default() };
-        let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
-        assert!(network.risk(0) <= 1e-6 && network.risk(10 * members) <= 1e-3, "{members}");
+        let spec = ClusterSpec { members, ..ClusterSpec::default() };
+        let cluster = ClusterParams::new(ClusterId([0; 32]), &spec).expect("valid spec");
+        assert!(cluster.risk(0) <= 1e-6 && cluster.risk(10 * members) <= 1e-3, "{members}");
     }
 }
 
@@ -35,10 +35,10 @@ fn ring_counts_match_design_examples() {
 #[test]
 fn r9_epsilon_bounds_risk_across_all_joins() {
     for (members, contacts) in [(1, 1), (3, 2), (5, 3), (50, 5), (1_000, 6), (100_000, 8)] {
-        let spec = NetworkSpec { members, rings: Some(7), ..spec_with_23_rings() };
-        let network = NetworkParams::new(NetworkId([0; 32]), &spec);
+        let spec = ClusterSpec { members, rings: Some(7), ..spec_with_23_rings() };
+        let cluster = ClusterParams::new(ClusterId([0; 32]), &spec);
         assert_eq!(
-            Params::derive(&network.expect("valid spec")).contacts,
+            Params::derive(&cluster.expect("valid spec")).contacts,
             contacts,
             "{members} members"
         );
@@ -50,15 +50,15 @@ fn r36_all_sizes_tolerate_configured_byzantine_fraction() {
     for byzantine_ppm in [50_000, 100_000, 200_000] {
         for members in (7..=60).chain([100, 333, 1_000, 100_000]) {
             let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
-            let spec = NetworkSpec { members, byzantine_ppm, ..spec_with_23_rings() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
+            let spec = ClusterSpec { members, byzantine_ppm, ..spec_with_23_rings() };
+            let cluster = ClusterParams::new(ClusterId([0; 32]), &spec).expect("valid spec");
 
             assert_eq!(
-                u64::from(network.byzantine_max()),
+                u64::from(cluster.byzantine_max()),
                 byzantine.max(1),
                 "{members} {byzantine_ppm}"
             );
-            assert!(network.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
+            assert!(cluster.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
         }
     }
 
@@ -81,34 +81,34 @@ fn r36_infeasible_byzantine_fraction_reports_maximum() {
 
 #[test]
 fn r36_smaller_clusters_tolerate_fewer_attackers() {
-    let network =
-        NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
+    let cluster =
+        ClusterParams::new(ClusterId([0; 32]), &spec_with_23_rings()).expect("valid spec");
     for (members, byzantine) in
         [(0, 0), (1, 0), (2, 0), (5, 0), (7, 1), (10, 1), (50, 7), (100, 13), (1_000, 108)]
     {
-        assert_eq!(network.tolerated_byzantine(members), byzantine, "{members} members");
+        assert_eq!(cluster.tolerated_byzantine(members), byzantine, "{members} members");
     }
 }
 
 /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.
 #[test]
 fn r36_risk_grows_with_churn() {
-    let network =
-        NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-    let now = network.risk(0);
-    let replaced = network.risk(1_000);
+    let cluster =
+        ClusterParams::new(ClusterId([0; 32]), &spec_with_23_rings()).expect("valid spec");
+    let now = cluster.risk(0);
+    let replaced = cluster.risk(1_000);
 
     assert!(now <= 1e-3 && replaced > 1e-2, "{now} {replaced}");
-    assert_eq!(network.risk(u32::MAX), 1.0);
+    assert_eq!(cluster.risk(u32::MAX), 1.0);
 }
 
 #[test]
 fn expected_detection_time_is_below_bound() {
     for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
         for members in [4, 100, 1_000, 100_000] {
-            let spec = NetworkSpec { members, preset, ..spec_with_23_rings() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
-            let params = Params::derive(&network);
+            let spec = ClusterSpec { members, preset, ..spec_with_23_rings() };
+            let cluster = ClusterParams::new(ClusterId([0; 32]), &spec).expect("valid spec");
+            let params = Params::derive(&cluster);
             assert!(params.expected_detection() < params.detection, "{preset:?} {members}");
         }
     }
@@ -118,9 +118,9 @@ fn with_patience(
     members: u32,
     preset: Preset,
     patience: Option<Duration>,
-) -> Result<NetworkParams, ParamsError> {
-    let spec = NetworkSpec { members, preset, patience, rings: Some(23), ..spec_with_23_rings() };
-    NetworkParams::new(NetworkId([0; 32]), &spec)
+) -> Result<ClusterParams, ParamsError> {
+    let spec = ClusterSpec { members, preset, patience, rings: Some(23), ..spec_with_23_rings() };
+    ClusterParams::new(ClusterId([0; 32]), &spec)
 }
 
 #[test]

@@ -45,11 +45,11 @@ impl Protocol {
             Input::Packet { bytes, .. } => {
                 self.check_capacity()?;
 
-                if Packet::parse(bytes, self.trust.network()).is_some() {
+                if Packet::parse(bytes, self.trust.cluster()).is_some() {
                     return Ok(());
                 }
                 self.intake
-                    .screen_will(bytes, &self.membership, self.trust.network(), now.mono)
+                    .screen_will(bytes, &self.membership, self.trust.cluster(), now.mono)
                     .map(|_| ())
             }
             Input::Frame { from, lane, .. } => {

@@ -101,7 +101,7 @@ impl Protocol {
         // Transports do not rate-limit probes and answers on a link, so these must cost no more
         // than they do over UDP.
         if let [DATAGRAM_PACKET, packet @ ..] = bytes {
-            let Some(parsed) = Packet::parse(packet, self.trust.network()) else {
+            let Some(parsed) = Packet::parse(packet, self.trust.cluster()) else {
                 self.counters.unknown += 1;
                 return false;
             };
@@ -178,7 +178,7 @@ impl Protocol {
         is_response
     }
 
-    /// Records a round-trip time, and reports it if it is too long for the network's gossip time or
+    /// Records a round-trip time, and reports it if it is too long for the cluster's gossip time or
     /// preset (R5).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);

@@ -1,4 +1,4 @@
-//! Joins the network (R9).
+//! Joins the cluster (R9).
 
 use super::Protocol;
 use crate::{

@@ -42,7 +42,7 @@ impl Protocol {
         let ctx = Context {
             me: self.me,
             members: &self.membership,
-            network: *self.trust.network(),
+            cluster: *self.trust.cluster(),
             has_packets: self.has_packets,
             is_auditing: self.is_auditing(),
             dialer: &mut self.dialer,
@@ -154,7 +154,7 @@ impl Protocol {
         let has_answered = self.probes.answer(
             &self.me,
             values,
-            self.trust.network(),
+            self.trust.cluster(),
             self.local.signer(),
             &mut self.out,
             now,

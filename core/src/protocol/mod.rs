@@ -62,7 +62,7 @@ use core::time::Duration;
 use timer::Timers;
 use view::View;
 
-/// The protocol state machine for one member of the network.
+/// The protocol state machine for one member of the cluster.
 ///
 /// # Calling contract
 ///
@@ -130,7 +130,7 @@ impl Protocol {
     /// Creates a member and signs its first note.
     ///
     /// # Errors
-    /// Returns an error if the certificate, key and network do not match, if the certificate is
+    /// Returns an error if the certificate, key and cluster do not match, if the certificate is
     /// outside its validity period, or if the addresses or tags exceed their limits.
     pub fn new(
         config: Config,
@@ -144,7 +144,7 @@ impl Protocol {
     }
 
     /// Like [`Protocol::new`], but starts from `view`, whose timestamps must use the same monotonic
-    /// clock. A view of a different network is ignored.
+    /// clock. A view of a different cluster is ignored.
     ///
     /// # Errors
     /// Returns the same errors as [`Protocol::new`].
@@ -157,10 +157,10 @@ impl Protocol {
         seed: RngSeed,
         now: Now,
     ) -> Result<Self, ConfigError> {
-        let network = config.root.params;
+        let cluster = config.root.params;
         let membership = view
-            .membership(&network, now.mono)
-            .unwrap_or_else(|| Membership::new(&network, now.mono));
+            .membership(&cluster, now.mono)
+            .unwrap_or_else(|| Membership::new(&cluster, now.mono));
         Self::build(config, me, stored, membership, view.store(), seed, now)
     }
 
@@ -187,18 +187,18 @@ impl Protocol {
             verifier,
         } = config;
         let id = certificate.id;
-        let network = root.params;
+        let cluster = root.params;
         let mono = now.mono;
 
         let root_change = (root != configured).then(|| root_notification(&configured, &root));
-        if network != configured.params {
-            membership.change_timing(&network, mono);
+        if cluster != configured.params {
+            membership.change_timing(&cluster, mono);
         }
 
         let mut rng = seed.child("core").rng();
         let mut signer = me.signer;
         let is_reachable = !addrs.is_empty();
-        let mut own = LocalNote::new(id, (addrs, tags), network.rings, stored.epoch_ceiling, mono);
+        let mut own = LocalNote::new(id, (addrs, tags), cluster.rings, stored.epoch_ceiling, mono);
 
         // Peers have moved the work of a member that has left, so they can wait until it has joined.
         // After a quick restart, they still count on it.
@@ -206,7 +206,7 @@ impl Protocol {
         own.set_draining(DrainReason::Application, is_draining, mono);
 
         let draft = own.draft(&membership, now, &mut rng);
-        let note = draft.fields.sign(&network, &mut *signer);
+        let note = draft.fields.sign(&cluster, &mut *signer);
         let my_ix = membership.insert_self(certificate, note, now);
         membership.begin_joining();
 
@@ -291,7 +291,7 @@ impl Protocol {
         self.host.on_input(&input);
 
         let has_reseeded =
-            self.host.reseed(&mut self.rng, self.trust.network(), self.local.signer(), now.mono);
+            self.host.reseed(&mut self.rng, self.trust.cluster(), self.local.signer(), now.mono);
         self.counters.signed += u64::from(has_reseeded);
         self.local.refill_signatures(has_reseeded.into());
 
@@ -349,7 +349,7 @@ impl Protocol {
             }
             Input::Packet { from, local, bytes } => {
                 self.counters.received.probes += bytes.len() as u64;
-                match Packet::parse(bytes, self.trust.network()) {
+                match Packet::parse(bytes, self.trust.cluster()) {
                     Some(packet) => {
                         needs_turn = self.on_packet(Path::Addr(from, local), &packet, bytes, now);
                     }

@@ -19,7 +19,7 @@ impl Protocol {
 
     /// Queues records for signature verification (R23).
     pub(super) fn on_records(&mut self, from: MemberId, mut bundles: Vec<Bundle<'_>>, now: Mono) {
-        if is_too_large(&bundles, self.trust.network().rings) {
+        if is_too_large(&bundles, self.trust.cluster().rings) {
             self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
             return;
         }
@@ -30,9 +30,9 @@ impl Protocol {
             is_solicited: self.dissemination.reconciler().expects_records_from(&from),
         };
         let received = bundles.len();
-        let network = self.trust.network();
+        let cluster = self.trust.cluster();
         let has_joined = self.bootstrap.has_joined();
-        sender.retain_acceptable(&mut bundles, self.me, has_joined, &self.membership, network);
+        sender.retain_acceptable(&mut bundles, self.me, has_joined, &self.membership, cluster);
 
         self.intake.put(from, &bundles, &self.me, &self.membership, now);
         if bundles.len() < received {
@@ -306,7 +306,7 @@ impl Protocol {
     /// Handles a will from a process that has no key (R21). Anyone could have sent it, so no peer
     /// is blamed and no response is sent.
     pub(super) fn on_will(&mut self, bytes: &[u8], now: Now) {
-        let will = self.intake.screen_will(bytes, &self.membership, self.trust.network(), now.mono);
+        let will = self.intake.screen_will(bytes, &self.membership, self.trust.cluster(), now.mono);
         let Ok(note) = will else { return };
         let id = note.id();
         self.intake.on_will(now.mono);

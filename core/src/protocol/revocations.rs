@@ -85,7 +85,7 @@ impl Protocol {
             self.links.rotate_root(until, change.has_new_key, self.membership.params(), now);
         }
         if change.has_new_timing {
-            self.membership.change_timing(self.trust.network(), now.mono);
+            self.membership.change_timing(self.trust.cluster(), now.mono);
         }
 
         self.out.notify(change.notification);

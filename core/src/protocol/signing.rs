@@ -25,7 +25,7 @@ impl Protocol {
         }
 
         let signed =
-            self.local.sign_accusation(accused, ring, &self.membership, self.trust.network());
+            self.local.sign_accusation(accused, ring, &self.membership, self.trust.cluster());
         let Some(accusation) = signed else {
             self.monitor.defer_accusation(accused, ring);
             return;
@@ -59,7 +59,7 @@ impl Protocol {
 
         let is_later_version = self.dissemination.handshakes().speaks_later_version();
         let note =
-            draft.fields.sign_as(is_later_version, self.trust.network(), self.local.signer());
+            draft.fields.sign_as(is_later_version, self.trust.cluster(), self.local.signer());
         let note = self.trust.intern_note(note);
         let certificate = Arc::clone(self.local.certificate(&self.membership));
         let previous = Arc::clone(&self.membership.peer(self.local.ix()).note);

@@ -3,17 +3,17 @@
 use super::Protocol;
 use crate::{
     Action, Command, Config, ConfigError, Input, Lane, Notification, Now, PersistedState, Refused,
-    RngSeed, Undialable, Unreported, params::NetworkSpec, testing::TestNetwork,
+    RngSeed, Undialable, Unreported, params::ClusterSpec, testing::TestCluster,
 };
 use alloc::{vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 fn start(addr: SocketAddr) -> Result<Protocol, ConfigError> {
-    let network = TestNetwork::new(&NetworkSpec::default()).unwrap();
-    let config = Config { addrs: vec![addr], ..Config::new(network.root()) };
+    let cluster = TestCluster::new(&ClusterSpec::default()).unwrap();
+    let config = Config { addrs: vec![addr], ..Config::new(cluster.root()) };
     Protocol::new(
         config,
-        network.identity(1),
+        cluster.identity(1),
         PersistedState::default(),
         RngSeed([1; 32]),
         Now::default(),
@@ -71,11 +71,11 @@ fn stopped_clock_is_reported_but_a_suspend_is_not() {
 #[test]
 fn overdue_wake_is_reported_but_a_pause_is_not() {
     // The peer stays silent, so its link gets a keep-alive, which needs `Wake`.
-    let peer = TestNetwork::new(&NetworkSpec::default()).unwrap().identity(2);
+    let peer = TestCluster::new(&ClusterSpec::default()).unwrap().identity(2);
     let input = |n, wake_interval| match n {
-        0 => Input::LinkUp { member: TestNetwork::id(2), certificate: &peer.certificate },
+        0 => Input::LinkUp { member: TestCluster::id(2), certificate: &peer.certificate },
         n if n % wake_interval == 0 => Input::Wake,
-        _ => Input::NeedLink { member: TestNetwork::id(2) },
+        _ => Input::NeedLink { member: TestCluster::id(2) },
     };
 
     assert_eq!(mistakes(|n| (TICK, TICK, input(n, u32::MAX))), [Unreported::Wake]);
@@ -85,7 +85,7 @@ fn overdue_wake_is_reported_but_a_pause_is_not() {
 
 #[test]
 fn frame_is_reported_only_if_its_peer_has_never_had_a_link() {
-    let member = TestNetwork::id(2);
+    let member = TestCluster::id(2);
     let frame = Input::Frame { from: member, lane: Lane::App, bytes: &[0] };
     let after = |first: Input<'_>| {
         mistakes(|n| (TICK, TICK, if n == 0 { first.clone() } else { frame.clone() }))

@@ -90,7 +90,7 @@ impl Protocol {
         let mut context =
             ValuesContext { me: *me, members, neighbours: monitor.neighbours(), out, rng, now };
 
-        let Some(signed) = values.publish(epoch, trust.network(), local.signer(), &context) else {
+        let Some(signed) = values.publish(epoch, trust.cluster(), local.signer(), &context) else {
             return;
         };
         self.counters.signed += 1;

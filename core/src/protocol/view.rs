@@ -88,7 +88,7 @@ pub struct Explanation {
 
 /// What the local member has observed first-hand about its path to another member.
 ///
-/// In a large network, a member communicates directly with only a few other members. For the
+/// In a large cluster, a member communicates directly with only a few other members. For the
 /// remaining members, all fields are empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -141,7 +141,7 @@ impl View<'_> {
         self.0.local.note().epoch()
     }
 
-    /// Returns whether the local member is currently part of the network, and if not, why.
+    /// Returns whether the local member is currently part of the cluster, and if not, why.
     pub fn readiness(&self) -> Readiness {
         self.0.local.readiness(&self.0.membership, self.joined())
     }
@@ -175,7 +175,7 @@ impl View<'_> {
         self.0.bootstrap.is_isolated(&self.0.links, self.0.dissemination.reconciler().sync())
     }
 
-    /// Returns the network parameters.
+    /// Returns the cluster parameters.
     pub fn params(&self) -> &Params {
         self.0.membership.params()
     }
@@ -185,7 +185,7 @@ impl View<'_> {
         self.0.dissemination.reconciler().digest()
     }
 
-    /// Returns the local time at which the digest last changed. In an idle network, this is the
+    /// Returns the local time at which the digest last changed. In an idle cluster, this is the
     /// time of the last note renewal.
     pub fn digest_since(&self) -> Mono {
         self.0.dissemination.reconciler().digest_since()
@@ -612,7 +612,7 @@ impl View<'_> {
 
     /// Returns `true` if `packet` is a probe of the local member.
     pub fn is_probe_for_me(&self, packet: &[u8]) -> bool {
-        let packet = Packet::parse(packet, self.0.trust.network());
+        let packet = Packet::parse(packet, self.0.trust.cluster());
         matches!(packet, Some(Packet::Probe { target, .. }) if target == self.me().prefix())
     }
 

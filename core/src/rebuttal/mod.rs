@@ -11,7 +11,7 @@
 //! A ring is *bad* for a member if an attacker precedes the member on that ring, with only
 //! attackers and skippable members in between. The number of bad rings is at most the *tolerance*,
 //! which is the number of rings that a member may disable. The probability that there are more is
-//! within the network's accepted risk. The number of rebuttals is therefore bounded as long as no
+//! within the cluster's accepted risk. The number of rebuttals is therefore bounded as long as no
 //! correct member joins or leaves:
 //!
 //! * An attacker's valid accusation is on a bad ring, and disables that ring. If valid accusations

@@ -88,13 +88,13 @@ fn limit(members: &Membership) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, network, world};
+    use crate::membership::fixture::{RINGS, cluster, world};
 
     const RING: u8 = 1;
 
     #[test]
     fn r4_ring_is_reenabled_with_exponential_backoff() {
-        let members = world(&network(RINGS));
+        let members = world(&cluster(RINGS));
         let mut rings = DisabledRings::new(RINGS);
         let mut now = Mono(0);
 

@@ -178,8 +178,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn packet(&mut self, bytes: &[u8]) -> Words {
-        let network = self.view.root().params;
-        match Packet::parse(bytes, &network) {
+        let cluster = self.view.root().params;
+        match Packet::parse(bytes, &cluster) {
             Some(Packet::Probe { target, observer: None, .. }) => {
                 ("probe", format!("for {}", self.member_by_prefix(&target)))
             }
@@ -191,7 +191,7 @@ impl<'a> Decoder<'a> {
             Some(Packet::Answer(answer)) => {
                 ("answer", format!("by {}", self.member_by_prefix(&answer.member)))
             }
-            None => match Note::parse(bytes, &network) {
+            None => match Note::parse(bytes, &cluster) {
                 Ok(note) => ("will", self.note(&note)),
                 Err(_) => invalid(bytes),
             },
@@ -239,7 +239,7 @@ impl<'a> Decoder<'a> {
 
     /// Describes each record of a bundle. Their signatures are not verified.
     fn bundle(&mut self, bundle: &Bundle<'_>) -> Vec<String> {
-        let network = self.view.root().params;
+        let cluster = self.view.root().params;
         let owner = self.member(&bundle.id);
         let mut records = Vec::new();
 
@@ -248,14 +248,14 @@ impl<'a> Decoder<'a> {
         }
 
         if let Some(bytes) = bundle.note {
-            records.push(match Note::parse(bytes, &network) {
+            records.push(match Note::parse(bytes, &cluster) {
                 Ok(note) => self.note(&note),
                 Err(_) => format!("invalid note of {owner}"),
             });
         }
 
         for bytes in &bundle.accusations {
-            records.push(match Accusation::parse(bytes, &network) {
+            records.push(match Accusation::parse(bytes, &cluster) {
                 Ok(accusation) => format!(
                     "accusation of {owner} by {} on ring {}, epoch {}",
                     self.member(&accusation.accuser),

@@ -4,7 +4,7 @@ use crate::{
     MemberId,
     codes::{BODY_ACCUSATION, BODY_VERSION, FRAME_RECORDS},
     crypto::{Hash, Signed, Signer},
-    params::NetworkParams,
+    params::ClusterParams,
     util::read::Reader,
 };
 use alloc::vec::Vec;
@@ -24,10 +24,10 @@ pub struct AccusationFields {
 
 impl AccusationFields {
     /// Encodes the body to be signed.
-    pub fn body(&self, network: &NetworkParams) -> Vec<u8> {
+    pub fn body(&self, cluster: &ClusterParams) -> Vec<u8> {
         let mut out = Vec::with_capacity(83);
         out.extend([BODY_VERSION, BODY_ACCUSATION]);
-        out.extend(network.id.prefix());
+        out.extend(cluster.id.prefix());
         out.extend(self.accused.0);
         out.extend(self.epoch.to_be_bytes());
         out.push(self.ring);
@@ -36,15 +36,15 @@ impl AccusationFields {
     }
 
     /// Signs the accusation.
-    pub fn sign(self, network: &NetworkParams, signer: &mut dyn Signer) -> Accusation {
-        let signed = Signed::sign(&self.body(network), signer);
+    pub fn sign(self, cluster: &ClusterParams, signer: &mut dyn Signer) -> Accusation {
+        let signed = Signed::sign(&self.body(cluster), signer);
         Accusation { hash: signed.hash(), fields: self, signed }
     }
 }
 
-/// A well-formed accusation for this network. The signature is not necessarily valid.
+/// A well-formed accusation for this cluster. The signature is not necessarily valid.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser
+/// Body: version `u8`, domain `u8`, cluster `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser
 /// `[32]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
@@ -67,9 +67,9 @@ pub enum AccusationError {
     /// The accusation has a newer version. This does not count as misbehaviour.
     #[error("unsupported accusation version")]
     NewerVersion,
-    /// The accusation belongs to another network.
-    #[error("accusation belongs to another network")]
-    OtherNetwork,
+    /// The accusation belongs to another cluster.
+    #[error("accusation belongs to another cluster")]
+    OtherCluster,
     /// The accusation is malformed, which counts as misbehaviour.
     #[error("malformed accusation")]
     Malformed,
@@ -77,23 +77,23 @@ pub enum AccusationError {
 
 impl Accusation {
     /// Parses `body ‖ signature`. Does not check the signature.
-    pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, AccusationError> {
+    pub fn parse(bytes: &[u8], cluster: &ClusterParams) -> Result<Self, AccusationError> {
         let signed = Signed::from_bytes(bytes).ok_or(AccusationError::Malformed)?;
         match signed.body() {
             [version, BODY_ACCUSATION, ..] if *version > BODY_VERSION => {
                 return Err(AccusationError::NewerVersion);
             }
             [BODY_VERSION, BODY_ACCUSATION, rest @ ..]
-                if !rest.starts_with(&network.id.prefix()) =>
+                if !rest.starts_with(&cluster.id.prefix()) =>
             {
-                return Err(AccusationError::OtherNetwork);
+                return Err(AccusationError::OtherCluster);
             }
             [BODY_VERSION, BODY_ACCUSATION, ..] => {}
             _ => return Err(AccusationError::Malformed),
         }
 
         let fields = parse_fields(signed.body()).ok_or(AccusationError::Malformed)?;
-        if fields.ring >= network.rings || fields.accused == fields.accuser {
+        if fields.ring >= cluster.rings || fields.accused == fields.accuser {
             return Err(AccusationError::Malformed);
         }
         Ok(Self { hash: signed.hash(), fields, signed })

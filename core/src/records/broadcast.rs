@@ -5,7 +5,7 @@ use crate::{
     codes::{BODY_BROADCAST, BODY_VERSION},
     crypto::{Signature, Signed, hash},
     limits::{BROADCAST_MAX, TOPIC_MAX},
-    params::NetworkParams,
+    params::ClusterParams,
     util::read::Reader,
 };
 use alloc::vec::Vec;
@@ -33,9 +33,9 @@ impl SeriesId {
     }
 }
 
-/// A well-formed broadcast for this network. The signature is not necessarily valid.
+/// A well-formed broadcast for this cluster. The signature is not necessarily valid.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, generation `u64`, sequence `u64`,
+/// Body: version `u8`, domain `u8`, cluster `[8]`, author `[32]`, generation `u64`, sequence `u64`,
 /// time `u64`, length `u32`, bytes, and the topic (UTF-8, possibly empty) up to the end. Integers
 /// are big-endian.
 ///
@@ -58,9 +58,9 @@ pub enum BroadcastMessageError {
     /// The broadcast has a newer version. This does not count as misbehaviour.
     #[error("unsupported broadcast version")]
     NewerVersion,
-    /// The broadcast belongs to another network.
-    #[error("broadcast belongs to another network")]
-    OtherNetwork,
+    /// The broadcast belongs to another cluster.
+    #[error("broadcast belongs to another cluster")]
+    OtherCluster,
     /// The broadcast is malformed, which counts as misbehaviour.
     #[error("malformed broadcast")]
     Malformed,
@@ -76,7 +76,7 @@ impl BroadcastMessage {
     /// Creates a broadcast of at most [`BROADCAST_MAX`] bytes with timestamp `at`, addressed to a
     /// topic of at most [`TOPIC_MAX`] bytes. `sign` is called with the body.
     pub fn new(
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         series_id: SeriesId,
         sequence: u64,
         at: Wall,
@@ -85,7 +85,7 @@ impl BroadcastMessage {
     ) -> Self {
         let mut out = Vec::with_capacity(BYTES_AT + bytes.len() + Signed::SIGNATURE);
         out.extend([BODY_VERSION, BODY_BROADCAST]);
-        out.extend(network.id.prefix());
+        out.extend(cluster.id.prefix());
         out.extend(series_id.author.0);
         out.extend(series_id.generation.to_be_bytes());
         out.extend(sequence.to_be_bytes());
@@ -103,7 +103,7 @@ impl BroadcastMessage {
     }
 
     /// Parses `body ‖ signature`. Does not check the signature.
-    pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, BroadcastMessageError> {
+    pub fn parse(bytes: &[u8], cluster: &ClusterParams) -> Result<Self, BroadcastMessageError> {
         if bytes.len() > Self::MAX {
             return Err(BroadcastMessageError::Malformed);
         }
@@ -114,9 +114,9 @@ impl BroadcastMessage {
                 return Err(BroadcastMessageError::NewerVersion);
             }
             [BODY_VERSION, BODY_BROADCAST, rest @ ..]
-                if !rest.starts_with(&network.id.prefix()) =>
+                if !rest.starts_with(&cluster.id.prefix()) =>
             {
-                return Err(BroadcastMessageError::OtherNetwork);
+                return Err(BroadcastMessageError::OtherCluster);
             }
             [BODY_VERSION, BODY_BROADCAST, ..] => {}
             _ => return Err(BroadcastMessageError::Malformed),
@@ -125,7 +125,7 @@ impl BroadcastMessage {
         Self::parse_fields(signed).ok_or(BroadcastMessageError::Malformed)
     }
 
-    /// Parses the fields that follow the version, domain and network. Rejects the sequence number
+    /// Parses the fields that follow the version, domain and cluster. Rejects the sequence number
     /// `u64::MAX`, which has no successor.
     fn parse_fields(signed: Signed) -> Option<Self> {
         let mut reader = Reader::new(signed.body());
@@ -183,15 +183,15 @@ impl BroadcastMessage {
 mod tests {
     use super::*;
     use crate::{
-        NetworkId,
+        ClusterId,
         crypto::{P256Signer, P256Verifier, Signer},
-        params::NetworkSpec,
+        params::ClusterSpec,
         records::{accusation::Accusation, note::Note},
     };
     use alloc::vec;
 
-    fn network(n: u8) -> NetworkParams {
-        NetworkParams::new(NetworkId([n; 32]), &NetworkSpec::default())
+    fn cluster(n: u8) -> ClusterParams {
+        ClusterParams::new(ClusterId([n; 32]), &ClusterSpec::default())
             .expect("default spec is valid")
     }
 
@@ -201,7 +201,7 @@ mod tests {
         let series_id = SeriesId { author: MemberId([1; 32]), generation: 9, topic: [0; 8] };
         for bytes in [vec![], vec![5], vec![5; BROADCAST_MAX]] {
             let message = BroadcastMessage::new(
-                &network(1),
+                &cluster(1),
                 series_id,
                 3,
                 Wall(5),
@@ -211,33 +211,33 @@ mod tests {
             assert!(message.signed().verify(&P256Verifier, &signer.public_key()));
             assert_eq!((message.at(), message.bytes()), (Wall(5), &bytes[..]));
             let encoded = message.signed().bytes();
-            assert_eq!(BroadcastMessage::parse(encoded, &network(1)), Ok(message.clone()));
+            assert_eq!(BroadcastMessage::parse(encoded, &cluster(1)), Ok(message.clone()));
             assert_eq!(
-                BroadcastMessage::parse(encoded, &network(2)),
-                Err(BroadcastMessageError::OtherNetwork)
+                BroadcastMessage::parse(encoded, &cluster(2)),
+                Err(BroadcastMessageError::OtherCluster)
             );
-            assert!(Note::parse(encoded, &network(1)).is_err());
-            assert!(Accusation::parse(encoded, &network(1)).is_err());
+            assert!(Note::parse(encoded, &cluster(1)).is_err());
+            assert!(Accusation::parse(encoded, &cluster(1)).is_err());
             let longer = [encoded, &[0][..]].concat();
             assert_eq!(
-                BroadcastMessage::parse(&longer, &network(1)),
+                BroadcastMessage::parse(&longer, &cluster(1)),
                 Err(BroadcastMessageError::Malformed)
             );
             let shorter = &encoded[1..];
-            assert!(BroadcastMessage::parse(shorter, &network(1)).is_err());
+            assert!(BroadcastMessage::parse(shorter, &cluster(1)).is_err());
             let mut newer = encoded.to_vec();
             newer[0] += 1;
             assert_eq!(
-                BroadcastMessage::parse(&newer, &network(1)),
+                BroadcastMessage::parse(&newer, &cluster(1)),
                 Err(BroadcastMessageError::NewerVersion)
             );
         }
         let last =
-            BroadcastMessage::new(&network(1), series_id, u64::MAX, Wall(5), ("", b""), |body| {
+            BroadcastMessage::new(&cluster(1), series_id, u64::MAX, Wall(5), ("", b""), |body| {
                 signer.sign(body)
             });
         assert_eq!(
-            BroadcastMessage::parse(last.signed().bytes(), &network(1)),
+            BroadcastMessage::parse(last.signed().bytes(), &cluster(1)),
             Err(BroadcastMessageError::Malformed)
         );
     }

@@ -38,7 +38,7 @@ impl Mask {
         self.0.iter().map(|word| word.count_ones()).sum()
     }
 
-    /// Returns `true` if the mask is valid for a note in a network with `k` rings: no bit at or
+    /// Returns `true` if the mask is valid for a note in a cluster with `k` rings: no bit at or
     /// above `k` is set, and at most `(k - 1) / 2` rings are disabled.
     pub fn is_legal(&self, k: u8) -> bool {
         let t = u32::from(k.saturating_sub(1) / 2);

@@ -5,7 +5,7 @@ use crate::{
     codes::{BODY_NOTE, BODY_VERSION},
     crypto::{Hash, Signed, Signer},
     limits::{ADDRS_MAX, NOTE_FIELDS_MAX, TAGS_MAX},
-    params::NetworkParams,
+    params::ClusterParams,
     records::{cause::Cause, mask::Mask},
     util::read::Reader,
 };
@@ -55,14 +55,14 @@ pub struct NoteFields {
 
 impl NoteFields {
     /// Encodes the body to be signed.
-    pub fn body(&self, network: &NetworkParams) -> Vec<u8> {
+    pub fn body(&self, cluster: &ClusterParams) -> Vec<u8> {
         let mut out = Vec::with_capacity(96 + self.tags.len());
         out.extend([BODY_VERSION, BODY_NOTE]);
-        out.extend(network.id.prefix());
+        out.extend(cluster.id.prefix());
         out.extend(self.id.0);
         out.extend(self.epoch.to_be_bytes());
         out.push(self.flags());
-        self.mask.write(network.rings, &mut out);
+        self.mask.write(cluster.rings, &mut out);
 
         out.push(self.addrs.len() as u8);
         for addr in &self.addrs {
@@ -81,8 +81,8 @@ impl NoteFields {
     }
 
     /// Signs the note.
-    pub fn sign(self, network: &NetworkParams, signer: &mut dyn Signer) -> Note {
-        self.sign_as(false, network, signer)
+    pub fn sign(self, cluster: &ClusterParams, signer: &mut dyn Signer) -> Note {
+        self.sign_as(false, cluster, signer)
     }
 
     /// Signs the note. If `is_later_version` is set, adds unknown flags and an unknown field to
@@ -90,15 +90,15 @@ impl NoteFields {
     pub(crate) fn sign_as(
         &self,
         is_later_version: bool,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         signer: &mut dyn Signer,
     ) -> Note {
-        let mut body = self.body(network);
+        let mut body = self.body(cluster);
         if is_later_version {
             body[FLAGS_AT] |= !FLAGS_KNOWN;
             body.extend([u8::MAX, 3, 1, 2, 3]);
         }
-        Note::new(network, Signed::sign(&body, signer))
+        Note::new(cluster, Signed::sign(&body, signer))
     }
 
     fn flags(&self) -> u8 {
@@ -151,7 +151,7 @@ fn read_addr(reader: &mut Reader<'_>) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, reader.u16()?))
 }
 
-/// A well-formed note for this network. The signature is not necessarily valid.
+/// A well-formed note for this cluster. The signature is not necessarily valid.
 ///
 /// Stores little more than the encoded bytes, because a view contains one note per member.
 ///
@@ -178,9 +178,9 @@ pub enum NoteError {
     /// The note has a newer version. This does not count as misbehaviour.
     #[error("unsupported note version")]
     NewerVersion,
-    /// The note belongs to another network.
-    #[error("note belongs to another network")]
-    OtherNetwork,
+    /// The note belongs to another cluster.
+    #[error("note belongs to another cluster")]
+    OtherCluster,
     /// The note is malformed, which counts as misbehaviour.
     #[error("malformed note")]
     Malformed,
@@ -192,28 +192,28 @@ pub enum NoteError {
 
 impl Note {
     /// Parses `body ‖ signature`. Checks the mask, but not the signature or the timestamp.
-    pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, NoteError> {
+    pub fn parse(bytes: &[u8], cluster: &ClusterParams) -> Result<Self, NoteError> {
         let signed = Signed::from_bytes(bytes).ok_or(NoteError::Malformed)?;
         match signed.body() {
             [version, BODY_NOTE, ..] if *version > BODY_VERSION => {
                 return Err(NoteError::NewerVersion);
             }
-            [BODY_VERSION, BODY_NOTE, rest @ ..] if !rest.starts_with(&network.id.prefix()) => {
-                return Err(NoteError::OtherNetwork);
+            [BODY_VERSION, BODY_NOTE, rest @ ..] if !rest.starts_with(&cluster.id.prefix()) => {
+                return Err(NoteError::OtherCluster);
             }
             [BODY_VERSION, BODY_NOTE, ..] => {}
             _ => return Err(NoteError::Malformed),
         }
 
-        let fields = parse_fields(signed.body(), network).ok_or(NoteError::Malformed)?;
-        if !fields.mask.is_legal(network.rings) {
+        let fields = parse_fields(signed.body(), cluster).ok_or(NoteError::Malformed)?;
+        if !fields.mask.is_legal(cluster.rings) {
             return Err(NoteError::IllegalMask);
         }
-        Ok(Self::new(network, signed))
+        Ok(Self::new(cluster, signed))
     }
 
-    fn new(network: &NetworkParams, signed: Signed) -> Self {
-        Self { hash: signed.hash(), mask_len: network.rings.div_ceil(8), signed }
+    fn new(cluster: &ClusterParams, signed: Signed) -> Self {
+        Self { hash: signed.hash(), mask_len: cluster.rings.div_ceil(8), signed }
     }
 
     /// Returns the owner's id.
@@ -348,14 +348,14 @@ impl Note {
     }
 }
 
-fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
+fn parse_fields(body: &[u8], cluster: &ClusterParams) -> Option<NoteFields> {
     let mut reader = Reader::new(body);
     reader.take(2 + 8)?;
 
     let id = MemberId(reader.array()?);
     let epoch = reader.u64()?;
     let flags = reader.u8()?;
-    let mask = Mask::read(reader.take(usize::from(network.rings).div_ceil(8))?);
+    let mask = Mask::read(reader.take(usize::from(cluster.rings).div_ceil(8))?);
     let (addrs, tags) = read_tail(&mut reader)?;
     let fields = reader.rest();
     let last_field = read_last_field(reader)?;
@@ -423,7 +423,7 @@ mod tests {
     use super::*;
     use crate::{
         crypto::{P256Signer, P256Verifier},
-        membership::fixture::{RINGS, network, note},
+        membership::fixture::{RINGS, cluster, note},
     };
     use alloc::collections::BTreeSet;
 
@@ -444,14 +444,14 @@ mod tests {
             values: None,
         };
 
-        let note = fields.sign(&network(RINGS), &mut P256Signer::from_scalar(&[7; 32]).unwrap());
+        let note = fields.sign(&cluster(RINGS), &mut P256Signer::from_scalar(&[7; 32]).unwrap());
         assert_eq!(note.addrs(), addrs[3..]);
     }
 
     #[test]
     fn unknown_flags_and_fields_are_preserved_and_ignored() {
-        let (network, mut signer) =
-            (network(RINGS), P256Signer::from_scalar(&[7; 32]).expect("valid scalar"));
+        let (cluster, mut signer) =
+            (cluster(RINGS), P256Signer::from_scalar(&[7; 32]).expect("valid scalar"));
         let fields = |tags: &[u8]| NoteFields {
             id: MemberId([1; 32]),
             epoch: 5,
@@ -464,21 +464,21 @@ mod tests {
             generation: None,
             values: None,
         };
-        let later = fields(b"web").sign_as(true, &network, &mut signer);
-        let note = Note::parse(later.signed().bytes(), &network).expect("valid note");
+        let later = fields(b"web").sign_as(true, &cluster, &mut signer);
+        let note = Note::parse(later.signed().bytes(), &cluster).expect("valid note");
         assert_eq!(
             (note.tags(), note.is_rebuttal(), note.leaving(), note.cause()),
             (&b"web"[..], true, false, None)
         );
         assert_eq!(note, later);
         let (cause, will) = note.wills(&mut signer).next().expect("at least one will");
-        assert_eq!(Note::parse(will.bytes(), &network).expect("valid note").cause(), Some(cause));
+        assert_eq!(Note::parse(will.bytes(), &cluster).expect("valid note").cause(), Some(cause));
         let with = |more: &[u8]| {
-            let body = [&fields(b"").body(&network)[..], more].concat();
+            let body = [&fields(b"").body(&cluster)[..], more].concat();
             Note::parse(
                 Signed::sign(&body, &mut P256Signer::from_scalar(&[7; 32]).expect("valid scalar"))
                     .bytes(),
-                &network,
+                &cluster,
             )
         };
         let max_len = NOTE_FIELDS_MAX - 2;
@@ -497,8 +497,8 @@ mod tests {
 
     #[test]
     fn r21_wills_have_distinct_epochs() {
-        let network = network(RINGS);
-        let note = note(&network, 1, 1_000, &[], false);
+        let cluster = cluster(RINGS);
+        let note = note(&cluster, 1, 1_000, &[], false);
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
         let wills: Vec<(Cause, Signed)> = note.wills(&mut signer).collect();
 
@@ -506,17 +506,17 @@ mod tests {
         for (cause, signed) in &wills {
             assert!(
                 signed.verify(&P256Verifier, &signer.public_key())
-                    && network.is_packet(signed.bytes())
+                    && cluster.is_packet(signed.bytes())
             );
 
-            let will = Note::parse(signed.bytes(), &network).expect("valid note");
+            let will = Note::parse(signed.bytes(), &cluster).expect("valid note");
             assert_eq!((will.cause(), will.leaving(), will.id()), (Some(*cause), true, note.id()));
             epochs.insert(will.epoch() - note.epoch());
 
             let mut live = signed.bytes().to_vec();
             live[FLAGS_AT] = FLAG_WILL;
             assert_eq!(
-                Note::parse(&live, &network),
+                Note::parse(&live, &cluster),
                 Err(NoteError::Malformed),
                 "a will must have the leaving flag"
             );

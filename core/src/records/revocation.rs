@@ -7,7 +7,7 @@ use crate::{
     codes::{BODY_REVOCATION, BODY_VERSION, BODY_VERSION_SUCCESSION},
     crypto::{Hash, Signed, Signer, Verifier},
     limits::{BUNDLE_MAX, REVOKED_MAX},
-    params::NetworkParams,
+    params::ClusterParams,
     types::id::IdPrefix,
     util::read::Reader,
 };
@@ -60,7 +60,7 @@ impl RevocationFields {
     /// Signs the list with the root key. Duplicate entries are merged, keeping the later expiry.
     /// Returns `None` if there are more than 1,024 entries, the bundle exceeds 3 KiB, or the
     /// sequence number is 0.
-    pub fn sign(mut self, network: &NetworkParams, root: &mut dyn Signer) -> Option<Revocations> {
+    pub fn sign(mut self, cluster: &ClusterParams, root: &mut dyn Signer) -> Option<Revocations> {
         // In descending order, the latest expiry of each id comes first and is the one kept.
         self.entries.sort_unstable_by(|a, b| b.cmp(a));
         self.entries.dedup_by_key(|entry| entry.id);
@@ -72,17 +72,17 @@ impl RevocationFields {
         {
             return None;
         }
-        Some(Revocations::new(Signed::sign(&self.body(network), root)))
+        Some(Revocations::new(Signed::sign(&self.body(cluster), root)))
     }
 
-    fn body(&self, network: &NetworkParams) -> Vec<u8> {
+    fn body(&self, cluster: &ClusterParams) -> Vec<u8> {
         let mut out =
             Vec::with_capacity(HEADER_LEN + self.entries.len() * ENTRY_LEN + self.succession.len());
         let version =
             if self.succession.is_empty() { BODY_VERSION } else { BODY_VERSION_SUCCESSION };
 
         out.extend([version, BODY_REVOCATION]);
-        out.extend(network.id.prefix());
+        out.extend(cluster.id.prefix());
         out.extend(self.sequence.to_be_bytes());
         out.extend((self.entries.len() as u16).to_be_bytes());
 
@@ -96,19 +96,19 @@ impl RevocationFields {
     }
 }
 
-/// Size of the header: version, domain, network, sequence and count.
+/// Size of the header: version, domain, cluster, sequence and count.
 const HEADER_LEN: usize = 2 + 8 + 8 + 2;
 const SEQUENCE_AT: usize = 2 + 8;
 const COUNT_AT: usize = SEQUENCE_AT + 8;
 const ENTRY_LEN: usize = 32 + 8;
 
-/// A well-formed revocation list for this network. The signature is not necessarily valid.
+/// A well-formed revocation list for this cluster. The signature is not necessarily valid.
 ///
 /// Occupies 40 bytes per entry, plus about 1,500 bytes during a root rotation.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then the entries
+/// Body: version `u8`, domain `u8`, cluster `[8]`, sequence `u64`, count `u16`, then the entries
 /// sorted by id: id `[32]`, until `u64` (ms). Integers are big-endian. The list is signed by the
-/// network's root.
+/// cluster's root.
 ///
 /// During a root rotation the version is 2, and the [bundle](Root::bundle) of both roots is
 /// appended to the body. All members thus learn about the new root together, and members that trust
@@ -128,9 +128,9 @@ pub enum RevocationsError {
     /// The list has a newer version. This does not count as misbehaviour.
     #[error("unsupported revocation list version")]
     NewerVersion,
-    /// The list belongs to another network.
-    #[error("revocation list belongs to another network")]
-    OtherNetwork,
+    /// The list belongs to another cluster.
+    #[error("revocation list belongs to another cluster")]
+    OtherCluster,
     /// The list is malformed, which counts as misbehaviour.
     #[error("not a revocation list")]
     Malformed,
@@ -140,17 +140,17 @@ impl Revocations {
     /// Parses `body ‖ signature`. Does not check the signature.
     ///
     /// # Errors
-    /// Returns a [`RevocationsError`] if `bytes` is not a valid list for this network. Never
+    /// Returns a [`RevocationsError`] if `bytes` is not a valid list for this cluster. Never
     /// panics.
-    pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, RevocationsError> {
+    pub fn parse(bytes: &[u8], cluster: &ClusterParams) -> Result<Self, RevocationsError> {
         let signed = Signed::from_bytes(bytes).ok_or(RevocationsError::Malformed)?;
         match signed.body() {
             [version, BODY_REVOCATION, ..] if *version > BODY_VERSION_SUCCESSION => {
                 return Err(RevocationsError::NewerVersion);
             }
             [BODY_VERSION | BODY_VERSION_SUCCESSION, BODY_REVOCATION, rest @ ..] => {
-                if !rest.starts_with(&network.id.prefix()) {
-                    return Err(RevocationsError::OtherNetwork);
+                if !rest.starts_with(&cluster.id.prefix()) {
+                    return Err(RevocationsError::OtherCluster);
                 }
             }
             _ => return Err(RevocationsError::Malformed),
@@ -224,8 +224,8 @@ impl Revocations {
         &self.signed
     }
 
-    /// Returns the root to trust after applying this list, or `None` if the network's CA did not
-    /// sign it (R18). Always returns `None` in an open network, where anyone can sign.
+    /// Returns the root to trust after applying this list, or `None` if the cluster's CA did not
+    /// sign it (R18). Always returns `None` in an open cluster, where anyone can sign.
     pub fn root_after(&self, root: &Root, verifier: &dyn Verifier) -> Option<Root> {
         let root = match self.succession() {
             [] => root.clone(),
@@ -285,15 +285,15 @@ fn check_canonical(body: &[u8]) -> Option<()> {
 mod tests {
     use super::*;
     use crate::{
-        NetworkId,
+        ClusterId,
         crypto::{P256Signer, P256Verifier},
-        params::NetworkSpec,
+        params::ClusterSpec,
     };
     use alloc::vec;
     use proptest::prelude::*;
 
-    fn network() -> NetworkParams {
-        NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default())
+    fn cluster() -> ClusterParams {
+        ClusterParams::new(ClusterId([3; 32]), &ClusterSpec::default())
             .expect("default spec is valid")
     }
 
@@ -307,7 +307,7 @@ mod tests {
 
     fn list(sequence: u64, entries: &[RevocationEntry]) -> Revocations {
         RevocationFields { sequence, entries: entries.to_vec(), succession: vec![] }
-            .sign(&network(), &mut root())
+            .sign(&cluster(), &mut root())
             .expect("list is within limits")
     }
 
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(list.entries().collect::<Vec<_>>(), [entry(2, 1), entry(4, 3), entry(9, 6)]);
         assert_eq!(list.sequence(), 7);
         let parsed =
-            Revocations::parse(list.signed().bytes(), &network()).expect("list round-trips");
+            Revocations::parse(list.signed().bytes(), &cluster()).expect("list round-trips");
         assert_eq!(parsed, list);
         assert!(parsed.signed().verify(&P256Verifier, &root().public_key()));
         for id in 0..12 {
@@ -333,10 +333,10 @@ mod tests {
     fn non_canonical_or_invalid_list_is_rejected() {
         let body = |entries: &[RevocationEntry]| {
             RevocationFields { sequence: 7, entries: entries.to_vec(), succession: vec![] }
-                .body(&network())
+                .body(&cluster())
         };
         let parse =
-            |body: &[u8]| Revocations::parse(Signed::sign(body, &mut root()).bytes(), &network());
+            |body: &[u8]| Revocations::parse(Signed::sign(body, &mut root()).bytes(), &cluster());
         let good = body(&[entry(1, 1), entry(2, 2)]);
         assert!(parse(&good).is_ok());
         let malformed = Err(RevocationsError::Malformed);
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(parse(&zero), malformed, "sequence 0 is reserved");
         let mut other = good.clone();
         other[2] ^= 1;
-        assert_eq!(parse(&other), Err(RevocationsError::OtherNetwork));
+        assert_eq!(parse(&other), Err(RevocationsError::OtherCluster));
         let mut newer = good.clone();
         newer[0] = BODY_VERSION_SUCCESSION + 1;
         assert_eq!(parse(&newer), Err(RevocationsError::NewerVersion));
@@ -359,7 +359,7 @@ mod tests {
         let largest = [&succession[..], &[7; BUNDLE_MAX]].concat();
         assert!(parse(&largest).is_ok_and(|list| list.succession() == [7; BUNDLE_MAX]));
         assert_eq!(parse(&[&largest[..], &[7]].concat()), malformed, "too long");
-        assert_eq!(Revocations::parse(&[0; 5], &network()), malformed);
+        assert_eq!(Revocations::parse(&[0; 5], &cluster()), malformed);
     }
 
     #[test]
@@ -371,7 +371,7 @@ mod tests {
             let entries =
                 (0..count).map(|n| RevocationEntry { id: id(n), until: Wall(1) }).collect();
             RevocationFields { sequence: 1, entries, succession: vec![] }
-                .sign(&network(), &mut root())
+                .sign(&cluster(), &mut root())
         };
         assert!(many(REVOKED_MAX).is_some_and(|list| list.entries().len() == REVOKED_MAX));
         assert!(many(REVOKED_MAX + 1).is_none());
@@ -384,27 +384,27 @@ mod tests {
             entries: vec![entry(2, 1), entry(4, 3)],
             succession: vec![9; 30],
         };
-        let list = fields.clone().sign(&network(), &mut root()).expect("list is within limits");
+        let list = fields.clone().sign(&cluster(), &mut root()).expect("list is within limits");
 
         assert_eq!(list.entries().collect::<Vec<_>>(), [entry(2, 1), entry(4, 3)]);
         assert_eq!(list.succession(), [9; 30]);
         assert!(list.contains(&MemberId([4; 32])) && !list.contains(&MemberId([9; 32])));
-        assert_eq!(Revocations::parse(list.signed().bytes(), &network()), Ok(list));
+        assert_eq!(Revocations::parse(list.signed().bytes(), &cluster()), Ok(list));
 
         let long = RevocationFields { succession: vec![9; BUNDLE_MAX + 1], ..fields };
-        assert_eq!(long.sign(&network(), &mut root()), None);
+        assert_eq!(long.sign(&cluster(), &mut root()), None);
     }
 
     proptest! {
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..200, flip in 0usize..200) {
-            let _ = Revocations::parse(&bytes, &network());
+            let _ = Revocations::parse(&bytes, &cluster());
             let mut list = list(7, &[entry(1, 1), entry(2, 2)]).signed().bytes().to_vec();
             if let Some(byte) = list.get_mut(flip) {
                 *byte ^= 0x55;
             }
             list.truncate(cut);
-            if let Ok(list) = Revocations::parse(&list, &network()) {
+            if let Ok(list) = Revocations::parse(&list, &cluster()) {
                 let _ = (list.sequence(), list.entries().count(), list.contains(&MemberId([1; 32])));
             }
         }

@@ -158,9 +158,9 @@ impl RevocationSet {
 mod tests {
     use super::*;
     use crate::{
-        NetworkId,
+        ClusterId,
         crypto::P256Signer,
-        params::{NetworkParams, NetworkSpec},
+        params::{ClusterParams, ClusterSpec},
         records::RevocationFields,
     };
     use proptest::{collection::vec, prelude::*};
@@ -168,11 +168,11 @@ mod tests {
     const SKEW: Duration = Duration::from_millis(1);
 
     fn list(sequence: u64, entries: &[(u8, u64)]) -> Arc<Revocations> {
-        let network = NetworkParams::new(NetworkId([1; 32]), &NetworkSpec::default());
+        let cluster = ClusterParams::new(ClusterId([1; 32]), &ClusterSpec::default());
         let entry = |&(id, until)| RevocationEntry { id: MemberId([id; 32]), until: Wall(until) };
         let entries = entries.iter().map(entry).collect();
         let list = RevocationFields { sequence, entries, succession: Vec::new() }.sign(
-            &network.expect("default spec is valid"),
+            &cluster.expect("default spec is valid"),
             &mut P256Signer::from_scalar(&[1; 32]).expect("scalar is in range"),
         );
         Arc::new(list.expect("list is within limits"))

@@ -3,7 +3,7 @@
 //! The signature covers a short head that contains the hash of all pairs. Only changed pairs need
 //! to be sent, because the receiver can merge them into its older set and verify the hash.
 //!
-//! Head: version `u8`, domain `u8`, network `[8]`, member `[32]`, number `u64`, floor `u64`, hash
+//! Head: version `u8`, domain `u8`, cluster `[8]`, member `[32]`, number `u64`, floor `u64`, hash
 //! of the pairs `[32]`, then the signature. Pair: key length `u8`, key, number of the set that last
 //! changed it `u64`, value length `u16`, value. A length of 0xFFFF marks a tombstone for a removed
 //! key. Keys are sorted and unique. Tombstones whose number is at or below the floor are omitted.
@@ -14,7 +14,7 @@ use crate::{
     codes::{BODY_VALUES, BODY_VERSION, HASH_VALUES},
     crypto::{Hash, ShortHash, Signed, Signer, hash},
     limits::{VALUE_KEY_MAX, VALUES_MAX, VALUES_REMOVED_MAX},
-    params::NetworkParams,
+    params::ClusterParams,
     util::read::Reader,
 };
 use alloc::{borrow::Cow, collections::BTreeMap, vec::Vec};
@@ -74,7 +74,7 @@ pub(crate) struct Head {
 /// Error returned when parsing a head fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeadError {
-    /// The head has a newer version or belongs to another network. This does not count as
+    /// The head has a newer version or belongs to another cluster. This does not count as
     /// misbehaviour.
     Foreign,
     /// The head is malformed, which counts as misbehaviour.
@@ -83,12 +83,12 @@ pub(crate) enum HeadError {
 
 impl Head {
     /// Parses `body ‖ signature`. Does not check the signature.
-    pub(crate) fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, HeadError> {
+    pub(crate) fn parse(bytes: &[u8], cluster: &ClusterParams) -> Result<Self, HeadError> {
         let signed = Signed::from_bytes(bytes).ok_or(HeadError::Malformed)?;
         match signed.body() {
             [version, BODY_VALUES, ..] if *version > BODY_VERSION => Err(HeadError::Foreign),
             [BODY_VERSION, BODY_VALUES, rest @ ..] if rest.len() + 2 == HEAD_LEN => {
-                let is_ours = rest.starts_with(&network.id.prefix());
+                let is_ours = rest.starts_with(&cluster.id.prefix());
                 if is_ours { Ok(Self::new(signed)) } else { Err(HeadError::Foreign) }
             }
             _ => Err(HeadError::Malformed),
@@ -100,7 +100,7 @@ impl Head {
     }
 
     fn sign(
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         owner: &MemberId,
         number: u64,
         floor: u64,
@@ -109,7 +109,7 @@ impl Head {
     ) -> Self {
         let mut body = Vec::with_capacity(HEAD_LEN);
         body.extend([BODY_VERSION, BODY_VALUES]);
-        body.extend(network.id.prefix());
+        body.extend(cluster.id.prefix());
         body.extend(owner.0);
         body.extend(number.to_be_bytes());
         body.extend(floor.to_be_bytes());
@@ -214,7 +214,7 @@ impl ValueSet {
     /// Signs a set with the given pairs as the successor of `previous`. If `previous` is `None`,
     /// peers receive the full set, because their state is unknown.
     pub(crate) fn sign<'a>(
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         owner: &MemberId,
         number: u64,
         previous: Option<&Self>,
@@ -248,7 +248,7 @@ impl ValueSet {
         }
 
         let pairs = write(by_key.values());
-        let head = Head::sign(network, owner, number, floor, &pairs, signer);
+        let head = Head::sign(cluster, owner, number, floor, &pairs, signer);
         Self { head, pairs }
     }
 
@@ -330,17 +330,17 @@ fn merge(stored: Option<&ValueSet>, changes: &[u8], floor: u64) -> Option<Vec<u8
 mod tests {
     use super::*;
     use crate::{
-        NetworkId,
+        ClusterId,
         crypto::{P256Signer, P256Verifier},
-        params::NetworkSpec,
+        params::ClusterSpec,
     };
     use alloc::{format, string::String, vec};
     use proptest::prelude::*;
 
     const OWNER: MemberId = MemberId([7; 32]);
 
-    fn network() -> NetworkParams {
-        NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default())
+    fn cluster() -> ClusterParams {
+        ClusterParams::new(ClusterId([9; 32]), &ClusterSpec::default())
             .expect("default spec is valid")
     }
 
@@ -352,14 +352,14 @@ mod tests {
 
     fn sign(number: u64, previous: Option<&ValueSet>, pairs: &Pairs) -> ValueSet {
         let pairs = pairs.iter().map(|(key, value)| (key.as_str(), &value[..]));
-        ValueSet::sign(&network(), &OWNER, number, previous, pairs, &mut signer())
+        ValueSet::sign(&cluster(), &OWNER, number, previous, pairs, &mut signer())
     }
 
     /// Simulates sending `new` to a peer that has `stored`. Returns the bytes sent and the
     /// resulting set.
     fn receive(new: &ValueSet, stored: Option<&ValueSet>) -> (usize, Option<ValueSet>) {
         let change = new.change_since(stored.map_or(0, |stored| stored.head.number()));
-        let head = Head::parse(change.head, &network()).expect("freshly signed head parses");
+        let head = Head::parse(change.head, &cluster()).expect("freshly signed head parses");
         (change.pairs.len(), ValueSet::assemble(head, change.is_whole, &change.pairs, stored))
     }
 
@@ -405,7 +405,7 @@ mod tests {
     fn r26_signature_covers_entire_set() {
         let pairs = Pairs::from([("a".into(), vec![1]), ("b".into(), vec![])]);
         let set = sign(5, None, &pairs);
-        let head = Head::parse(set.head.signed.bytes(), &network()).expect("well-formed head");
+        let head = Head::parse(set.head.signed.bytes(), &cluster()).expect("well-formed head");
         assert!(head.signed().verify(&P256Verifier, &signer().public_key()));
         assert_eq!((head.owner(), head.version()), (OWNER, set.head.version()));
 
@@ -423,7 +423,7 @@ mod tests {
         );
 
         let longer = [set.head.signed.bytes(), &[0]].concat();
-        assert_eq!(Head::parse(&longer, &network()), Err(HeadError::Malformed));
+        assert_eq!(Head::parse(&longer, &cluster()), Err(HeadError::Malformed));
     }
 
     #[test]

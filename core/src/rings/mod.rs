@@ -5,7 +5,7 @@ mod table;
 mod tests;
 
 use crate::{
-    MemberId, NetworkId,
+    ClusterId, MemberId,
     codes::HASH_RING,
     crypto::{Hash, hash},
 };
@@ -38,7 +38,7 @@ impl Ids for Vec<MemberId> {
 /// Every call must pass the same `ids` table. Methods that take a `ring` panic if that ring does
 /// not exist, so validate ring numbers received from peers first.
 ///
-/// The position of an id on a ring is the SHA-256 of a domain tag, the network id, the ring's
+/// The position of an id on a ring is the SHA-256 of a domain tag, the cluster id, the ring's
 /// number and the id. Members are ordered by position, then by id. [`Rings`] contains all known
 /// members, including skippable ones.
 ///
@@ -56,9 +56,9 @@ pub struct Rings {
 
 impl Rings {
     /// Creates `k` empty rings.
-    pub fn new(network: NetworkId, k: u8) -> Self {
+    pub fn new(cluster: ClusterId, k: u8) -> Self {
         let tables = (0..k).map(|_| Table::default()).collect();
-        Self { hasher: PositionHasher { network, mask: u16::MAX }, tables, len: 0 }
+        Self { hasher: PositionHasher { cluster, mask: u16::MAX }, tables, len: 0 }
     }
 
     /// Returns the number of members.
@@ -194,10 +194,10 @@ impl fmt::Debug for Rings {
     }
 }
 
-/// Computes ring positions for one network.
+/// Computes ring positions for one cluster.
 #[derive(Clone, Copy)]
 struct PositionHasher {
-    network: NetworkId,
+    cluster: ClusterId,
     /// Mask for the position bits stored in an entry. All 16 bits, except in tests that force
     /// collisions.
     mask: u16,
@@ -205,7 +205,7 @@ struct PositionHasher {
 
 impl PositionHasher {
     fn position(&self, ring: u8, id: &MemberId) -> Hash {
-        hash(HASH_RING, &[&self.network.0, &[ring], &id.0])
+        hash(HASH_RING, &[&self.cluster.0, &[ring], &id.0])
     }
 
     fn sort_key<'a>(&self, ring: u8, id: &'a MemberId) -> SortKey<'a> {

@@ -5,7 +5,7 @@ use super::{
 use alloc::vec;
 use proptest::{collection, prelude::*};
 
-const NETWORK: NetworkId = NetworkId([9; 32]);
+const CLUSTER: ClusterId = ClusterId([9; 32]);
 
 fn ids(count: u32) -> Vec<MemberId> {
     (0..count).map(|i| MemberId(hash(b"test id", &[&i.to_be_bytes()]))).collect()
@@ -13,7 +13,7 @@ fn ids(count: u32) -> Vec<MemberId> {
 
 /// Creates rings whose entries store only the first `bits` bits of each position.
 fn rings(k: u8, bits: u32) -> Rings {
-    let mut rings = Rings::new(NETWORK, k);
+    let mut rings = Rings::new(CLUSTER, k);
     rings.hasher.mask = !u16::MAX.checked_shr(bits).unwrap_or(0);
     rings
 }
@@ -35,7 +35,7 @@ impl<'a> Oracle<'a> {
     }
 
     fn key(&self, id: &MemberId) -> (Hash, MemberId) {
-        (hash(HASH_RING, &[&NETWORK.0, &[self.ring], &id.0]), *id)
+        (hash(HASH_RING, &[&CLUSTER.0, &[self.ring], &id.0]), *id)
     }
 
     fn successors(&self, of: &MemberId) -> Vec<u32> {

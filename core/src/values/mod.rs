@@ -1,4 +1,4 @@
-//! Key-value pairs that each member publishes to the whole network (R26 to R33).
+//! Key-value pairs that each member publishes to the whole cluster (R26 to R33).
 //!
 //! **Dissemination.** The owner signs a new version of its entire set and announces it to a few
 //! neighbours. Each neighbour requests a delta against its own version from the first announcer,
@@ -41,7 +41,7 @@ use crate::{
         Prefix,
         sync::{SyncRequest, SyncResponse},
     },
-    params::NetworkParams,
+    params::ClusterParams,
     records::{
         note::Note,
         values::{Change, Head, HeadError, SetVersion, ValueSet},
@@ -229,7 +229,7 @@ impl Values {
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         signer: &mut dyn Signer,
         ctx: &ValuesContext<'_>,
     ) -> Option<SignedChange> {
@@ -265,7 +265,7 @@ impl Values {
 
         let lowest = if is_due { epoch.max(self.local.promised().unwrap_or(0)) } else { 0 };
         let set =
-            ValueSet::sign(network, &me, next.max(lowest), previous, pairs.into_iter(), signer);
+            ValueSet::sign(cluster, &me, next.max(lowest), previous, pairs.into_iter(), signer);
         let hash = *set.head().hash();
         let size = set.update_size(previous);
 
@@ -540,7 +540,7 @@ impl Values {
         trust: &mut Trust,
         ctx: &mut ValuesContext<'_>,
     ) -> Result<Option<Update>, Misbehaviour> {
-        let received = self.assemble(from, change, pushed_on, trust.network(), ctx)?;
+        let received = self.assemble(from, change, pushed_on, trust.cluster(), ctx)?;
         let Some(Received { set, is_backlog }) = received else { return Ok(None) };
 
         let owner = set.head().owner();
@@ -565,13 +565,13 @@ impl Values {
         from: MemberId,
         change: &Change<'_>,
         pushed_on: Option<u64>,
-        network: &NetworkParams,
+        cluster: &ClusterParams,
         ctx: &mut ValuesContext<'_>,
     ) -> Result<Option<Received>, Misbehaviour> {
         if change.pairs.len() > VALUES_MAX + VALUES_REMOVED_MAX {
             return Err(Misbehaviour::TooLarge);
         }
-        let head = match Head::parse(change.head, network) {
+        let head = match Head::parse(change.head, cluster) {
             Ok(head) if pushed_on.is_none() || head.owner() == from => head,
             Err(HeadError::Foreign) => return Ok(None),
             Ok(_) | Err(HeadError::Malformed) => return Err(Misbehaviour::Malformed),

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
     use crate::{
         crypto::P256Signer,
-        membership::fixture::{RINGS, id, network},
+        membership::fixture::{RINGS, cluster, id},
     };
     use core::time::Duration;
 
@@ -149,7 +149,7 @@ mod tests {
     fn r29_rate_limit_outlives_set_of_expired_member() {
         let mut signer = P256Signer::from_scalar(&[5; 32]).expect("valid scalar");
         let set = ValueSet::sign(
-            &network(RINGS),
+            &cluster(RINGS),
             &id(1),
             1,
             None,

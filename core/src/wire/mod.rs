@@ -174,7 +174,7 @@ pub(crate) struct Saved<'a> {
     pub(crate) bundles: Vec<Bundle<'a>>,
     /// Whether the view was confirmed by enough contacts (R9).
     pub(crate) is_confirmed: bool,
-    /// Whether the member left a network that had other members.
+    /// Whether the member left a cluster that had other members.
     pub(crate) has_left_peers: bool,
 }
 
@@ -436,10 +436,10 @@ impl Datagram {
 mod tests {
     use super::*;
     use crate::{
-        NetworkId,
+        ClusterId,
         crypto::P256Signer,
         merkle::{Prefix, sync::RemoteNode},
-        params::{NetworkParams, NetworkSpec},
+        params::{ClusterParams, ClusterSpec},
         records::accusation::AccusationFields,
     };
     use proptest::prelude::*;
@@ -514,7 +514,7 @@ mod tests {
 
     #[test]
     fn accusation_frame_matches_records_frame() {
-        let network = NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default())
+        let cluster = ClusterParams::new(ClusterId([9; 32]), &ClusterSpec::default())
             .expect("default spec is valid");
         let fields = AccusationFields {
             accused: MemberId([1; 32]),
@@ -523,7 +523,7 @@ mod tests {
             accuser: MemberId([3; 32]),
         };
         let accusation =
-            fields.sign(&network, &mut P256Signer::from_scalar(&[5; 32]).expect("valid scalar"));
+            fields.sign(&cluster, &mut P256Signer::from_scalar(&[5; 32]).expect("valid scalar"));
         let accusations = alloc::vec![accusation.signed().bytes()];
         let bundle = Bundle { id: accusation.accused, certificate: None, note: None, accusations };
         assert_eq!(accusation.frame(), Frame::Records(alloc::vec![bundle]).encode());

@@ -112,7 +112,7 @@ pub enum ShutdownError {
     #[error("the member has stopped, but some work was cut off at the deadline ({0})")]
     Unfinished(Unfinished),
     /// The member was stopped or aborted before it had left.
-    #[error("the member was stopped before it had left the network: peers may report it down")]
+    #[error("the member was stopped before it had left the cluster: peers may report it down")]
     NotLeft,
     /// No peer has acknowledged the member's departure.
     #[error("no peer has acknowledged that this member is leaving: they may report it down")]
@@ -131,7 +131,7 @@ ifrit_core::debug_as_display!(ShutdownError);
 pub enum StartError {
     /// Neither an identity nor a data directory was configured.
     #[error(
-        "no identity: call identity(..), data_dir(..) with invite(..) for the first start, or open_network(..)"
+        "no identity: call identity(..), data_dir(..) with invite(..) for the first start, or open_cluster(..)"
     )]
     NoIdentity,
     /// The data directory contains no identity and no invite was given, a file is corrupt, or the
@@ -164,7 +164,7 @@ pub enum StartError {
     /// Enrolment failed.
     #[error(transparent)]
     Enrol(EnrolError),
-    /// The root certificate does not belong to an open network.
+    /// The root certificate does not belong to an open cluster.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The member could not be created because of a problem with its certificate, its key, the

@@ -78,7 +78,7 @@ use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
 use ifrit_core::{
-    Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, crypto::Hash, params::NetworkParams,
+    Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, crypto::Hash, params::ClusterParams,
     view::View,
 };
 use ifrit_node::{
@@ -95,7 +95,7 @@ use std::{
     time::Duration,
 };
 
-/// Timeout for [`Client::joined`]. Joining a busy network with thousands of members takes several
+/// Timeout for [`Client::joined`]. Joining a busy cluster with thousands of members takes several
 /// seconds.
 pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
@@ -140,7 +140,7 @@ struct Shared {
 struct LocalMember {
     id: MemberId,
     local_addr: SocketAddr,
-    network: NetworkParams,
+    cluster: ClusterParams,
     clock: Clock,
     warnings: Vec<Warning>,
     events: Publisher<Event>,
@@ -170,12 +170,12 @@ impl Client {
         self.shared.member.local_addr
     }
 
-    /// Returns the network parameters as they were when this member started.
+    /// Returns the cluster parameters as they were when this member started.
     ///
     /// Only the *patience* can change afterwards. The patience is the longest pause that a healthy member can take
     /// without being reported down.
-    pub fn network(&self) -> &NetworkParams {
-        &self.shared.member.network
+    pub fn cluster(&self) -> &ClusterParams {
+        &self.shared.member.cluster
     }
 
     /// Returns the current time on the member's clocks. Timestamps in views and histories refer to
@@ -190,7 +190,7 @@ impl Client {
         &self.shared.member.warnings
     }
 
-    /// Lets a member that was [started unannounced](Builder::start_unannounced) join the network. Does nothing
+    /// Lets a member that was [started unannounced](Builder::start_unannounced) join the cluster. Does nothing
     /// for any other member.
     ///
     /// # Cancel safety
@@ -201,9 +201,9 @@ impl Client {
         Ok(())
     }
 
-    /// Waits up to 30 s for this member to join the network.
+    /// Waits up to 30 s for this member to join the cluster.
     ///
-    /// Once the member has joined, its view matches the network's. In particular, it does not mistake members that
+    /// Once the member has joined, its view matches the cluster's. In particular, it does not mistake members that
     /// crashed earlier for live members.
     ///
     /// ```no_run
@@ -251,7 +251,7 @@ impl Client {
         }
     }
 
-    /// Returns whether this member is currently part of the network, and if not, why. A member is
+    /// Returns whether this member is currently part of the cluster, and if not, why. A member is
     /// ready from joining until it leaves, is revoked or its certificate expires.
     ///
     /// # Cancel safety
@@ -619,7 +619,7 @@ impl Client {
     /// - A neighbour restarts, and the broadcast's age is less than the clock skew.
     ///
     /// Every broadcast has a timestamp, which you can check if its age matters. A receiver discards a broadcast
-    /// that is older, by the receiver's clock, than the retention time plus the network's max clock skew.
+    /// that is older, by the receiver's clock, than the retention time plus the cluster's max clock skew.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.

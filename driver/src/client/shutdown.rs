@@ -65,9 +65,9 @@ impl Client {
         self.wait(is_known).await
     }
 
-    /// Leaves the network without losing work.
+    /// Leaves the cluster without losing work.
     ///
-    /// Leaving has three steps. The first and the last step each take half the network's gossip time (0.45 s on a
+    /// Leaving has three steps. The first and the last step each take half the cluster's gossip time (0.45 s on a
     /// LAN), so that all members learn of them.
     ///
     /// 1. The member announces that it is [draining](super::Member::is_draining), and keeps serving while the
@@ -107,7 +107,7 @@ impl Client {
 
     /// Stops the member without telling its peers.
     ///
-    /// Use this method for a restart that takes less than the network's *patience*, which is the longest pause that
+    /// Use this method for a restart that takes less than the cluster's *patience*, which is the longest pause that
     /// a member can take without being reported down. Calls to the member fail until it is back. To avoid that, use
     /// [`Client::leave`].
     ///

@@ -460,7 +460,7 @@ impl<R: Runtime> Driver<R> {
             None => self.node.resolve(ProblemKind::SendFailed),
         }
 
-        let network = self.node.view().root().params;
+        let cluster = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
             if count.is_multiple_of(PACKETS_PER_CLOCK) {
                 now = self.now();
@@ -468,14 +468,14 @@ impl<R: Runtime> Driver<R> {
 
             self.report_unfinished();
             match self.node.poll(now) {
-                NodeOutput::Packet { to, bytes, .. } if network.is_probe(bytes) => {
+                NodeOutput::Packet { to, bytes, .. } if cluster.is_probe(bytes) => {
                     self.udp.send_probe(to, bytes, now.mono);
                 }
                 NodeOutput::Packet { to, local, segment, bytes, reply: Some(reply), .. } => {
                     let path = Path { to, local };
                     // The core's own packets, such as answers, may come from another port. QUIC's replies must come
                     // from the member's port.
-                    if network.is_packet(bytes) {
+                    if cluster.is_packet(bytes) {
                         self.udp.send_answer(path, bytes, reply, now.mono);
                     } else {
                         self.udp.send_quic_reply(path, bytes, segment, reply, now.mono);

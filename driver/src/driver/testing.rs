@@ -6,7 +6,7 @@ use super::{
 };
 use crate::driver::limits::Limits;
 use futures_util::FutureExt;
-use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer};
+use ifrit_core::{ClusterId, MemberId, Wall, crypto::Signer};
 use ifrit_node::{
     internals::ROOT_VALIDITY,
     pki::{Authority, Identity, generate_key},
@@ -81,13 +81,13 @@ impl Socket for NoSocket {
 /// 2026-01-01.
 pub(crate) const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
-/// Returns the identity of a network's only member.
+/// Returns the identity of a cluster's only member.
 #[expect(clippy::disallowed_methods, reason = "no test depends on the keys")]
 pub(crate) fn identity() -> Identity {
     let key = generate_key();
     let until = START + ROOT_VALIDITY;
     let ca =
-        Authority::create(generate_key(), NetworkId([1; 32]), &Default::default(), START, until)
+        Authority::create(generate_key(), ClusterId([1; 32]), &Default::default(), START, until)
             .expect("parameters are valid");
 
     let certificate = ca.issue(&key.public_key(), MemberId([1; 32]), START, until, 2);

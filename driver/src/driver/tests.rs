@@ -218,8 +218,8 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
     let (mut driver, calls) = driver(FloodedSocket { probe: Vec::new(), sent: sent.clone() }, None);
 
     let view = driver.node.view();
-    let network = view.root().params.id.prefix();
-    let mut probe = [&[BODY_VERSION, BODY_PROBE][..], &network, &view.me().0[..8]].concat();
+    let cluster = view.root().params.id.prefix();
+    let mut probe = [&[BODY_VERSION, BODY_PROBE][..], &cluster, &view.me().0[..8]].concat();
     probe.resize(203, 0);
     driver.udp.socket.probe = probe;
 

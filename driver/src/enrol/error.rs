@@ -1,7 +1,7 @@
 //! Errors of enrolment and renewal.
 
 use crate::store::StoreError;
-use ifrit_core::{NetworkId, Wall};
+use ifrit_core::{ClusterId, Wall};
 use ifrit_node::{
     internals::format_offset,
     pki::{IdentityError, InviteError},
@@ -59,17 +59,17 @@ pub enum EnrolError {
         /// The local time of the request.
         local_time: Wall,
     },
-    /// The directory holds a member of one network, but the invite is for another network.
+    /// The directory holds a member of one cluster, but the invite is for another cluster.
     #[error(
-        "{} holds a member of network {stored}, but the invite or root given is for network {given}: remove that \
-         setting to keep the member, or use a new directory to join the other network", dir.display()
+        "{} holds a member of cluster {stored}, but the invite or root given is for cluster {given}: remove that \
+         setting to keep the member, or use a new directory to join the other cluster", dir.display()
     )]
-    OtherNetwork {
+    OtherCluster {
         /// The directory.
         dir: PathBuf,
-        /// The network of the stored identity.
-        stored: NetworkId,
-        /// The id of the other network, in hex.
+        /// The cluster of the stored identity.
+        stored: ClusterId,
+        /// The id of the other cluster, in hex.
         given: String,
     },
     /// The stored certificate has expired, and the CA could not be asked to renew it.
@@ -169,7 +169,7 @@ impl EnrolError {
             Self::Invite(_)
                 | Self::Undialable(_)
                 | Self::Proxy
-                | Self::OtherNetwork { .. }
+                | Self::OtherCluster { .. }
                 | Self::UnknownInvite
                 | Self::UsedUpInvite
                 | Self::WithdrawnInvite

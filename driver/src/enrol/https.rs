@@ -229,11 +229,11 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
             EnrolError::WrongFingerprint { ca }
         }
         Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
-            let reason = "the network's root is not yet valid: this machine's clock is behind, or the CA's was ahead";
+            let reason = "the cluster's root is not yet valid: this machine's clock is behind, or the CA's was ahead";
             EnrolError::Clock(reason.into())
         }
         Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => {
-            let reason = "the network's root has expired: unless this machine's clock is ahead, replace the root with `ifrit ca rotate`";
+            let reason = "the cluster's root has expired: unless this machine's clock is ahead, replace the root with `ifrit ca rotate`";
             EnrolError::Clock(reason.into())
         }
         Some(error) => EnrolError::Malformed { ca, what: error.to_string() },

@@ -20,7 +20,7 @@ mod stored;
 
 pub use self::{
     error::EnrolError,
-    open::{OpenError, create_open_network, join_open_network, join_open_network_in},
+    open::{OpenError, create_open_cluster, join_open_cluster, join_open_cluster_in},
     requests::Enrolment,
     stored::{has_token_of, obtain_identity, obtain_identity_with_token},
 };

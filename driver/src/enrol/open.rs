@@ -1,18 +1,18 @@
-//! Open networks, which have no CA: anyone with the root certificate can join.
+//! Open clusters, which have no CA: anyone with the root certificate can join.
 
 use super::{
     error::EnrolError,
-    stored::{check_network, load_or_generate_key},
+    stored::{check_cluster, load_or_generate_key},
 };
 use crate::{
     host,
     store::{Store, StoreError},
 };
 use ifrit_core::{
-    NetworkId, Wall,
+    ClusterId, Wall,
     certificate::{CertificateError, OPEN_SERIAL, Root, open_id, open_signer},
     crypto::{P256Signer, Signer},
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 use ifrit_node::{
     internals::{ROOT_VALIDITY, backdated},
@@ -20,23 +20,23 @@ use ifrit_node::{
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
-/// An error that occurred while joining an open network. Nothing is modified, unless noted
+/// An error that occurred while joining an open cluster. Nothing is modified, unless noted
 /// otherwise.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The input is not a PEM-encoded certificate.
-    #[error("the open network's root is not a PEM file containing a certificate: {0}")]
+    #[error("the open cluster's root is not a PEM file containing a certificate: {0}")]
     Pem(String),
     /// The certificate is not a valid root.
-    #[error("invalid open network root: {0}")]
+    #[error("invalid open cluster root: {0}")]
     Root(#[from] CertificateError),
-    /// The network has a CA.
-    #[error("network {0} is not open: join it with an invite from its CA")]
-    NotOpen(NetworkId),
-    /// The directory holds a member of another network.
+    /// The cluster has a CA.
+    #[error("cluster {0} is not open: join it with an invite from its CA")]
+    NotOpen(ClusterId),
+    /// The directory holds a member of another cluster.
     #[error(transparent)]
-    OtherNetwork(EnrolError),
+    OtherCluster(EnrolError),
     /// Writing to the directory failed. A key may be left behind, which the next attempt reuses.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -44,11 +44,11 @@ pub enum OpenError {
 
 ifrit_core::debug_as_display!(OpenError);
 
-/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and
-/// its PEM encoding. The network stops working when the root expires, after ten years.
+/// Creates an open cluster from `spec`, valid from ten minutes before `now`. Returns the root and
+/// its PEM encoding. The cluster stops working when the root expires, after ten years.
 ///
-/// One member creates the network and distributes its root certificate to the other members, which
-/// pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no
+/// One member creates the cluster and distributes its root certificate to the other members, which
+/// pass it to [`join_open_cluster`]. No secret or service is involved. **An open cluster offers no
 /// protection against Byzantine members:** a single machine can join as any number of members, and
 /// generate keys until it obtains the ring positions it wants. Use it among mutually trusting
 /// members, in tests, or to migrate from a library without admission control. See
@@ -56,39 +56,39 @@ ifrit_core::debug_as_display!(OpenError);
 ///
 /// # Errors
 /// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied.
-pub fn create_open_network(
-    spec: &NetworkSpec,
+pub fn create_open_cluster(
+    spec: &ClusterSpec,
     now: Wall,
 ) -> Result<(Root, String), AuthorityError> {
-    let network = NetworkId(host::system().random());
+    let cluster = ClusterId(host::system().random());
 
     let not_before = backdated(now, 600);
     let not_after = now + ROOT_VALIDITY;
-    let authority = Authority::create(open_signer(&network), network, spec, not_before, not_after)?;
+    let authority = Authority::create(open_signer(&cluster), cluster, spec, not_before, not_after)?;
 
     let root = authority.root().clone();
     let text = pem("CERTIFICATE", root.der());
     Ok((root, text))
 }
 
-/// Creates a new identity in the open network with the given PEM-encoded root.
+/// Creates a new identity in the open cluster with the given PEM-encoded root.
 ///
 /// # Errors
-/// Returns an [`OpenError`] if `root` is invalid or the network is not open.
-pub fn join_open_network(root: &[u8]) -> Result<Identity, OpenError> {
+/// Returns an [`OpenError`] if `root` is invalid or the cluster is not open.
+pub fn join_open_cluster(root: &[u8]) -> Result<Identity, OpenError> {
     identity_for_key(root, host::system().generate_key())
 }
 
-/// Creates an identity in an open network and saves it in the store's directory. Reuses the key in
+/// Creates an identity in an open cluster and saves it in the store's directory. Reuses the key in
 /// that directory, if any, and therefore returns the same identity every time.
 ///
 /// # Errors
-/// Returns an [`OpenError`] if `root` is invalid, the network is not open or the directory cannot
+/// Returns an [`OpenError`] if `root` is invalid, the cluster is not open or the directory cannot
 /// be written.
-pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
+pub fn join_open_cluster_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
     if let Ok(Some(stored)) = store.identity() {
         let given = identity_for_key(root, stored.signer.clone())?.root.params.id;
-        check_network(store, &stored.root, given.prefix()).map_err(OpenError::OtherNetwork)?;
+        check_cluster(store, &stored.root, given.prefix()).map_err(OpenError::OtherCluster)?;
         return Ok(stored);
     }
 
@@ -103,9 +103,9 @@ pub(crate) fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity,
     let der =
         CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
     let root = Root::parse(&der, &RingVerifier)?;
-    let network = root.params.id;
+    let cluster = root.params.id;
     let authority =
-        Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
+        Authority::open(open_signer(&cluster), &der).map_err(|_| OpenError::NotOpen(cluster))?;
 
     let public_key = key.public_key();
     let id = open_id(&public_key);

@@ -22,7 +22,7 @@ use ifrit_node::{
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 
-/// The max clock skew of a network with the default lease. No network tolerates more.
+/// The max clock skew of a cluster with the default lease. No cluster tolerates more.
 const DEFAULT_CLOCK_SKEW: Duration = Duration::from_secs(600);
 
 /// The result of an enrolment.
@@ -43,12 +43,12 @@ pub(super) struct Endpoint<'a> {
     pub(super) addr: &'a str,
     /// The fingerprint of its root, or of an earlier one.
     pub(super) fingerprint: &'a Hash,
-    /// The difference between its clock and the local one that the network tolerates.
+    /// The difference between its clock and the local one that the cluster tolerates.
     max_clock_skew: Duration,
 }
 
 impl<'a> Endpoint<'a> {
-    /// Returns the CA of a network whose parameters are not known yet.
+    /// Returns the CA of a cluster whose parameters are not known yet.
     fn pinned(host: &'a dyn Host, addr: &'a str, fingerprint: &'a Hash) -> Self {
         Self { host, addr, fingerprint, max_clock_skew: DEFAULT_CLOCK_SKEW }
     }
@@ -77,9 +77,9 @@ pub(super) fn request_enrolment(
     let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
 
-    let network = Some(invite.network);
+    let cluster = Some(invite.cluster);
     let ca = Endpoint::pinned(host, &invite.ca, &invite.fingerprint);
-    request_certificate(ca, network, ENROL_PATH, &body, key, now)
+    request_certificate(ca, cluster, ENROL_PATH, &body, key, now)
 }
 
 /// Returns the token that is in the file now.
@@ -126,9 +126,9 @@ pub(super) fn request_renewal(
     let body =
         RenewRequest { certificate: Bytes(certificate.to_vec()), csr: Bytes(generate_csr(key)) };
 
-    let network = Some(root.params.id.prefix());
+    let cluster = Some(root.params.id.prefix());
     let ca = Endpoint::new(host, ca, root);
-    request_certificate(ca, network, RENEW_PATH, &body, key, now)
+    request_certificate(ca, cluster, RENEW_PATH, &body, key, now)
 }
 
 /// Returns the body of a successful response, or the error that the CA reported.
@@ -161,11 +161,11 @@ pub(super) fn post_json<T: DeserializeOwned>(
         .map_err(|error| EnrolError::Malformed { ca: ca.addr.to_owned(), what: error.to_string() })
 }
 
-/// Requests a certificate for `key` and validates it. `network` is the prefix of the expected
-/// network's id, if that is known.
+/// Requests a certificate for `key` and validates it. `cluster` is the prefix of the expected
+/// cluster's id, if that is known.
 fn request_certificate(
     ca: Endpoint<'_>,
-    network: Option<[u8; 8]>,
+    cluster: Option<[u8; 8]>,
     path: &str,
     body: &impl Serialize,
     key: &P256Signer,
@@ -176,7 +176,7 @@ fn request_certificate(
         .map_err(EnrolError::Identity)?;
 
     // TLS has proved that the CA descends from the pinned root.
-    if network.is_some_and(|network| identity.root.params.id.prefix() != network) {
+    if cluster.is_some_and(|cluster| identity.root.params.id.prefix() != cluster) {
         return Err(EnrolError::WrongFingerprint { ca: ca.addr.to_owned() });
     }
     if let Err(error) = identity.check_dates(now) {
@@ -192,7 +192,7 @@ fn request_certificate(
     Ok(Enrolment { identity, contacts: response.contacts })
 }
 
-/// Returns the error for a CA whose clock differs from the local one by more than the network tolerates.
+/// Returns the error for a CA whose clock differs from the local one by more than the cluster tolerates.
 fn clock_skew(ca_time: Wall, now: Wall, max_clock_skew: Duration) -> Option<EnrolError> {
     let is_skewed = Duration::from_millis(ca_time.as_unix_millis().abs_diff(now.as_unix_millis()))
         > max_clock_skew;

@@ -31,7 +31,7 @@ use std::net::SocketAddr;
 /// | a certificate that is not valid yet | renewed, which succeeds unless the local clock is behind |
 /// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
 /// | a revoked member | [`EnrolError::Revoked`] |
-/// | a member of a network other than the invite's | [`EnrolError::OtherNetwork`] |
+/// | a member of a cluster other than the invite's | [`EnrolError::OtherCluster`] |
 ///
 /// A member that has enrolled trusts only its stored root and that root's successors, whatever root the invite names.
 ///
@@ -68,7 +68,7 @@ pub fn obtain_identity(
     };
 
     if let (Some(invite), Some(root), Some(_)) = (&invite, &files.root, &files.certificate) {
-        check_network(store, root, invite.network)?;
+        check_cluster(store, root, invite.cluster)?;
     }
 
     let identity = match (stored, &invite) {
@@ -84,7 +84,7 @@ pub fn obtain_identity(
             Ok(replacement) => replacement,
             Err(EnrolError::Revoked) => return Err(EnrolError::Revoked),
             Err(error) => {
-                tracing::warn!(%error, "the invite is for another root of this network; using the stored identity");
+                tracing::warn!(%error, "the invite is for another root of this cluster; using the stored identity");
                 identity
             }
         },
@@ -234,13 +234,13 @@ fn is_token_of(token: &[u8], member: &MemberId) -> Option<bool> {
     Some(false)
 }
 
-/// Checks that the network of the stored `root` is the one that the configuration names.
-pub(super) fn check_network(store: &Store, root: &Root, given: [u8; 8]) -> Result<(), EnrolError> {
+/// Checks that the cluster of the stored `root` is the one that the configuration names.
+pub(super) fn check_cluster(store: &Store, root: &Root, given: [u8; 8]) -> Result<(), EnrolError> {
     if root.params.id.prefix() == given {
         return Ok(());
     }
 
-    Err(EnrolError::OtherNetwork {
+    Err(EnrolError::OtherCluster {
         dir: store.dir().into(),
         stored: root.params.id,
         given: HEXLOWER.encode(&given),
@@ -373,7 +373,7 @@ fn replace(
     }
 
     // The invite's root may have been rotated out because its key leaked.
-    let stored_root = files.root.as_ref().filter(|root| root.params.id.prefix() == invite.network);
+    let stored_root = files.root.as_ref().filter(|root| root.params.id.prefix() == invite.cluster);
     let fingerprint = stored_root.map_or(invite.fingerprint, |root| root.fingerprint);
     let invite = &Invite { fingerprint, ..invite.clone() };
 

@@ -21,7 +21,7 @@ pub(crate) use self::system::create_private;
 use ifrit_core::{
     MemberId,
     crypto::{P256Signer, PublicKey},
-    params::NetworkParams,
+    params::ClusterParams,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -49,7 +49,7 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
 
     /// Probes members as their peers do (R10). Returns `true` if any target answers, and fails if no probe can be
     /// sent.
-    fn probe(&self, targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool>;
+    fn probe(&self, targets: &[ProbeTarget], cluster: &ClusterParams) -> io::Result<bool>;
 
     /// Returns an environment variable.
     fn var(&self, name: &str) -> Option<String>;

@@ -5,7 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 
 use super::ProbeTarget;
-use ifrit_core::{internals::ExternalProbe, params::NetworkParams};
+use ifrit_core::{internals::ExternalProbe, params::ClusterParams};
 use ifrit_node::pki::random;
 use std::{
     collections::BTreeMap,
@@ -23,12 +23,12 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// Returns an error if this host cannot send to any of them.
-pub(super) fn probe_any(targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool> {
+pub(super) fn probe_any(targets: &[ProbeTarget], cluster: &ClusterParams) -> io::Result<bool> {
     let (ipv4, ipv6): (Vec<_>, Vec<_>) = targets.iter().partition(|target| target.addr.is_ipv4());
 
     let mut result = None;
     for family in [ipv4, ipv6].iter().filter(|family| !family.is_empty()) {
-        match probe_family(family, network) {
+        match probe_family(family, cluster) {
             Ok(true) => return Ok(true),
             Ok(false) => result = Some(Ok(false)),
             Err(error) => _ = result.get_or_insert(Err(error)),
@@ -37,8 +37,8 @@ pub(super) fn probe_any(targets: &[ProbeTarget], network: &NetworkParams) -> io:
     result.unwrap_or(Ok(false))
 }
 
-fn probe_family(targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool> {
-    let mut prober = Prober::bind(targets[0].addr, *network)?;
+fn probe_family(targets: &[ProbeTarget], cluster: &ClusterParams) -> io::Result<bool> {
+    let mut prober = Prober::bind(targets[0].addr, *cluster)?;
     if targets.len() > 1 && prober.send(&targets[0]).is_ok() && prober.await_answer()? {
         return Ok(true);
     }
@@ -59,18 +59,18 @@ fn probe_family(targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<
 /// A socket, and the probes that await an answer on it.
 struct Prober {
     socket: UdpSocket,
-    network: NetworkParams,
+    cluster: ClusterParams,
     pending: BTreeMap<[u8; 16], ProbeTarget>,
 }
 
 impl Prober {
-    fn bind(peer: SocketAddr, network: NetworkParams) -> io::Result<Self> {
-        Ok(Self { socket: bind_towards(peer)?, network, pending: BTreeMap::new() })
+    fn bind(peer: SocketAddr, cluster: ClusterParams) -> io::Result<Self> {
+        Ok(Self { socket: bind_towards(peer)?, cluster, pending: BTreeMap::new() })
     }
 
     fn send(&mut self, target: &ProbeTarget) -> io::Result<()> {
         let probe = ExternalProbe { member: target.member, nonce: random() };
-        self.socket.send_to(&probe.encode(&self.network), target.addr)?;
+        self.socket.send_to(&probe.encode(&self.cluster), target.addr)?;
         self.pending.insert(probe.nonce, *target);
         Ok(())
     }
@@ -95,11 +95,11 @@ impl Prober {
     /// Returns `true` if `bytes` answer a pending probe. Removes the nonce first, so that each probe costs at most
     /// one signature check.
     fn is_answer(&mut self, bytes: &[u8]) -> bool {
-        let Some(nonce) = ExternalProbe::answered_nonce(bytes, &self.network) else { return false };
+        let Some(nonce) = ExternalProbe::answered_nonce(bytes, &self.cluster) else { return false };
         let Some(ProbeTarget { member, key, .. }) = self.pending.remove(&nonce) else {
             return false;
         };
-        ExternalProbe { member, nonce }.is_answered_by(bytes, &key, &self.network)
+        ExternalProbe { member, nonce }.is_answered_by(bytes, &key, &self.cluster)
     }
 }
 
@@ -124,9 +124,9 @@ mod tests {
     /// Probes a member that sends junk ahead of each answer. `change` edits what the CA expects of it.
     fn probe_member(change: impl FnOnce(&mut ProbeTarget)) -> bool {
         let clock = Clock::system();
-        let (_, root) = enrol::create_open_network(&Default::default(), clock.now().wall).unwrap();
-        let identity = enrol::join_open_network(root.as_bytes()).unwrap();
-        let network = identity.root.params;
+        let (_, root) = enrol::create_open_cluster(&Default::default(), clock.now().wall).unwrap();
+        let identity = enrol::join_open_cluster(root.as_bytes()).unwrap();
+        let cluster = identity.root.params;
 
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let addr = socket.local_addr().unwrap();
@@ -157,7 +157,7 @@ mod tests {
             }
         });
 
-        let is_reached = probe_any(&[target], &network).unwrap();
+        let is_reached = probe_any(&[target], &cluster).unwrap();
         // An empty packet stops the member.
         UdpSocket::bind("127.0.0.1:0").unwrap().send_to(&[], addr).unwrap();
         member.join().unwrap();

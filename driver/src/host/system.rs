@@ -5,7 +5,7 @@ use super::{
     Connection, File, FileKind, Host, Lock, LockError, Metadata, ProbeTarget, Untrusted, access,
     probe,
 };
-use ifrit_core::params::NetworkParams;
+use ifrit_core::params::ClusterParams;
 use rustls::crypto::CryptoProvider;
 use std::{
     fs::{self, OpenOptions, TryLockError},
@@ -54,8 +54,8 @@ impl Host for System {
         Ok(Box::new(TimedStream::new(socket.into(), remaining())))
     }
 
-    fn probe(&self, targets: &[ProbeTarget], network: &NetworkParams) -> io::Result<bool> {
-        probe::probe_any(targets, network)
+    fn probe(&self, targets: &[ProbeTarget], cluster: &ClusterParams) -> io::Result<bool> {
+        probe::probe_any(targets, cluster)
     }
 
     fn var(&self, name: &str) -> Option<String> {

@@ -156,7 +156,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "joined",
         "",
-        "1 if this member is ready: it has joined the network, and is neither expired nor revoked",
+        "1 if this member is ready: it has joined the cluster, and is neither expired nor revoked",
         |sample| number(f64::from(sample.readiness == Readiness::Ready)),
     ),
     gauge(

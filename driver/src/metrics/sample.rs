@@ -22,7 +22,7 @@ pub struct MetricsSample {
     pub me: MemberId,
     /// Time since the member started.
     pub uptime: Duration,
-    /// Whether the member is currently part of the network.
+    /// Whether the member is currently part of the cluster.
     pub readiness: Readiness,
     /// Whether the member joined with too few contacts to be sure that one is correct.
     pub unconfirmed: bool,
@@ -36,7 +36,7 @@ pub struct MetricsSample {
     pub agreeing: usize,
     /// Members monitored with pings.
     pub monitored: Vec<Monitored>,
-    /// The network's gossip time: the time allowed for gossip to reach all members.
+    /// The cluster's gossip time: the time allowed for gossip to reach all members.
     pub gossip_time: Duration,
     /// [`Params::slowdown`](ifrit_core::params::Params::slowdown).
     pub slowdown: u32,

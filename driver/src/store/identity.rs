@@ -13,7 +13,7 @@ use rustls_pki_types::{
 };
 use std::{io, path::Path};
 
-/// Name of the file containing the network's root certificate (PEM).
+/// Name of the file containing the cluster's root certificate (PEM).
 pub const ROOT_FILE: &str = "root.pem";
 /// Name of the file containing the member's certificate (PEM).
 pub const CERTIFICATE_FILE: &str = "cert.pem";
@@ -48,7 +48,7 @@ pub fn load_existing_key(dir: &Path) -> Result<Option<P256Signer>, IdentityError
     IdentityFiles::new(&System, dir).existing_key()
 }
 
-/// Loads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a root rotation,
+/// Loads a cluster's root certificate from a PEM file such as [`ROOT_FILE`]. After a root rotation,
 /// the file also contains the former root and the cross certificate.
 ///
 /// # Errors

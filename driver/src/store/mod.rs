@@ -217,7 +217,7 @@ pub enum StoreError {
     },
     /// The directory was written by an older version of Ifrit, in an unsupported format.
     #[error("{} was written by an older version of Ifrit and is no longer supported: run that version, or \
-             enrol this member in a new network, with a new directory; nothing was changed", dir.display())]
+             enrol this member in a new cluster, with a new directory; nothing was changed", dir.display())]
     Older {
         /// Path of the directory.
         dir: PathBuf,

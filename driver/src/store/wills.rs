@@ -96,7 +96,7 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// # Ok::<(), std::io::Error>(())
 /// ```
 ///
-/// A member that is in fact still alive rebuts its will and remains in the network. Anyone who can
+/// A member that is in fact still alive rebuts its will and remains in the cluster. Anyone who can
 /// read the file can still make the member appear down briefly, so the file is kept as private as
 /// the key. If nothing outlives the process, because the whole machine or container has stopped,
 /// peers detect the failure as they would without a will.

@@ -136,7 +136,7 @@ impl App {
             outgoing: OutgoingRequests::new(limits.outgoing_bytes),
             incoming: IncomingRequests::new(limits.response_bytes),
             local_streams: LocalStreams::new(limits.outgoing_bytes),
-            gossip: Gossip::new(signer.network(), gossip_interval),
+            gossip: Gossip::new(signer.cluster(), gossip_interval),
             messages: MessageStreams::new(limits.outgoing_bytes),
             framing: Framing::default(),
             disseminator: Disseminator::new(signer.clone(), limits.broadcast_bytes),
@@ -226,7 +226,7 @@ impl App {
         self.parts.disseminator.on_members_changed();
     }
 
-    /// Records that the network has no other member.
+    /// Records that the cluster has no other member.
     pub(crate) fn on_alone(&mut self, now: Mono) {
         self.parts.disseminator.broadcasts.on_alone(now);
     }

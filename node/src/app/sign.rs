@@ -4,17 +4,17 @@ use crate::pki::{identity::Identity, verifier::RingVerifier};
 use ifrit_core::{
     MemberId,
     crypto::{P256Signer, PublicKey, Signature, Signed, Signer, Verifier},
-    params::NetworkParams,
+    params::ClusterParams,
     records::{self, Cause, Note},
 };
 
 /// The result of verifying a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SignatureStatus {
-    /// The member's application signed exactly these bytes in this network. The member may have
+    /// The member's application signed exactly these bytes in this cluster. The member may have
     /// left since.
     Valid,
-    /// The bytes, the signer or the network do not match, or the signature is not an application
+    /// The bytes, the signer or the cluster do not match, or the signature is not an application
     /// signature.
     Invalid,
     /// The signature cannot be verified because the member's certificate is unknown. The member has
@@ -25,7 +25,7 @@ pub enum SignatureStatus {
 /// Signs application data with the member's key, in domains that the protocol does not use.
 #[derive(Clone, Debug)]
 pub struct AppSigner {
-    network: NetworkParams,
+    cluster: ClusterParams,
     me: MemberId,
     key: P256Signer,
 }
@@ -33,11 +33,11 @@ pub struct AppSigner {
 impl AppSigner {
     /// Creates a signer with this identity's key.
     pub fn new(identity: &Identity) -> Self {
-        Self { network: identity.root.params, me: identity.id(), key: identity.signer.clone() }
+        Self { cluster: identity.root.params, me: identity.id(), key: identity.signer.clone() }
     }
 
-    pub(crate) fn network(&self) -> &NetworkParams {
-        &self.network
+    pub(crate) fn cluster(&self) -> &ClusterParams {
+        &self.cluster
     }
 
     pub(crate) fn me(&self) -> MemberId {
@@ -57,7 +57,7 @@ impl AppSigner {
     /// Signs `bytes` with a domain separation prefix, so that the signature is never valid for a
     /// protocol message.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
-        self.key.clone().sign(&records::application_body(&self.network, &self.me, bytes))
+        self.key.clone().sign(&records::application_body(&self.cluster, &self.me, bytes))
     }
 
     /// Verifies a signature by member `id` against its public `key`. The local member's key is
@@ -73,7 +73,7 @@ impl AppSigner {
             return SignatureStatus::Unknown;
         };
 
-        let body = records::application_body(&self.network, id, bytes);
+        let body = records::application_body(&self.cluster, id, bytes);
         if RingVerifier.verify(&key, &body, signature) {
             SignatureStatus::Valid
         } else {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn signature_is_bound_to_member_network_and_payload() {
+    fn signature_is_bound_to_member_cluster_and_payload() {
         let (one, two) = (signer(1), signer(2));
         let signature = one.sign(b"text");
         let key = Some(one.key.public_key());
@@ -121,9 +121,9 @@ mod tests {
         #[test]
         fn application_body_never_parses_as_record(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
             let signer = signer(1);
-            let signed = [records::application_body(&signer.network, &signer.me, &bytes), vec![0; 64]].concat();
-            prop_assert!(Note::parse(&signed, &signer.network).is_err());
-            prop_assert!(Accusation::parse(&signed, &signer.network).is_err());
+            let signed = [records::application_body(&signer.cluster, &signer.me, &bytes), vec![0; 64]].concat();
+            prop_assert!(Note::parse(&signed, &signer.cluster).is_err());
+            prop_assert!(Accusation::parse(&signed, &signer.cluster).is_err());
         }
     }
 }

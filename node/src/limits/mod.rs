@@ -89,7 +89,7 @@ pub(crate) const FAILURE_TEXT_MAX: usize = 1024;
 /// Maximum request timeout. Longer timeouts are clamped to this value.
 pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of transitions in the history: enough for an hour of severe disruption in a
-/// network of 1000 members.
+/// cluster of 1000 members.
 pub(crate) const HISTORY_MAX: usize = 4096;
 
 /// Maximum size of an application gossip message or its response. By default, gossip is sent twice

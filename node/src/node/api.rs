@@ -61,7 +61,7 @@ pub enum Save {
     /// The wills, which are final notes that are signed in advance. One will is sent to other
     /// members if this process exits without leaving gracefully (R21).
     Wills(Wills),
-    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. The
+    /// The [bundle](ifrit_core::certificate::Root::bundle) of the cluster's successor root. The
     /// bundle must be saved before any certificate issued by that root.
     Root(Vec<u8>),
     /// The position up to which broadcasts have been delivered, for

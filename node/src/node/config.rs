@@ -27,7 +27,7 @@ pub struct NodeConfig {
     /// Members to contact first, as `host:port`; at most [`SEEDS_MAX`].
     pub seeds: Vec<String>,
     /// Contacts provided by the CA, which fill any remaining seed slots. `None` if there is no CA
-    /// to query, in which case a member without seeds is the first in its network.
+    /// to query, in which case a member without seeds is the first in its cluster.
     pub contacts: Option<Contacts>,
     /// Address of the CA (`host:port`). With `None`, the node never emits
     /// [`NodeOutput::Ca`](crate::NodeOutput::Ca), so its certificate eventually expires.
@@ -45,7 +45,7 @@ pub struct NodeConfig {
     pub is_draining: bool,
     /// Whether the member drains itself while all of its paths lose most packets. Defaults to `true`.
     pub drains_when_lossy: bool,
-    /// Interval between rounds of application gossip. Defaults to the network's gossip time, and is
+    /// Interval between rounds of application gossip. Defaults to the cluster's gossip time, and is
     /// at least 10 ms.
     pub gossip_interval: Option<Duration>,
     /// Whether one [`NodeOutput::Packet`](crate::NodeOutput::Packet) may hold several packets, for a socket with

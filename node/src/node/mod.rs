@@ -1,4 +1,4 @@
-//! A network member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`]
+//! A cluster member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`]
 //! returns outputs.
 
 mod addresses;
@@ -71,7 +71,7 @@ enum PendingOutput {
 /// The protocol core and its optional recorder.
 type CoreParts = (Protocol, Option<Box<Recorder>>);
 
-/// A network member, implemented as a state machine that performs no I/O.
+/// A cluster member, implemented as a state machine that performs no I/O.
 ///
 /// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns
 /// [`NodeOutput::Wait`], and wake the node at the returned deadline. Every call takes the current time
@@ -177,7 +177,7 @@ impl Node {
     /// gap.
     ///
     /// **Keep the recording secret.** It contains the application's messages. Whoever reads the
-    /// recording while it is being written can hide a crash from this member. In an open network,
+    /// recording while it is being written can hide a crash from this member. In an open cluster,
     /// whoever has the recording can join.
     ///
     /// # Errors
@@ -351,7 +351,7 @@ impl Node {
         match input {
             NodeInput::Ca(response) => self.on_ca_response(now, response),
             NodeInput::Packet { from, local, bytes, .. }
-                if self.app.signer().network().is_packet(bytes) =>
+                if self.app.signer().cluster().is_packet(bytes) =>
             {
                 self.transport.counters_mut().packets_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
@@ -381,7 +381,7 @@ impl Node {
             own_addrs(&self.view()).iter().any(|addr| addr.ip() == ip)
                 || self.transport.has_link_at(ip)
         };
-        self.app.signer().network().is_relay_request(packet) && !local.is_none_or(is_own)
+        self.app.signer().cluster().is_relay_request(packet) && !local.is_none_or(is_own)
     }
 
     /// Returns the next output. Call this until it returns [`NodeOutput::Wait`], which carries the next

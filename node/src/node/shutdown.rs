@@ -70,7 +70,7 @@ impl Shutdown {
 }
 
 impl Node {
-    /// Leaves the network in order. Keep running the event loop until [`NodeEvent::Stopped`].
+    /// Leaves the cluster in order. Keep running the event loop until [`NodeEvent::Stopped`].
     ///
     /// The member first sets its draining flag, and serves until that has spread. It then refuses new work, finishes
     /// the work that it has accepted, and hands its broadcasts and values to its neighbours. Together, these steps take

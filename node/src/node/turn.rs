@@ -619,7 +619,7 @@ impl Node {
         self.wills_signed_for = current;
 
         let signer = self.app.signer();
-        let note = Note::parse(view.note(&view.me())?, signer.network()).ok()?;
+        let note = Note::parse(view.note(&view.me())?, signer.cluster()).ok()?;
         if note.leaving() {
             return None;
         }

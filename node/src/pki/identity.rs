@@ -15,7 +15,7 @@ use std::{io, path::PathBuf, time::Duration};
 /// check the validity period.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The network's root certificate.
+    /// The cluster's root certificate.
     pub root: Root,
     /// The member's certificate.
     pub certificate: Certificate,
@@ -109,7 +109,7 @@ impl Identity {
         self.certificate.id
     }
 
-    /// Checks that the certificate is valid at `now`, allowing for the network's maximum clock
+    /// Checks that the certificate is valid at `now`, allowing for the cluster's maximum clock
     /// skew.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// Length of an invite's secret in bytes, enough to make it unguessable.
 pub const SECRET_LEN: usize = 16;
-/// Maximum number of member addresses in an invite. The network's number of contacts (R9) may be
+/// Maximum number of member addresses in an invite. The cluster's number of contacts (R9) may be
 /// larger, but the invite must stay short enough to copy.
 pub const INVITE_MEMBERS_MAX: usize = 16;
 /// Maximum length of an invite. Longer input is rejected without being parsed.
@@ -20,19 +20,19 @@ const CHECK_LEN: usize = 4;
 /// can become a member.
 ///
 /// ```text
-/// ifrit1/192.0.2.1:8300/NETWORK/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
+/// ifrit1/192.0.2.1:8300/CLUSTER/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
 /// ```
 ///
-/// The parts are the CA's address, the network's id (16 hex digits), the SHA-256 of the root's key
+/// The parts are the CA's address, the cluster's id (16 hex digits), the SHA-256 of the root's key
 /// (52 characters of base32), the secret (26 characters), addresses of members to contact first,
 /// and a checksum of 4 characters that detects copying errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invite {
     /// Address of the CA, as `host:port`.
     pub ca: String,
-    /// The first 8 bytes of the network's id, which stays the same when the root is rotated.
-    pub network: [u8; 8],
-    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the network's root.
+    /// The first 8 bytes of the cluster's id, which stays the same when the root is rotated.
+    pub cluster: [u8; 8],
+    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the cluster's root.
     pub fingerprint: Hash,
     /// The secret that authorises enrolment with the CA.
     pub secret: [u8; SECRET_LEN],
@@ -46,7 +46,7 @@ pub struct Invite {
 pub struct PlatformToken {
     /// Address of the CA, as `host:port`.
     pub ca: String,
-    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the network's root. The token
+    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the cluster's root. The token
     /// is sent only to a CA with this root or a successor.
     pub fingerprint: Hash,
     /// The file in which the platform keeps a fresh token. It is read for every request.
@@ -88,10 +88,10 @@ ifrit_core::debug_as_display!(InviteError);
 impl Invite {
     /// Returns the text of the invite without its checksum.
     fn body(&self) -> String {
-        let network = HEXLOWER.encode(&self.network);
+        let cluster = HEXLOWER.encode(&self.cluster);
         let fingerprint = base32(&self.fingerprint);
         let secret = base32(&self.secret);
-        let mut body = format!("{VERSION}/{}/{network}/{fingerprint}/{secret}", self.ca);
+        let mut body = format!("{VERSION}/{}/{cluster}/{fingerprint}/{secret}", self.ca);
 
         let members: Vec<String> =
             self.members.iter().take(INVITE_MEMBERS_MAX).map(SocketAddr::to_string).collect();
@@ -134,10 +134,10 @@ impl FromStr for Invite {
         }
 
         let parts: Vec<&str> = text.split('/').collect();
-        let (ca, network, fingerprint, secret, members) = match parts[..] {
-            [_, ca, network, fingerprint, secret, _] => (ca, network, fingerprint, secret, ""),
-            [_, ca, network, fingerprint, secret, members, _] => {
-                (ca, network, fingerprint, secret, members)
+        let (ca, cluster, fingerprint, secret, members) = match parts[..] {
+            [_, ca, cluster, fingerprint, secret, _] => (ca, cluster, fingerprint, secret, ""),
+            [_, ca, cluster, fingerprint, secret, members, _] => {
+                (ca, cluster, fingerprint, secret, members)
             }
             _ => return Err(InviteError::Parts(parts.len())),
         };
@@ -149,7 +149,7 @@ impl FromStr for Invite {
 
         Ok(Self {
             ca: host_port(ca).ok_or(InviteError::Part("CA address"))?.to_owned(),
-            network: parse_network(network).ok_or(InviteError::Part("network"))?,
+            cluster: parse_cluster(cluster).ok_or(InviteError::Part("cluster"))?,
             fingerprint: parse_base32(fingerprint).ok_or(InviteError::Part("fingerprint"))?,
             secret: parse_base32(secret).ok_or(InviteError::Part("secret"))?,
             members: parse_members(members).ok_or(InviteError::Part("member list"))?,
@@ -164,7 +164,7 @@ fn host_port(text: &str) -> Option<&str> {
     is_valid.then_some(text)
 }
 
-fn parse_network(text: &str) -> Option<[u8; 8]> {
+fn parse_cluster(text: &str) -> Option<[u8; 8]> {
     HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
@@ -202,7 +202,7 @@ mod tests {
     fn invite() -> Invite {
         Invite {
             ca: "ca.example:8300".into(),
-            network: [3; 8],
+            cluster: [3; 8],
             fingerprint: [7; 32],
             secret: [9; 16],
             members: vec![

@@ -42,7 +42,7 @@ use ifrit_core::{
 use std::{net::IpAddr, time::Duration};
 
 /// Average interval between deadlines across all members.
-const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
+const CLUSTER_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval between a member's draws.
 const DRAW_INTERVAL: Duration = Duration::from_secs(5);
 /// Expected number of members per draw. If all members that count as live can reach the CA, a
@@ -444,7 +444,7 @@ impl CaSchedule {
         } else if certificate.not_after >= self.identity.root.not_after {
             self.on_renewal_failed(
                 now,
-                "the network's root ends then: replace it with `ifrit ca rotate`",
+                "the cluster's root ends then: replace it with `ifrit ca rotate`",
             );
         } else if !was_early {
             self.on_renewal_failed(now, "the CA returned the same certificate");
@@ -592,7 +592,7 @@ impl CaSchedule {
 /// Returns the average time until the deadline of one member among `live` members.
 fn settled_interval(live: usize) -> Duration {
     let members = u32::try_from(live.max(1)).unwrap_or(u32::MAX);
-    NETWORK_INTERVAL.saturating_mul(members).min(INTERVAL_MAX)
+    CLUSTER_INTERVAL.saturating_mul(members).min(INTERVAL_MAX)
 }
 
 /// Returns the average delay before one of `live` members repeats a failed request.

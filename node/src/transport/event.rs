@@ -196,7 +196,7 @@ pub(super) fn describe_close(reason: &ConnectionError) -> String {
         1 => "protocol violation by this member",
         2 => "this member's certificate has expired or been revoked",
         3 => "too many links",
-        4 => "leaving the network",
+        4 => "leaving the cluster",
         5 => "duplicate link",
         6 => "malformed data from this member",
         7 => "timed out waiting for this member",

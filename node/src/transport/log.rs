@@ -33,9 +33,9 @@ impl LinkLog {
             return;
         }
 
-        // A peer may have expected another network, or a member that had this address before.
+        // A peer may have expected another cluster, or a member that had this address before.
         let is_misdirected =
-            reason.contains("another network") || reason.contains("NotValidForName");
+            reason.contains("another cluster") || reason.contains("NotValidForName");
 
         // This is only the peer's claim, so it has no effect on readiness.
         if is_rejection(error) && !is_misdirected {

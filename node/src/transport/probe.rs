@@ -10,20 +10,20 @@
 //! | probe | `word(0)`, 8 random bytes |
 //! | response | `word(1)`, the same 8 random bytes |
 //!
-//! `word(n)` is an 8-byte magic number derived from the network id. Its first bits are those of a
+//! `word(n)` is an 8-byte magic number derived from the cluster id. Its first bits are those of a
 //! QUIC short header.
 
 use super::event::DialToken;
 use crate::limits::*;
-use ifrit_core::{NetworkId, Rng, crypto::hash};
+use ifrit_core::{ClusterId, Rng, crypto::hash};
 use std::{collections::BTreeSet, net::SocketAddr, time::Instant};
 
 type Word = [u8; 8];
 
 const HASH_PROBE: &[u8] = b"ifrit knock 1";
 
-pub(super) fn word(network: &NetworkId, number: u8) -> Word {
-    let [first, b, c, d, e, f, g, h, ..] = hash(HASH_PROBE, &[&network.0, &[number]]);
+pub(super) fn word(cluster: &ClusterId, number: u8) -> Word {
+    let [first, b, c, d, e, f, g, h, ..] = hash(HASH_PROBE, &[&cluster.0, &[number]]);
     [0x40 | (first >> 2), b, c, d, e, f, g, h]
 }
 
@@ -60,10 +60,10 @@ pub(super) struct SeedProbes {
 }
 
 impl SeedProbes {
-    pub(super) fn new(network: &NetworkId, rng: Rng) -> Self {
+    pub(super) fn new(cluster: &ClusterId, rng: Rng) -> Self {
         Self {
-            probe_word: word(network, 0),
-            response_word: word(network, 1),
+            probe_word: word(cluster, 0),
+            response_word: word(cluster, 1),
             rng,
             pending: Vec::new(),
             unreachable: BTreeSet::new(),

@@ -74,7 +74,7 @@ impl TimeProvider for WallClock {
 /// [`ifrit_core::adapter`]. A [`Node`](crate::Node) does not need them.
 ///
 /// Both ends present a member certificate, and prove that they hold its key (TLS 1.3). Any current
-/// certificate of the network is accepted. The adapter checks who has responded, and so recognises a seed
+/// certificate of the cluster is accepted. The adapter checks who has responded, and so recognises a seed
 /// that is the member itself. The core checks for revocation.
 ///
 /// ```
@@ -273,7 +273,7 @@ impl TrustedRoots {
     }
 }
 
-/// Verifies that a peer's certificate was issued by this network's root, is currently valid and
+/// Verifies that a peer's certificate was issued by this cluster's root, is currently valid and
 /// belongs to the expected member.
 #[derive(Debug)]
 struct CertificateChecker {
@@ -376,7 +376,7 @@ impl CertificateChecker {
     }
 
     /// Returns the time to pass to webpki. Since webpki does not tolerate clock skew, the current
-    /// time is clamped to the certificate's validity period, moving it by at most the network's
+    /// time is clamped to the certificate's validity period, moving it by at most the cluster's
     /// maximum clock skew.
     fn verification_time(&self, certificate: &Certificate) -> Result<UnixTime, Error> {
         let now = self.clock.get();

@@ -56,9 +56,9 @@ use strum::{IntoStaticStr, VariantNames};
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Event {
-    /// The local member has joined the network.
+    /// The local member has joined the cluster.
     Joined {
-        /// Whether too few contacts have responded to confirm that this is the real network. The
+        /// Whether too few contacts have responded to confirm that this is the real cluster. The
         /// member keeps trying other contacts.
         unconfirmed: bool,
     },
@@ -329,7 +329,7 @@ impl Event {
     }
 
     /// Returns the member that the event is about, or `None` if it concerns the local member or the
-    /// network as a whole.
+    /// cluster as a whole.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Self::Up { member }

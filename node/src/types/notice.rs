@@ -20,13 +20,13 @@ pub enum Notice {
         /// The member.
         member: Member,
     },
-    /// The network has a new root certificate. Members renew their certificates automatically.
+    /// The cluster has a new root certificate. Members renew their certificates automatically.
     RootRotated {
         /// Time at which certificates issued by the old root expire, in milliseconds since the Unix
         /// epoch.
         until_ms: u64,
     },
-    /// The CA has changed the network's timing preset or its patience, which is the longest pause
+    /// The CA has changed the cluster's timing preset or its patience, which is the longest pause
     /// that a healthy member can take without being reported down.
     TimingChanged {
         /// The new patience in milliseconds.
@@ -72,7 +72,7 @@ pub enum Notice {
         /// Description of the violation.
         what: String,
     },
-    /// The round-trip time is too high for this network's parameters. It is a moving average, so it
+    /// The round-trip time is too high for this cluster's parameters. It is a moving average, so it
     /// stays high for about a minute after the member was paused.
     Slow {
         /// The remote member.
@@ -102,7 +102,7 @@ pub enum Notice {
         epoch: u64,
     },
     /// The local member's event loop did not run when it should have. Peers accuse a stalled
-    /// member, and report it down if the stall exceeds the network's patience.
+    /// member, and report it down if the stall exceeds the cluster's patience.
     Stalled {
         /// The delay in milliseconds.
         late_ms: u64,
@@ -145,14 +145,14 @@ impl fmt::Display for Notice {
             Self::Flapping { member } => write!(
                 f,
                 "{} is flapping: it is down again within ten minutes of its return; check its \
-                 machine for pauses and packet loss, or increase the network's patience",
+                 machine for pauses and packet loss, or increase the cluster's patience",
                 name(member)
             ),
             Self::TimingChanged { patience_ms } => write!(
                 f,
-                "the network has a new root certificate with the same key; its patience is {patience_ms} ms"
+                "the cluster has a new root certificate with the same key; its patience is {patience_ms} ms"
             ),
-            Self::RootRotated { .. } => f.write_str("the network has a new root certificate"),
+            Self::RootRotated { .. } => f.write_str("the cluster has a new root certificate"),
             Self::AccusedMyself { evidence } => {
                 write!(
                     f,
@@ -181,7 +181,7 @@ impl fmt::Display for Notice {
             Self::Misbehaviour { member, what } => write!(f, "{} {what}", name(member)),
             Self::Slow { member, rtt_ms, is_distant: true } => write!(
                 f,
-                "{} is {rtt_ms} ms away, too far for this network's parameters: use the preset `wan`, or \
+                "{} is {rtt_ms} ms away, too far for this cluster's parameters: use the preset `wan`, or \
                  increase the patience",
                 name(member)
             ),
@@ -235,7 +235,7 @@ pub(super) fn describe_misbehaviour(kind: Misbehaviour) -> &'static str {
         Misbehaviour::BadSignature => "sent an invalid signature",
         Misbehaviour::IllegalMask => "sent a note with an invalid ring mask",
         Misbehaviour::TooLarge => "exceeded a size limit",
-        Misbehaviour::ForeignCertificate => "sent a certificate from another network",
+        Misbehaviour::ForeignCertificate => "sent a certificate from another cluster",
         Misbehaviour::OutOfSequence => "sent a message out of sequence",
     }
 }

@@ -150,7 +150,7 @@ pub enum Problem {
         /// The CA's reason.
         reason: String,
     },
-    /// The CA's clock differs from the local one by more than the network's max clock skew, and the
+    /// The CA's clock differs from the local one by more than the cluster's max clock skew, and the
     /// peers have not found the local clock wrong.
     ///
     /// Ends with the first check-in at which the clocks agree, or when [`Problem::ClockWrong`] begins.
@@ -303,7 +303,7 @@ impl fmt::Display for Problem {
                  check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
             Self::SeedsUnreachable { seeds } => {
-                f.write_str("cannot connect to any seed that offers a view of the network")?;
+                f.write_str("cannot connect to any seed that offers a view of the cluster")?;
                 if !seeds.is_empty() {
                     write!(f, ", retrying {}", some_of(seeds))?;
                 }

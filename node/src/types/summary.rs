@@ -176,7 +176,7 @@ impl Writer<'_> {
                 None => format!("{name} has been live for {age}"),
             },
             State::Down => format!("{name} has been down for {age}: {}", self.cause(member)),
-            State::Left => format!("{name} left the network {age} ago"),
+            State::Left => format!("{name} left the cluster {age} ago"),
             State::Expired => format!("{name} is not ready: its certificate has expired"),
             State::Revoked => format!("{name} was revoked by the CA {age} ago"),
             State::Remembered if !self.view.joined() => {

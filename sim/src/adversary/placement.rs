@@ -2,7 +2,7 @@
 //! positions by chance or by using many identities.
 
 use super::ring_map::RingMap;
-use ifrit_core::{MemberId, params::NetworkParams};
+use ifrit_core::{MemberId, params::ClusterParams};
 use std::collections::BTreeMap;
 
 const AROUND: &str = "around";
@@ -22,7 +22,7 @@ pub fn members_around(
     params: &toml::Table,
     count: Option<usize>,
     ids: &[MemberId],
-    network: &NetworkParams,
+    cluster: &ClusterParams,
 ) -> Result<Option<Vec<usize>>, String> {
     let Some(value) = params.get(AROUND) else { return Ok(None) };
     let number = value.as_integer().and_then(|number| usize::try_from(number).ok());
@@ -35,7 +35,7 @@ pub fn members_around(
         return Err(format!("`{AROUND}` requires `members = {{ count = … }}`"));
     };
 
-    let candidates = ranked_predecessors(&RingMap::new(ids.to_vec(), network), &ids[target]);
+    let candidates = ranked_predecessors(&RingMap::new(ids.to_vec(), cluster), &ids[target]);
     let needed = count.saturating_sub(usize::from(inside));
     if candidates.len() < needed {
         return Err(format!(

@@ -1,6 +1,6 @@
 //! Ring order of all members, which can be computed from the ids alone.
 
-use ifrit_core::{MemberId, internals::Rings, params::NetworkParams};
+use ifrit_core::{MemberId, internals::Rings, params::ClusterParams};
 
 /// Rings containing all members, whether running or not.
 #[derive(Debug)]
@@ -10,8 +10,8 @@ pub(super) struct RingMap {
 }
 
 impl RingMap {
-    pub(super) fn new(ids: Vec<MemberId>, network: &NetworkParams) -> Self {
-        let mut rings = Rings::new(network.id, network.rings);
+    pub(super) fn new(ids: Vec<MemberId>, cluster: &ClusterParams) -> Self {
+        let mut rings = Rings::new(cluster.id, cluster.rings);
         let indices: Vec<u32> = (0..ids.len() as u32).collect();
         rings.insert_batch(&ids, &indices);
         Self { ids, rings }

@@ -2,7 +2,7 @@
 //! self-inflicted note flood (R24).
 //!
 //! A revoked member's reports do not count. Nobody tells it about a later root, so it takes the
-//! certificates under that root for those of another network.
+//! certificates under that root for those of another cluster.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};

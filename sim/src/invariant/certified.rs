@@ -1,4 +1,4 @@
-//! Every member in a view has a certificate that this network's CA issued for its id (R18).
+//! Every member in a view has a certificate that this cluster's CA issued for its id (R18).
 
 use super::{
     Finding,
@@ -24,11 +24,11 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         return None;
     }
 
-    let network = snapshot.world.pki();
+    let cluster = snapshot.world.pki();
     let root =
-        if view.root() == network.root() { network.root() } else { network.successor().root() };
+        if view.root() == cluster.root() { cluster.root() } else { cluster.successor().root() };
     let parse = |der| Certificate::parse(der, root).ok();
-    let genuine = parse(der).filter(|stored| stored.verify(root, &*network.verifier()));
+    let genuine = parse(der).filter(|stored| stored.verify(root, &*cluster.verifier()));
     let has_issued_key =
         genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
     if has_issued_key {

@@ -162,7 +162,7 @@ impl Recovery {
     }
 }
 
-/// Returns `true` if the guarantee has a bound for this network.
+/// Returns `true` if the guarantee has a bound for this cluster.
 fn has_bound(snapshot: &WorldSnapshot<'_>) -> bool {
     snapshot.world.spec().preset == Preset::Lan
         && snapshot.params.patience <= PATIENCE_MAX

@@ -56,7 +56,7 @@ pub fn report_page(trace: &Trace) -> String {
                 (numbers::seconds(header.until_s)) " of virtual time · digest "
                 code { (outcome.digest) } " · ifrit-sim " (header.version)
             }
-            p.soft { (outcome.network) @for condition in &header.conditions { " · " (condition) } }
+            p.soft { (outcome.cluster) @for condition in &header.conditions { " · " (condition) } }
             div.command { code { (words::command(trace)) } }
         }
         @if let Some(description) = crate::scenario::description(&header.scenario) {

@@ -108,7 +108,7 @@ fn heading(trace: &Trace) -> Vec<String> {
 
     let mut lines =
         vec![format!("{verdict}  {}", paint(BOLD, wrap(&words::headline(trace), 8, 8)))];
-    let facts = [run, outcome.network.to_string(), header.conditions.join(" · ")];
+    let facts = [run, outcome.cluster.to_string(), header.conditions.join(" · ")];
     lines.extend(facts.iter().filter(|fact| !fact.is_empty()).map(|fact| indented(fact, 0)));
     lines
 }

@@ -31,7 +31,7 @@ pub use calls::{Completion, Operation};
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
-    CallLatency, CallStats, CrashDetection, Detection, NetworkSummary, Outcome, Rates,
+    CallLatency, CallStats, ClusterSummary, CrashDetection, Detection, Outcome, Rates,
     RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
 };
 
@@ -50,7 +50,7 @@ pub trait Listener {
     fn on_start(&mut self, _snapshot: &WorldSnapshot<'_>) {}
 
     /// Called after a timeline entry is applied, with the affected members of each of its selectors.
-    /// There are no groups if the entry affects the whole network.
+    /// There are no groups if the entry affects the whole cluster.
     fn on_action(
         &mut self,
         _snapshot: &WorldSnapshot<'_>,

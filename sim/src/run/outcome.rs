@@ -24,8 +24,8 @@ pub struct Outcome {
     pub settings: BTreeMap<String, String>,
     /// Initial number of members.
     pub members: usize,
-    /// The parameters of the network.
-    pub network: NetworkSummary,
+    /// The parameters of the cluster.
+    pub cluster: ClusterSummary,
     /// Whether all invariants and expectations were met.
     pub verdict: Verdict,
     /// The first 20 violations of each invariant. Unmet expectations appear as `expect.KEY`.
@@ -88,7 +88,7 @@ pub struct Outcome {
 /// The parameters on which the results of a run depend most.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct NetworkSummary {
+pub struct ClusterSummary {
     /// The number of rings.
     pub rings: u8,
     /// Longest pause that does not get a member reported down.
@@ -99,7 +99,7 @@ pub struct NetworkSummary {
     pub stack: Stack,
 }
 
-impl fmt::Display for NetworkSummary {
+impl fmt::Display for ClusterSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { rings, patience_s, preset, stack } = self;
         let rings = numbers::plural(usize::from(*rings), "ring");

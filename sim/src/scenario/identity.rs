@@ -59,7 +59,7 @@ pub enum CaAction {
         #[serde(with = "value::duration")]
         overlap: Duration,
     },
-    /// Changes the network's patience.
+    /// Changes the cluster's patience.
     Timing {
         /// The new patience.
         #[serde(with = "value::duration")]

@@ -40,8 +40,8 @@ use crate::invariant::Identities;
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
 use core::time::Duration;
 use ifrit_core::{
-    NetworkId,
-    params::{self, NetworkSpec, ParamsError, Preset},
+    ClusterId,
+    params::{self, ClusterSpec, ParamsError, Preset},
 };
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -110,10 +110,10 @@ pub struct Scenario {
     #[serde(default, deserialize_with = "groups::deserialize")]
     #[doc(hidden)]
     pub groups: Groups,
-    /// Network parameters set by the CA.
+    /// Cluster parameters set by the CA.
     #[serde(default)]
     #[doc(hidden)]
-    pub network_params: ParamsTable,
+    pub cluster_params: ParamsTable,
     /// The real CA with which members enrol, or `None` if they are handed their certificates.
     #[doc(hidden)]
     pub ca: Option<CaTable>,
@@ -173,7 +173,7 @@ pub enum Start {
     Bootstrap,
 }
 
-/// Overrides for the network parameters set by the CA.
+/// Overrides for the cluster parameters set by the CA.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ParamsTable {
@@ -326,7 +326,7 @@ impl Scenario {
             contacts: Vec::new(),
             greet_on_up: false,
             groups: Groups::new(),
-            network_params: ParamsTable::default(),
+            cluster_params: ParamsTable::default(),
             ca: None,
             links: LinkConditions::default(),
             adversary: Vec::new(),
@@ -418,14 +418,14 @@ impl Scenario {
         comment.unwrap_or_default() + &self.to_toml()
     }
 
-    /// Returns the spec of the network that the CA should create.
+    /// Returns the spec of the cluster that the CA should create.
     #[doc(hidden)]
-    pub fn network_spec(&self) -> NetworkSpec {
-        let params = &self.network_params;
-        let default = NetworkSpec::default();
+    pub fn cluster_spec(&self) -> ClusterSpec {
+        let params = &self.cluster_params;
+        let default = ClusterSpec::default();
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
 
-        NetworkSpec {
+        ClusterSpec {
             members: params.members.unwrap_or(default.members),
             byzantine_ppm: ppm(params.p_byz, default.byzantine_ppm),
             epsilon_ppm: ppm(params.epsilon, default.epsilon_ppm),
@@ -437,12 +437,12 @@ impl Scenario {
         }
     }
 
-    /// Returns the scenario's network parameters, with a placeholder network id.
+    /// Returns the scenario's cluster parameters, with a placeholder cluster id.
     ///
     /// # Errors
     /// Fails if the parameters are invalid.
-    pub(crate) fn network(&self) -> Result<params::NetworkParams, ParamsError> {
-        params::NetworkParams::new(NetworkId([0; 32]), &self.network_spec())
+    pub(crate) fn cluster(&self) -> Result<params::ClusterParams, ParamsError> {
+        params::ClusterParams::new(ClusterId([0; 32]), &self.cluster_spec())
     }
 
     /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet loss.
@@ -488,7 +488,7 @@ impl Scenario {
     pub fn setup(&self, seed: u64, newcomers: usize) -> Setup {
         Setup {
             newcomers,
-            spec: self.network_spec(),
+            spec: self.cluster_spec(),
             latency: self.links.latency,
             is_ordered: self.links.ordered,
             loss_ppm: ppm(self.links.loss),
@@ -500,7 +500,7 @@ impl Scenario {
             has_packets: self.links.packets,
             has_idle_timeout: self.links.idle_timeout,
             has_silent_address: self.links.silent_address,
-            has_audits: self.network_params.audits.unwrap_or(true),
+            has_audits: self.cluster_params.audits.unwrap_or(true),
             inbound_links: self.links.inbound_limit,
             ca: self.ca.as_ref().map(CaTable::setup),
             ..Setup::new(self.members, seed)

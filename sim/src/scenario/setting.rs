@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 /// A replacement for one value of a scenario, written as `KEY=VALUE`.
 ///
-/// The key is a path, such as `network_params.patience` or `at[0].do.pause.for`; `at.0` is the same
+/// The key is a path, such as `cluster_params.patience` or `at[0].do.pause.for`; `at.0` is the same
 /// as `at[0]`. The value is TOML, except that a string needs no quotes.
 ///
 /// ```
@@ -61,7 +61,7 @@ impl FromStr for Setting {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let expected = "expected KEY=VALUE, such as network_params.patience=5s";
+        let expected = "expected KEY=VALUE, such as cluster_params.patience=5s";
         let (path, value) = text.split_once('=').ok_or(expected)?;
 
         let mut key = String::new();

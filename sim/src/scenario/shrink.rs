@@ -3,7 +3,7 @@
 use super::{At, LinkConditions, ParamsTable, Scenario, ScenarioAction, Selector, ppm};
 use crate::duration::format_duration;
 use core::time::Duration;
-use ifrit_core::params::NetworkSpec;
+use ifrit_core::params::ClusterSpec;
 use std::collections::BTreeSet;
 
 /// The names of the invariants and expectations that a run violates.
@@ -30,7 +30,7 @@ pub struct ShrinkResult {
 /// still reproduces all of the original failures. This repeats until no change is accepted.
 ///
 /// Expectations that did not fail are dropped, because the steps that they judge may be removed. The
-/// network's parameters are kept, so that the result is still the user's network.
+/// cluster's parameters are kept, so that the result is still the user's cluster.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
@@ -40,7 +40,7 @@ pub fn shrink(
 ) -> ShrinkResult {
     let mut best = scenario;
     best.expect.retain(|key| failures.contains(&format!("expect.{key}")));
-    drop_defaults(&mut best.network_params);
+    drop_defaults(&mut best.cluster_params);
 
     let mut runs_left = runs;
     let mut passes = PASSES.iter().cycle();
@@ -75,7 +75,7 @@ pub fn shrink(
 
 /// Drops the parameters that only repeat the CA's defaults.
 fn drop_defaults(params: &mut ParamsTable) {
-    let default = NetworkSpec::default();
+    let default = ClusterSpec::default();
     params.members.take_if(|members| *members == default.members);
     params.p_byz.take_if(|share| ppm(*share) == default.byzantine_ppm);
     params.epsilon.take_if(|epsilon| ppm(*epsilon) == default.epsilon_ppm);

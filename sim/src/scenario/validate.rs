@@ -160,10 +160,10 @@ impl Validator<'_> {
 
         self.expect(&scenario.expect)?;
 
-        let network = scenario.network();
-        let network =
-            network.map_err(|error| self.document.error("network_params", error.to_string()))?;
-        scenario.ca.as_ref().map_or(Ok(()), |ca| self.ca(ca, network.certificate_lifetime_min()))
+        let cluster = scenario.cluster();
+        let cluster =
+            cluster.map_err(|error| self.document.error("cluster_params", error.to_string()))?;
+        scenario.ca.as_ref().map_or(Ok(()), |ca| self.ca(ca, cluster.certificate_lifetime_min()))
     }
 
     fn groups(&self) -> Result<(), Error> {

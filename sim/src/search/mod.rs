@@ -38,7 +38,7 @@ use crate::{
     rng::{Rng, mix},
     scenario::Scenario,
 };
-use stage::Networks;
+use stage::Clusters;
 
 /// Number of plans kept for mutation. A larger population is more diverse, but each plan is mutated
 /// less often.
@@ -71,7 +71,7 @@ pub struct Search {
     /// The plans with the highest scores.
     population: Vec<(u32, Plan)>,
     runs: u64,
-    networks: Networks,
+    clusters: Clusters,
 }
 
 impl Search {
@@ -82,7 +82,7 @@ impl Search {
             exclude,
             population: Vec::new(),
             runs: 0,
-            networks: Networks::new(),
+            clusters: Clusters::new(),
         }
     }
 
@@ -94,7 +94,7 @@ impl Search {
     /// Runs the next plan, and returns it if it does harm.
     pub fn step(&mut self) -> Option<Plan> {
         let plan = self.next_plan();
-        let result = play::play(&plan, &mut self.networks);
+        let result = play::play(&plan, &mut self.clusters);
         self.runs += 1;
 
         if result.harm.is_some() {
@@ -135,7 +135,7 @@ impl Search {
 
     /// Runs a given plan, and returns it as a counterexample if it does harm.
     pub fn play(&mut self, plan: &Plan) -> Option<Find> {
-        let result = play::play(plan, &mut self.networks);
+        let result = play::play(plan, &mut self.clusters);
         Some(Find { harm: result.harm?, scenario: result.scenario })
     }
 
@@ -169,9 +169,9 @@ mod tests {
     #[test]
     fn written_scenario_repeats_the_run_of_its_plan() {
         let mut rng = Rng(1);
-        let mut networks = Networks::new();
+        let mut clusters = Clusters::new();
         for _ in 0..40 {
-            let played = play::play(&Plan::random(&mut rng), &mut networks);
+            let played = play::play(&Plan::random(&mut rng), &mut clusters);
             let text = played.scenario.to_toml();
             let scenario = Scenario::parse("find.toml", &text, None).expect(&text);
 
@@ -194,7 +194,7 @@ mod tests {
     fn plan_without_steps_does_no_harm() {
         for world in ["000000000", "3b1011030", "470021021", "630044301", "900001001"] {
             let plan: Plan = world.parse().expect("plan is valid");
-            assert_eq!(play::play(&plan, &mut Networks::new()).harm, None, "{plan}");
+            assert_eq!(play::play(&plan, &mut Clusters::new()).harm, None, "{plan}");
         }
     }
 }

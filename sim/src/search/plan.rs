@@ -10,7 +10,7 @@ use core::{fmt, str::FromStr};
 /// Number of possible values for each world gene.
 pub(super) const WORLD: [u8; 9] = [
     SIZES.len() as u8,   // SIZE
-    12,                  // SEED of the network: ids and keys. Every fourth has no audits
+    12,                  // SEED of the cluster: ids and keys. Every fourth has no audits
     3,                   // LIARS: two, three or one Byzantine member
     10,                  // VICTIM
     11,                  // RING on which the attackers directly precede the victim
@@ -33,7 +33,7 @@ pub(super) const VALUES: usize = 8;
 /// a few members. With few rings, most members have no link to each other. 35 is the CA's default.
 pub(super) const SIZES: [(usize, u8); 10] =
     [(6, 7), (6, 9), (7, 7), (8, 9), (10, 9), (6, 1), (12, 1), (12, 3), (3, 35), (6, 35)];
-/// Skew between correct clocks, in milliseconds. The network allows 600 s.
+/// Skew between correct clocks, in milliseconds. The cluster allows 600 s.
 pub(super) const SPREADS: [i64; 5] = [0, 3_000, 30_000, 250_000, 560_000];
 /// Packet loss rates in ppm. Messages arrive within the gossip time at all of these rates.
 pub(super) const LOSSES: [u32; 4] = [0, 0, 10_000, 50_000];

@@ -5,7 +5,7 @@ mod bounds;
 use super::{
     plan::{self, FIRSTS, Kind, PERIODS, Plan, SLOW, SPREADS, Step},
     roles::{Roles, after, before},
-    stage::{Networks, Stage, stage},
+    stage::{Clusters, Stage, stage},
 };
 use crate::{
     run::{Listener, Options, Runner},
@@ -84,8 +84,8 @@ pub(super) struct PlayoutResult {
 }
 
 /// Runs a plan to completion or until the first harm.
-pub(super) fn play(plan: &Plan, networks: &mut Networks) -> PlayoutResult {
-    let (stage, world) = stage(plan, networks);
+pub(super) fn play(plan: &Plan, clusters: &mut Clusters) -> PlayoutResult {
+    let (stage, world) = stage(plan, clusters);
     let origin = world.now();
     let removals = Removals::default();
     let mut listener = &removals;

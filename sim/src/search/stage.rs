@@ -24,8 +24,8 @@ const LEAD: Duration = Duration::from_millis(60);
 /// Duration of a staged scenario. Every bound has been met or missed long before.
 const HORIZON: Duration = Duration::from_secs(1800);
 
-/// Cache of networks, keyed by size and seed. Creating a network takes longer than a run.
-pub(super) type Networks = BTreeMap<(u8, u8), Arc<Pki>>;
+/// Cache of clusters, keyed by size and seed. Creating a cluster takes longer than a run.
+pub(super) type Clusters = BTreeMap<(u8, u8), Arc<Pki>>;
 
 /// A plan as a scenario whose repeated entries never end.
 #[derive(Debug)]
@@ -40,8 +40,8 @@ pub(super) struct Stage {
 }
 
 /// Returns the stage of a plan, and the world in which its scenario starts.
-pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
-    let mut scenario = network(plan);
+pub(super) fn stage(plan: &Plan, clusters: &mut Clusters) -> (Stage, World) {
+    let mut scenario = cluster(plan);
     let seed = scenario.seeds[0];
 
     // Newcomers are numbered in the order in which they start.
@@ -52,7 +52,7 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
 
     let setup = scenario.setup(seed, newcomers.len() + usize::from(plan.has(Kind::Twin)));
     let make = || Pki::new(&setup.spec, setup.crypto, CounterRng::new(seed)).shared();
-    let pki = networks.entry((plan.world[plan::SIZE], plan.world[plan::SEED])).or_insert_with(make);
+    let pki = clusters.entry((plan.world[plan::SIZE], plan.world[plan::SEED])).or_insert_with(make);
     let world = World::with_pki(Arc::clone(pki), setup).converge();
     let roles = Roles::of(plan, &world, scenario.members, &newcomers);
 
@@ -75,14 +75,14 @@ pub(super) fn stage(plan: &Plan, networks: &mut Networks) -> (Stage, World) {
     (Stage { scenario, roles, start, time_unit }, world)
 }
 
-/// Returns a scenario with the plan's members and network parameters.
-fn network(plan: &Plan) -> Scenario {
+/// Returns a scenario with the plan's members and cluster parameters.
+fn cluster(plan: &Plan) -> Scenario {
     let (members, rings) = SIZES[usize::from(plan.world[plan::SIZE])];
     let mut scenario = Scenario::new("find".into(), members, HORIZON);
     scenario.seeds = vec![plan.world[plan::SEED].into()];
     scenario.links.ordered = false;
 
-    let params = &mut scenario.network_params;
+    let params = &mut scenario.cluster_params;
     let has_default_rings = rings == 35;
     if !has_default_rings {
         params.members = Some(members as u32);

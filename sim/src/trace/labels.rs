@@ -222,8 +222,8 @@ pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
         flag(!links.idle_timeout, "no idle timeout"),
         flag(links.silent_address, "a silent first address"),
         scenario.cpu.map(cpu),
-        scenario.network_params.lease.map(|lease| format!("lease {}", format_duration(lease))),
-        flag(scenario.network_params.audits == Some(false), "no audits"),
+        scenario.cluster_params.lease.map(|lease| format!("lease {}", format_duration(lease))),
+        flag(scenario.cluster_params.audits == Some(false), "no audits"),
         flag(!scenario.contacts.is_empty(), &format!("seeds: {}", contacts(&scenario.contacts))),
     ];
     conditions.into_iter().flatten().collect()

@@ -45,7 +45,7 @@ pub struct Trace {
     pub trace: String,
     /// Format version. Always [`FORMAT`].
     pub format: u32,
-    /// The scenario, the seed and the network.
+    /// The scenario, the seed and the cluster.
     pub header: Header,
     /// The scenario's expectations and the observed values.
     pub expectations: Vec<Expectation>,
@@ -65,7 +65,7 @@ pub struct Trace {
     pub left_out: Vec<String>,
 }
 
-/// The scenario, the seed and the network of a run.
+/// The scenario, the seed and the cluster of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Header {

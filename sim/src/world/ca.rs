@@ -12,7 +12,7 @@ use ifrit_core::{
     Wall,
     certificate::{Grant, Root},
     crypto::Hash,
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 use ifrit_driver::{Builder, Runtime, host::Host};
 use ifrit_node::pki::PlatformToken;
@@ -96,10 +96,10 @@ pub struct SimulatedCa {
 }
 
 impl SimulatedCa {
-    /// Creates a network, and starts its CA.
+    /// Creates a cluster, and starts its CA.
     pub(super) fn new(
         setup: CaSetup,
-        spec: &NetworkSpec,
+        spec: &ClusterSpec,
         shared: Arc<Shared>,
         rng: CounterRng,
     ) -> Result<Self, CaError> {
@@ -257,7 +257,7 @@ impl SimulatedCa {
         core::mem::take(&mut route.loses_responses) || had_cuts
     }
 
-    /// Returns the network's current root.
+    /// Returns the cluster's current root.
     pub fn root(&self) -> Root {
         self.service.as_ref().map_or_else(|| self.root.clone(), |service| service.api.ca().root())
     }

@@ -414,7 +414,7 @@ impl World {
     /// Limits the bytes per second that a member can send from now on, or lifts its limit.
     pub fn set_bandwidth(&mut self, node: usize, bytes_per_second: Option<u64>) {
         // Each direction may take half of the max round-trip time.
-        let tolerated_delay = || Params::derive(&self.network).max_round_trip / 2;
+        let tolerated_delay = || Params::derive(&self.cluster).max_round_trip / 2;
         self.net.set_bandwidth(node, bytes_per_second, tolerated_delay, self.schedule.now());
     }
 

@@ -41,7 +41,7 @@ pub enum Cpu {
 /// Cost of starting `ifrit agent` with its supervisor, including the first writes to disk.
 pub(super) const START: u64 = 21_000_000;
 /// Cost of resuming a process with cold caches after it slept or yielded its core. According to
-/// `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms of CPU time per minute
+/// `/proc/PID/schedstat`, an idle agent in a 64-member cluster uses 100 ms of CPU time per minute
 /// while handling 18 wake-ups and packets per second.
 const WAKE: u64 = 90_000;
 /// Cost of receiving a UDP packet: system call, QUIC processing and decryption.

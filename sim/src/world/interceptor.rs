@@ -1,7 +1,7 @@
 //! Interceptors make a member Byzantine by sitting between its unmodified core and the network. An
 //! interceptor has only that member's key.
 
-use ifrit_core::{Lane, MemberId, Mono, Now, Protocol, crypto::Signer, params::NetworkParams};
+use ifrit_core::{Lane, MemberId, Mono, Now, Protocol, crypto::Signer, params::ClusterParams};
 use std::{fmt, net::SocketAddr, time::Duration};
 
 /// A message as seen by the core.
@@ -88,8 +88,8 @@ pub struct AdversaryCtx<'a> {
     pub now: Now,
     /// The member's id.
     pub id: MemberId,
-    /// The network parameters.
-    pub params: &'a NetworkParams,
+    /// The cluster parameters.
+    pub params: &'a ClusterParams,
     /// The signer for the member's key.
     pub signer: &'a mut dyn Signer,
     /// The member's core, or `None` while the core is sending.

@@ -106,7 +106,7 @@ use core::{
 use ifrit_core::{
     MemberId, Mono, Notification, Now, Protocol, Wall,
     internals::{NoInterning, RecordInterner, Rings, SharedView},
-    params::{NetworkParams, NetworkSpec, Params},
+    params::{ClusterParams, ClusterSpec, Params},
     records::Mask,
 };
 use std::{
@@ -117,8 +117,8 @@ use std::{
 
 /// Returns the parameters of a world that is set up in code. Its accepted risk is 10⁻³, which gives fewer rings,
 /// because fewer rings favour attackers and are faster to simulate. Scenarios use the CA's default of 10⁻⁶.
-pub fn default_spec() -> NetworkSpec {
-    NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
+pub fn default_spec() -> ClusterSpec {
+    ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() }
 }
 
 /// Configuration of a world.
@@ -134,8 +134,8 @@ pub struct Setup {
     pub groups: Groups,
     /// Seed for all random decisions.
     pub seed: u64,
-    /// Network parameters set by the CA. The expected member count defaults to `members`.
-    pub spec: NetworkSpec,
+    /// Cluster parameters set by the CA. The expected member count defaults to `members`.
+    pub spec: ClusterSpec,
     /// One-way packet latency.
     pub latency: Latency,
     /// Whether each path keeps its packets in order.
@@ -178,7 +178,7 @@ impl Setup {
             contacts: Vec::new(),
             groups: Groups::new(),
             seed,
-            spec: NetworkSpec { members: expected, ..default_spec() },
+            spec: ClusterSpec { members: expected, ..default_spec() },
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
             is_ordered: false,
             loss_ppm: 0,
@@ -248,8 +248,8 @@ pub struct World {
     setup: Setup,
     pki: Arc<Pki>,
     ca: Option<SimulatedCa>,
-    /// The parameters with which the network was created.
-    network: NetworkParams,
+    /// The parameters with which the cluster was created.
+    cluster: ClusterParams,
     rng: CounterRng,
     schedule: Schedule,
     /// The network between the members.
@@ -317,13 +317,13 @@ impl World {
             SimulatedCa::new(ca, &setup.spec, Arc::clone(&clients.shared), rng)
                 .unwrap_or_else(|error| panic!("failed to create the CA: {error}"))
         });
-        let network = ca.as_ref().map_or_else(|| *pki.params(), |ca| ca.root().params);
+        let cluster = ca.as_ref().map_or_else(|| *pki.params(), |ca| ca.root().params);
 
         Self {
             setup,
             pki,
             ca,
-            network,
+            cluster,
             rng,
             schedule: Schedule::new(members),
             net,
@@ -556,19 +556,19 @@ impl World {
         self.setup.stack
     }
 
-    /// Returns the spec from which the CA has created the network.
-    pub(crate) fn spec(&self) -> &NetworkSpec {
+    /// Returns the spec from which the CA has created the cluster.
+    pub(crate) fn spec(&self) -> &ClusterSpec {
         &self.setup.spec
     }
 
-    /// Returns the network's keys, certificates and parameters.
+    /// Returns the cluster's keys, certificates and parameters.
     pub fn pki(&self) -> &Pki {
         &self.pki
     }
 
-    /// Returns the network's timing parameters and limits.
+    /// Returns the cluster's timing parameters and limits.
     pub fn params(&self) -> Params {
-        Params::derive(&self.network)
+        Params::derive(&self.cluster)
     }
 
     /// Returns the real CA, if the world has one.
@@ -588,7 +588,7 @@ impl World {
 
     /// Returns all members in the order of `ring`, whether running or not.
     pub fn ring(&self, ring: u8) -> Vec<usize> {
-        let params = self.network;
+        let params = self.cluster;
         let rings = Rings::new(params.id, params.rings);
         let mut order: Vec<_> = (0..self.len()).collect();
         order.sort_by_cached_key(|node| (rings.position(ring, &self.id(*node)), self.id(*node)));

@@ -468,7 +468,7 @@ impl World {
         self.journal.on_action(&[self.now().as_nanos(), 10, node as u64], bytes);
 
         let count = (u64::from(self.schedule.generation(node)) << 40) | number;
-        let is_quic = !self.network.is_packet(bytes);
+        let is_quic = !self.cluster.is_packet(bytes);
         let to = self.by_addr.get(&addr).copied().filter(|peer| {
             (!is_quic || self.net.flows.passes(node, *peer, bytes))
                 && self.tamper(node, *peer, bytes, count)

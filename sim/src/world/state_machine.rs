@@ -12,7 +12,7 @@ use std::{any::Any, fmt};
 pub struct ProcessInit {
     /// The member's index in the world.
     pub index: usize,
-    /// The network configuration and the member's advertised details.
+    /// The cluster configuration and the member's advertised details.
     pub config: Config,
     /// The member's certificate and key.
     pub identity: LocalIdentity,

@@ -1,13 +1,13 @@
-//! The network of the simulated benchmarks.
+//! The cluster of the simulated benchmarks.
 
-use ifrit_core::params::NetworkSpec;
+use ifrit_core::params::ClusterSpec;
 use ifrit_sim::Setup;
 
 /// Returns a setup with the defaults of `ifrit ca init`, which has more rings than the simulator's.
 pub(crate) fn setup(members: usize, seed: u64) -> Setup {
-    let (setup, default) = (Setup::new(members, seed), NetworkSpec::default());
+    let (setup, default) = (Setup::new(members, seed), ClusterSpec::default());
     Setup {
-        spec: NetworkSpec { members: default.members.max(setup.spec.members), ..default },
+        spec: ClusterSpec { members: default.members.max(setup.spec.members), ..default },
         ..setup
     }
 }

@@ -43,7 +43,7 @@ fn check_bundle(bytes: &[u8]) {
     assert_eq!(root.parts().concat(), bytes);
     assert!(root.matches_fingerprint(&root.fingerprint));
     if let Some(former) = root.former() {
-        assert_eq!(former.root.params, root.params, "network parameters must not change");
+        assert_eq!(former.root.params, root.params, "cluster parameters must not change");
         let successor =
             former.root.successor(bytes, &FakeVerifier).expect("former root signed the successor");
         assert_eq!(successor, root);

@@ -4,7 +4,7 @@ use crate::world::{FakeSigner, FakeVerifier, START, WORLD};
 use ifrit_core::{
     Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RngSeed, Seeds,
     internals::{SyncRequest, SyncResponse},
-    params::NetworkParams,
+    params::ClusterParams,
     recorder::replay,
     records::{self, Accusation, BroadcastMessage, Note, Revocations},
 };
@@ -18,7 +18,7 @@ pub(crate) fn run(bytes: &[u8]) {
         2 => check_revocation_list(bytes),
         3 => check_broadcast(bytes),
         4 => {
-            if let Some(params) = NetworkParams::decode(bytes) {
+            if let Some(params) = ClusterParams::decode(bytes) {
                 assert_eq!(params.encode()[..], *bytes);
             }
         }

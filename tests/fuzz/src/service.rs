@@ -13,7 +13,7 @@ use ifrit_core::{
     MemberId, Mono, Now,
     certificate::Certificate,
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 use ifrit_driver::store::ROOT_FILE;
 use ifrit_node::pki::generate_csr;
@@ -47,7 +47,7 @@ struct World {
 
 static WORLD: LazyLock<World> = LazyLock::new(|| {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let ca = Ca::init(dir.path(), &NetworkSpec::default(), START).expect("CA is created");
+    let ca = Ca::init(dir.path(), &ClusterSpec::default(), START).expect("CA is created");
     let invite = |uses| {
         let invite =
             ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("invite is created");

@@ -1,9 +1,9 @@
-//! A small, fixed network shared by all runs.
+//! A small, fixed cluster shared by all runs.
 
 use ifrit_core::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     crypto::{P256Signer, PublicKey, Signature, Signer, Verifier, hash},
-    params::{NetworkParams, NetworkSpec},
+    params::{ClusterParams, ClusterSpec},
 };
 use ifrit_node::pki::Authority;
 use std::{sync::LazyLock, time::Duration};
@@ -32,16 +32,16 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn params(&self) -> NetworkParams {
+    pub(crate) fn params(&self) -> ClusterParams {
         self.ca.root().params
     }
 }
 
 pub(crate) static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let spec = NetworkSpec { members: MEMBERS as u32, rings: Some(5), ..NetworkSpec::default() };
-    let network = NetworkId([3; 32]);
-    let ca = Authority::create(key(200), network, &spec, START, START + 10 * YEAR)
-        .expect("network parameters are valid");
+    let spec = ClusterSpec { members: MEMBERS as u32, rings: Some(5), ..ClusterSpec::default() };
+    let cluster = ClusterId([3; 32]);
+    let ca = Authority::create(key(200), cluster, &spec, START, START + 10 * YEAR)
+        .expect("cluster parameters are valid");
     let next = ca
         .successor(key(201), START + YEAR, START + 11 * YEAR, START + 2 * YEAR)
         .expect("successor root is valid");

@@ -6,7 +6,7 @@ use core::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-/// Heap size. Memory is never freed, but a single-member network needs far less than this.
+/// Heap size. Memory is never freed, but a single-member cluster needs far less than this.
 const SIZE: usize = 4 << 20;
 
 struct Bump {

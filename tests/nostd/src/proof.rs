@@ -3,15 +3,15 @@
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
-    Action, Config, Input, LocalIdentity, MemberId, Mono, NetworkId, Now, PersistedState, Protocol,
+    Action, Config, Input, LocalIdentity, MemberId, Mono, ClusterId, Now, PersistedState, Protocol,
     RngSeed, Seeds,
     certificate::{Certificate, Root},
     crypto::{P256Signer, P256Verifier, Signed, Signer},
-    params::{NetworkParams, NetworkSpec},
+    params::{ClusterParams, ClusterSpec},
     records::{Mask, Note, NoteFields},
 };
 
-/// Certificates from core/tests/vectors: a network root, and a member whose private key is
+/// Certificates from core/tests/vectors: a cluster root, and a member whose private key is
 /// [`SCALAR`].
 const ROOT: &[u8] = include_bytes!("../../../core/tests/vectors/root.der");
 const MEMBER: &[u8] = include_bytes!("../../../core/tests/vectors/member.der");
@@ -44,8 +44,8 @@ fn signatures(signer: &mut P256Signer) -> Proof {
 }
 
 fn notes(signer: &mut P256Signer) -> Proof {
-    let network =
-        NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).map_err(|_| 10)?;
+    let cluster =
+        ClusterParams::new(ClusterId([3; 32]), &ClusterSpec::default()).map_err(|_| 10)?;
     let addr = SocketAddr::from(([127, 0, 0, 1], 8300));
     let note = NoteFields {
         id: MemberId([1; 32]),
@@ -53,21 +53,21 @@ fn notes(signer: &mut P256Signer) -> Proof {
         leaving: false,
         draining: false,
         rebuttal: true,
-        mask: Mask::all(network.rings),
+        mask: Mask::all(cluster.rings),
         addrs: vec![addr],
         tags: b"role=web".to_vec(),
         generation: None,
         values: None,
     }
-    .sign(&network, signer);
+    .sign(&cluster, signer);
     let bytes: Vec<u8> = note.signed().bytes().into();
-    let parsed = Note::parse(&bytes, &network).map_err(|_| 11)?;
+    let parsed = Note::parse(&bytes, &cluster).map_err(|_| 11)?;
     check(parsed == note, 12)?;
     check(parsed.signed().verify(&P256Verifier, &signer.public_key()), 13)?;
-    check(Note::parse(&bytes[1..], &network).is_err(), 14)
+    check(Note::parse(&bytes[1..], &cluster).is_err(), 14)
 }
 
-/// Checks that the certificates of a single-member network parse and verify, and that the member
+/// Checks that the certificates of a single-member cluster parse and verify, and that the member
 /// runs.
 fn members(signer: P256Signer) -> Proof {
     check(Root::parse(b"no certificate", &P256Verifier).is_err(), 20)?;

@@ -3,7 +3,7 @@
 use futures_util::future::try_join_all;
 use ifrit_core::{Rng, RngSeed};
 use ifrit_driver::Client;
-use ifrit_sim::app::{CaSetup, Network};
+use ifrit_sim::app::{CaSetup, Simulation};
 use std::time::Duration;
 
 const EPISODES: usize = 2;
@@ -28,10 +28,10 @@ impl Dice {
 /// Stops some or all members, and perhaps the CA, and starts some members again. Does so repeatedly.
 pub(crate) fn check(seed: u64) -> Result<(), String> {
     let mut dice = Dice::new(seed);
-    let mut net = Network::with_ca(seed, CaSetup::default());
+    let mut net = Simulation::with_ca(seed, CaSetup::default());
     net.set_reordering(true);
     let mut numbers = 0..;
-    let mut enrol = |net: &mut Network| {
+    let mut enrol = |net: &mut Simulation| {
         let client = net.start(1, |builder| builder.start()).remove(0);
         (client, numbers.next().unwrap())
     };
@@ -69,7 +69,7 @@ pub(crate) fn check(seed: u64) -> Result<(), String> {
     Ok(())
 }
 
-fn await_recovery(net: &mut Network, running: &[(Client, usize)]) -> Result<(), String> {
+fn await_recovery(net: &mut Simulation, running: &[(Client, usize)]) -> Result<(), String> {
     let began = net.now();
     let joins = try_join_all(running.iter().map(|(client, _)| client.joined()));
     net.run(joins).map_err(|error| error.to_string())?;

@@ -2,7 +2,7 @@
 //! report.
 
 use super::{ms, s};
-use ifrit_core::{Command, Lane, MemberId, Mono, Notification, params::NetworkSpec, view::State};
+use ifrit_core::{Command, Lane, MemberId, Mono, Notification, params::ClusterSpec, view::State};
 use ifrit_sim::{
     Setup, World, adversary,
     wire::{self, Bundle, alarm},
@@ -17,7 +17,7 @@ use std::{
 
 /// Returns a setup with the defaults of `ifrit ca init`.
 fn shipped(members: usize, seed: u64) -> Setup {
-    Setup { spec: NetworkSpec::default(), ..Setup::new(members, seed) }
+    Setup { spec: ClusterSpec::default(), ..Setup::new(members, seed) }
 }
 
 /// Returns the time in which every member has audited every other.

@@ -231,7 +231,7 @@ fn r1_clock_skew_and_jumps_cause_no_removals() {
 }
 
 #[test]
-fn r2_simultaneous_crash_of_half_the_network_converges() {
+fn r2_simultaneous_crash_of_half_the_cluster_converges() {
     let mut world = converged(40, 23, 5);
 
     let gone: Vec<_> = (20..40).collect();
@@ -244,7 +244,7 @@ fn r2_simultaneous_crash_of_half_the_network_converges() {
 }
 
 #[test]
-fn r6_crashed_member_stays_down_as_network_grows() {
+fn r6_crashed_member_stays_down_as_cluster_grows() {
     let mut world = World::new(Setup::new(30, 6).rings(7));
     for node in 0..10 {
         world.start(node);

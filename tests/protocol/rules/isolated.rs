@@ -43,7 +43,7 @@ impl Interceptor for Isolated {
     }
 }
 
-/// A network in which the observer receives records from a single sender only.
+/// A cluster in which the observer receives records from a single sender only.
 pub(crate) struct Harness {
     pub(crate) world: World,
     observer: usize,
@@ -54,7 +54,7 @@ impl Harness {
     /// The default observer.
     pub(crate) const OBSERVER: usize = 0;
 
-    /// Creates a converged network in which the sender is not in `excluded`.
+    /// Creates a converged cluster in which the sender is not in `excluded`.
     pub(crate) fn new(members: usize, seed: u64, excluded: &[usize]) -> Self {
         let world = without_audits(members, seed);
         let linked = world.linked(Self::OBSERVER);

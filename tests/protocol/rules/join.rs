@@ -5,7 +5,7 @@ use ifrit_core::{
     Action, Command, Inbox, Input, Lane, MemberId, Mono, Notification, Now, PersistedState,
     Refused, Seeds,
     internals::{FRAME_SYNC_REQUEST, FRAME_SYNC_RESPONSE, Prefix, SyncRequest},
-    params::NetworkSpec,
+    params::ClusterSpec,
     view::{Counters, State},
 };
 use ifrit_sim::{
@@ -132,7 +132,7 @@ fn r9_lone_member_counts_as_joined() {
 }
 
 #[test]
-fn r9_small_networks_converge() {
+fn r9_small_clusters_converge() {
     for members in 2..=8 {
         for (rings, seed) in [(3, 1), (23, 2)] {
             let mut world = converged(members, rings, seed);
@@ -363,7 +363,7 @@ fn add_rediallers(world: &mut World) {
 
 #[test]
 fn r9_contacts_that_keep_redialling_do_not_prevent_confirmation() {
-    let mut world = World::converged(Setup { spec: NetworkSpec::default(), ..Setup::new(40, 1) });
+    let mut world = World::converged(Setup { spec: ClusterSpec::default(), ..Setup::new(40, 1) });
     world.run_for(s(10));
 
     // Half of the saved view is gone, so the first sample of contacts is not enough.
@@ -572,7 +572,7 @@ fn r9_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
 }
 
 #[test]
-fn r9_majority_of_small_network_confirms_join() {
+fn r9_majority_of_small_cluster_confirms_join() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(40, 1) });
     for gone in 5..40 {
         world.start_leaving(gone);
@@ -582,7 +582,7 @@ fn r9_majority_of_small_network_confirms_join() {
     world.set_seeds(40, vec![0, 1, 2]);
     world.start(40);
     world.run_for(s(10));
-    assert!(world.member(40).view().unconfirmed(), "network may be larger than the view");
+    assert!(world.member(40).view().unconfirmed(), "cluster may be larger than the view");
 
     assign_contacts(&mut world, 40, &[0, 1, 2], 5);
     let confirmed =
@@ -900,7 +900,7 @@ fn r9_made_up_announcements_do_not_delay_a_restart() {
 /// Returns the counters of a newcomer among ten live members, long after `end` has stopped 30 others.
 fn join_among_dead(end: impl Fn(&mut World, usize)) -> Counters {
     let mut world =
-        World::converged(Setup { newcomers: 1, spec: NetworkSpec::default(), ..Setup::new(40, 1) });
+        World::converged(Setup { newcomers: 1, spec: ClusterSpec::default(), ..Setup::new(40, 1) });
     for member in 10..40 {
         end(&mut world, member);
     }

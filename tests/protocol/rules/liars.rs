@@ -129,7 +129,7 @@ fn r3_mutual_accusers_remove_no_members() {
         );
         tested += 1;
     }
-    assert!(tested >= 2, "too few networks with a mutual pair: {tested}");
+    assert!(tested >= 2, "too few clusters with a mutual pair: {tested}");
 }
 
 #[test]

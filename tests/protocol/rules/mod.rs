@@ -1,4 +1,4 @@
-//! Tests of the protocol rules on networks of real members, with crashes, partitions and Byzantine
+//! Tests of the protocol rules on clusters of real members, with crashes, partitions and Byzantine
 //! members.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 

@@ -9,7 +9,7 @@ use super::{
     s, without_audits,
 };
 use ifrit_core::{
-    ConfigError, Mono, Notification, PersistedState, params::NetworkSpec, records::Note,
+    ConfigError, Mono, Notification, PersistedState, params::ClusterSpec, records::Note,
     view::State,
 };
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
@@ -245,7 +245,7 @@ fn graceful_leave_is_not_reported_as_crash() {
 /// Returns a setup whose lease is short enough to expire during a test.
 fn short_lease(members: usize, seed: u64) -> Setup {
     let setup = Setup::new(members, seed).rings(7);
-    Setup { spec: NetworkSpec { lease: Some(s(120)), ..setup.spec }, ..setup }
+    Setup { spec: ClusterSpec { lease: Some(s(120)), ..setup.spec }, ..setup }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! R5: the network's patience determines how long a member may pause and how quickly a crash is
+//! R5: the cluster's patience determines how long a member may pause and how quickly a crash is
 //! detected.
 
 use super::{

@@ -12,7 +12,7 @@ fn readiness(world: &World, node: usize) -> Readiness {
     world.member(node).view().readiness()
 }
 
-/// Returns a network with a max clock skew of 10 s.
+/// Returns a cluster with a max clock skew of 10 s.
 fn short_lease(members: usize, seed: u64) -> World {
     let mut setup = Setup::new(members, seed).rings(7);
     setup.spec.lease = Some(s(160));

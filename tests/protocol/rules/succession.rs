@@ -4,7 +4,7 @@ use super::{converged, s};
 use ifrit_core::{
     Command, Lane, Misbehaviour, Mono, Notification, Refused, Wall,
     crypto::{P256Signer, Signer},
-    params::NetworkSpec,
+    params::ClusterSpec,
     records::{RevocationFields, Revocations},
 };
 use ifrit_node::pki::Authority;
@@ -165,11 +165,11 @@ fn r18_new_root_overrides_configuration_after_restart() {
     assert!((0..12).all(|node| world.live_view(node).len() == 12), "{}", world.explain());
 }
 
-/// Returns a CA with the same name and network id whose root is not signed by the genuine root.
+/// Returns a CA with the same name and cluster id whose root is not signed by the genuine root.
 fn rogue_ca(world: &World) -> Authority {
     let rogue_key = P256Signer::from_scalar(&[9; 32]).unwrap();
     let params = world.pki().params();
-    let spec = NetworkSpec {
+    let spec = ClusterSpec {
         rings: Some(params.rings),
         members: params.members,
         ..ifrit_sim::world::default_spec()

@@ -1,4 +1,4 @@
-//! R26 to R33: values that members publish to the whole network.
+//! R26 to R33: values that members publish to the whole cluster.
 
 use super::{converged, s, without_audits};
 use ifrit_core::{
@@ -609,11 +609,11 @@ fn r26_only_the_owner_can_write_its_tags_and_values() {
         // Values.
         let (mut world, forwarder, owner, key) = start();
         world.crash(owner);
-        let network = *world.pki().params();
+        let cluster = *world.pki().params();
         let number = world.wall().as_unix_millis();
         let mut signer = world.pki().signer(&key);
         let [announcement, set] =
-            wire::values(&network, world.id(owner), number, &[("a", b"new")], &mut *signer);
+            wire::values(&cluster, world.id(owner), number, &[("a", b"new")], &mut *signer);
 
         world.inject_frame(forwarder, 0, Lane::Sync, &announcement);
         world.inject_frame(forwarder, 0, Lane::Sync, &set);

@@ -52,7 +52,7 @@ fn two_faced() {
     // Members disconnect from a leaving member, so whether the accusation becomes valid depends on
     // timing. The victim must survive every attempt.
     let has_effect = |params: &str, seed| {
-        // With `camp`, the victim has up to 14 deceived neighbours, so the network must be larger.
+        // With `camp`, the victim has up to 14 deceived neighbours, so the cluster must be larger.
         let members = if params.contains("camp") { 3 * MEMBERS } else { MEMBERS };
         let mut world = World::converged(Setup::new(members, seed).rings(7));
         let victim = 7;

@@ -102,7 +102,7 @@ fn reflector() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R24: a member that floods the network with notes is reported, but a victim of constant
+/// R24: a member that floods the cluster with notes is reported, but a victim of constant
 /// accusations is not blamed.
 #[test]
 fn note_floods_are_reported_with_their_cause() {

@@ -19,7 +19,7 @@ fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Size of the test network, which has 7 rings and starts converged. Two members run the strategy
+/// Size of the test cluster, which has 7 rings and starts converged. Two members run the strategy
 /// under test.
 const MEMBERS: usize = 16;
 const ATTACKERS: [usize; 2] = [4, 11];

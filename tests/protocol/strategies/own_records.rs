@@ -50,7 +50,7 @@ fn twin_jammer() {
     );
 }
 
-/// R4: the victim rebuts, but a three-member network is too small to disable a ring.
+/// R4: the victim rebuts, but a three-member cluster is too small to disable a ring.
 #[test]
 fn ring_stripper() {
     let mut world = ifrit_sim::World::converged(ifrit_sim::Setup::new(3, 1).rings(23));

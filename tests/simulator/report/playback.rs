@@ -102,7 +102,7 @@ fn member_drains_before_it_leaves() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn large_playback_drops_observers_and_says_so() {
-    let text = "format = 1\nname = 'x'\nuntil = '30s'\nnetwork_params.rings = 7\n[[at]]\nt = '1s'\ndo.crash.fraction = 0.4";
+    let text = "format = 1\nname = 'x'\nuntil = '30s'\ncluster_params.rings = 7\n[[at]]\nt = '1s'\ndo.crash.fraction = 0.4";
     let trace = trace_of("x.toml", text, 400);
 
     let page = report_page(&trace);

@@ -1,8 +1,8 @@
 //! The generated scenarios that CI runs cover every feature.
 
 use ifrit_core::{
-    NetworkId,
-    params::{NetworkParams, Preset},
+    ClusterId,
+    params::{ClusterParams, Preset},
 };
 use ifrit_sim::{
     scenario::{Scenario, ScenarioAction, Selector},
@@ -37,12 +37,12 @@ const FEATURES: &[Feature] = &[
     ("root rotation", |scenario| {
         has(scenario, |action| matches!(action, ScenarioAction::Rotate(_)))
     }),
-    ("at most 3 rings", |scenario| network(scenario).rings <= 3),
-    ("35 rings", |scenario| network(scenario).rings == 35),
+    ("at most 3 rings", |scenario| cluster(scenario).rings <= 3),
+    ("35 rings", |scenario| cluster(scenario).rings == 35),
     ("clock skew", |scenario| {
         has(scenario, |action| matches!(action, ScenarioAction::Skew { .. }))
     }),
-    ("short lease and certificates", |scenario| scenario.network_params.lease.is_some()),
+    ("short lease and certificates", |scenario| scenario.cluster_params.lease.is_some()),
     ("twins", |scenario| has(scenario, |action| matches!(action, ScenarioAction::Twin(_)))),
     ("recovery", |scenario| scenario.greet_on_up),
     ("cuts", |scenario| has(scenario, |action| matches!(action, ScenarioAction::Cut { .. }))),
@@ -66,7 +66,7 @@ fn attackers(scenario: &Scenario) -> usize {
 }
 
 fn has_long_pause(scenario: &Scenario) -> bool {
-    let patience = network(scenario).patience();
+    let patience = cluster(scenario).patience();
     has(
         scenario,
         |action| matches!(action, ScenarioAction::Pause { span, .. } if (patience * 9 / 10..=patience).contains(span)),
@@ -87,8 +87,8 @@ fn has_more_dead(scenario: &Scenario) -> bool {
     dead * 2 > all
 }
 
-fn network(scenario: &Scenario) -> NetworkParams {
-    NetworkParams::new(NetworkId([0; 32]), &scenario.network_spec()).unwrap()
+fn cluster(scenario: &Scenario) -> ClusterParams {
+    ClusterParams::new(ClusterId([0; 32]), &scenario.cluster_spec()).unwrap()
 }
 
 #[test]

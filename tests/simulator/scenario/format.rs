@@ -81,8 +81,8 @@ fn invalid_values_are_reported() {
         "x.toml:6: links.latency: min, mean and max must be in ascending order"
     );
     assert_eq!(
-        parse_error("[network_params]\nrings = 4"),
-        "x.toml:5: network_params: the number of rings must be odd and between 1 and 255"
+        parse_error("[cluster_params]\nrings = 4"),
+        "x.toml:5: cluster_params: the number of rings must be odd and between 1 and 255"
     );
     assert_eq!(
         parse_error("[expect]\nviolations = [\"legal-mask\"]"),
@@ -148,7 +148,7 @@ fn members_flag_overrides_file() {
     let text = format!("{HEAD}[[at]]\nt = \"1s\"\ndo = {{ crash = {{ fraction = 0.5 }} }}");
     let scenario = Scenario::parse("x.toml", &text, Some(4)).unwrap();
     assert_eq!(scenario.members, 4);
-    assert_eq!(scenario.network_spec().members, 1000, "the expected size is the CA's default");
+    assert_eq!(scenario.cluster_spec().members, 1000, "the expected size is the CA's default");
     assert_eq!(scenario.at[0].action, ScenarioAction::Crash(Selector::Fraction(0.5)));
     let too_many = "[[at]]\nt = \"1s\"\ndo = { crash = { count = 5 } }";
     assert!(Scenario::parse("x.toml", &format!("{HEAD}{too_many}"), Some(4)).is_err());
@@ -177,7 +177,7 @@ fn settings_replace_and_add_values() {
 
 #[test]
 fn lease_that_tolerates_no_clock_skew_is_rejected() {
-    let error = parse_error("[network_params]\nlease = \"15s\"");
+    let error = parse_error("[cluster_params]\nlease = \"15s\"");
     assert!(error.ends_with("the lease must be at least 16 s"), "{error}");
 }
 

@@ -69,7 +69,7 @@ fn shrinking_removes_everything_irrelevant_to_failure() {
     );
     assert_eq!(small.adversary[0].members, Selector::Count(1));
     assert!(matches!(small.at[0].action, ScenarioAction::Crash(Selector::Count(2))));
-    assert_eq!((small.links.loss, small.network_params.rings), (0.0, None), "the network is kept");
+    assert_eq!((small.links.loss, small.cluster_params.rings), (0.0, None), "the cluster is kept");
     assert!(small.until < Duration::from_secs(16), "{:?}", small.until);
     assert_eq!(fails(small), failures(&["some-invariant"]));
     let again = Scenario::parse("small.toml", &small.to_toml(), None).unwrap();

@@ -123,7 +123,7 @@ fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
 #[ignore = "slow; run by .ci/run"]
 fn committed_invites_survive_crash_during_recovery() {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    drop(Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created"));
+    drop(Ca::init(dir.path(), &ClusterSpec::default(), NOW).expect("CA is created"));
     let (mut rng, mut during_recovery) = (RngSeed([8; 32]).rng(), 0);
     for round in 0..300 {
         let disk = Disk::copy_of(dir.path());
@@ -153,7 +153,7 @@ fn committed_invites_survive_crash_during_recovery() {
 #[test]
 fn ca_works_again_after_a_failed_write() {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    drop(Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created"));
+    drop(Ca::init(dir.path(), &ClusterSpec::default(), NOW).expect("CA is created"));
 
     for _ in 0..2 {
         // This copy of the file accepts no more writes. The file itself is intact.
@@ -170,7 +170,7 @@ fn ca_works_again_after_a_failed_write() {
 
 #[test]
 fn interrupted_init_can_be_repeated() {
-    let (dir, spec) = (tempfile::tempdir().expect("temp dir is created"), NetworkSpec::default());
+    let (dir, spec) = (tempfile::tempdir().expect("temp dir is created"), ClusterSpec::default());
     assert!(
         Ca::init_on(host::system(), dir.path(), &spec, NOW, |_| Err(CaError::Restored)).is_err()
     );
@@ -185,7 +185,7 @@ fn interrupted_init_can_be_repeated() {
 fn backup_that_replaces_an_open_database_is_noticed() {
     let dir = tempfile::tempdir().expect("temp dir is created");
     let (path, copy) = (dir.path().join(DATABASE_FILE), dir.path().join("copy"));
-    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created");
+    let ca = Ca::init(dir.path(), &ClusterSpec::default(), NOW).expect("CA is created");
     run_until(&ca, NOW + Duration::from_secs(600));
 
     fs::copy(&path, &copy).and_then(|_| fs::rename(&copy, &path)).expect("file is replaced");

@@ -67,16 +67,16 @@ pub(crate) struct PongRow {
 pub(crate) struct AboutRow {
     pub(crate) version: String,
     pub(crate) id: String,
-    pub(crate) network: String,
+    pub(crate) cluster: String,
     /// The agent's directory.
     pub(crate) dir: String,
     pub(crate) listens: String,
     pub(crate) pid: u32,
     pub(crate) uptime_ms: u64,
     pub(crate) joined: bool,
-    /// Whether the network has no CA, so that any member can offer any service.
+    /// Whether the cluster has no CA, so that any member can offer any service.
     pub(crate) open: bool,
-    /// Number of rings in the network. A member has one monitor per ring.
+    /// Number of rings in the cluster. A member has one monitor per ring.
     pub(crate) rings: u8,
     /// The longest pause that a healthy member can take without being reported down.
     pub(crate) patience_ms: u32,

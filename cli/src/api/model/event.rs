@@ -297,7 +297,7 @@ fn detail(event: &Event) -> Option<String> {
         } => reason.to_string(),
         Event::Revoked { .. } => "the CA has revoked this member".to_owned(),
         Event::Notice(Notice::RootRotated { until_ms }) => format!(
-            "the network has a new root; certificates issued under the old root are valid until {}",
+            "the cluster has a new root; certificates issued under the old root are valid until {}",
             timestamp(*until_ms)
         ),
         Event::Notice(Notice::Equivocation { .. }) => {

@@ -127,7 +127,7 @@ pub(crate) struct ExplainRow {
     pub(crate) conclusion: String,
     /// What the agent knows about the member, one fact per item.
     pub(crate) findings: Vec<String>,
-    /// Number of rings in the network.
+    /// Number of rings in the cluster.
     pub(crate) rings: u8,
     /// Time until the member goes down, unless it answers a probe or sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,

@@ -92,7 +92,7 @@ pub(super) async fn remove_tag(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Leave the network and stop the agent. Responds once the member has left.
+/// Leave the cluster and stop the agent. Responds once the member has left.
 #[utoipa::path(post, path = "/v1/agent/leave", responses((status = 204)))]
 pub(super) async fn leave(
     agent: Agent,

@@ -125,7 +125,7 @@ impl Site {
         let count = client.query(|node| node.view().known()).await?;
         let mut rings = Vec::new();
         if has_rings && count <= DRAWN_MEMBERS_MAX {
-            for ring in 0..client.network().rings.min(RINGS_DRAWN) {
+            for ring in 0..client.cluster().rings.min(RINGS_DRAWN) {
                 rings.push(client.query(move |node| Ring::new(&node.view(), ring)).await?);
             }
         }
@@ -146,8 +146,8 @@ impl Site {
             timeline: client.query(move |node| Timeline::of(node, now)).await?,
             catalog,
             rings,
-            all_rings: client.network().rings,
-            network: client.network().id.to_string(),
+            all_rings: client.cluster().rings,
+            cluster: client.cluster().id.to_string(),
             traffic: self.log.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             sample,
         })

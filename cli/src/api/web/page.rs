@@ -41,7 +41,7 @@ pub(super) struct Snapshot {
     pub(super) catalog: Catalog,
     pub(super) rings: Vec<Ring>,
     pub(super) all_rings: u8,
-    pub(super) network: String,
+    pub(super) cluster: String,
     pub(super) traffic: traffic::Log,
     pub(super) sample: MetricsSample,
 }
@@ -160,7 +160,7 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
                 }
             }
             p.soft {
-                code { (sample.me) } " · network " code { (snapshot.network) } " · "
+                code { (sample.me) } " · cluster " code { (snapshot.cluster) } " · "
                 (sample.readiness)
                 @if sample.unconfirmed && sample.readiness == ifrit_tokio::Readiness::Ready {
                     ", not confirmed yet"

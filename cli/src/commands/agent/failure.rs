@@ -21,7 +21,7 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
     match error {
         StartError::Identity(IdentityError::Missing(_)) => bad_input(format!(
             "{dir} contains no identity: use --join @FILE with an invite from `ifrit ca invite`, or --token-file. (`ifrit ca issue` creates an \
-             identity without an invite; --open FILE joins a network without a CA.)"
+             identity without an invite; --open FILE joins a cluster without a CA.)"
         )),
         StartError::PortInUse(addr) => anyhow::anyhow!(
             "{addr} is already in use: stop the other process, or choose another port with --listen (0 picks a free port)"
@@ -128,7 +128,7 @@ fn is_bad_input(error: &StartError) -> bool {
             OpenError::Pem(_)
             | OpenError::Root(_)
             | OpenError::NotOpen(_)
-            | OpenError::OtherNetwork(_),
+            | OpenError::OtherCluster(_),
         )
         | StartError::Store(
             StoreError::Identity(_)

@@ -195,7 +195,7 @@ async fn run_agent(
     let registry = Registry::start(client.clone(), settings.dir(), saved, &settings.service).await;
     if client.query(|node| node.view().root().is_open()).await? {
         tracing::warn!(
-            "this is an open network, so any member can offer any service, with any tags"
+            "this is an open cluster, so any member can offer any service, with any tags"
         );
     }
 
@@ -300,7 +300,7 @@ async fn stop(
     out: Out,
 ) -> anyhow::Result<()> {
     match reason {
-        StopReason::Signal => leave_network(client, signals, out).await,
+        StopReason::Signal => leave_cluster(client, signals, out).await,
         StopReason::Restart => stop_for_restart(client, signals, settings, out).await,
         StopReason::Leave(request) => leave_on_request(client, request, out).await,
         StopReason::Revoked => {
@@ -346,13 +346,13 @@ async fn stop_for_restart(
         }
     };
     if !has_left {
-        let text = "stopped without leaving the network: peers report this member down unless it restarts within the patience";
+        let text = "stopped without leaving the cluster: peers report this member down unless it restarts within the patience";
         return print_end(out, "stopped", text);
     }
 
     // Leaving has withdrawn the instances. Give proxies time to stop using them.
     _ = timeout(settings.drain_time.0, signals.next()).await;
-    print_end(out, "left", "left the network and stopped")
+    print_end(out, "left", "left the cluster and stopped")
 }
 
 enum StopReason {
@@ -455,10 +455,10 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     }
     if let Some((file, root)) = settings.open.as_ref().zip(settings.open_root()?) {
         tracing::warn!(
-            "this is an open network: anyone with {} can add members, so it has no Byzantine fault tolerance",
+            "this is an open cluster: anyone with {} can add members, so it has no Byzantine fault tolerance",
             file.display()
         );
-        builder = builder.open_network(root);
+        builder = builder.open_cluster(root);
     }
 
     builder = builder.tags(settings.name_and_tags()).drain_when_lossy(settings.drain_when_lossy);
@@ -487,7 +487,7 @@ fn print_started(
     let control_path =
         settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
 
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, network = %client.network().id, "started");
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, cluster = %client.cluster().id, "started");
     if has_page {
         tracing::info!("serving the web page; `ifrit web --dir {control_path}` prints its URL");
     }
@@ -499,7 +499,7 @@ fn print_started(
     out.print(&json!({ "agent": "started", "id": id.to_string(), "addr": addr, "dir": dir }), text)
 }
 
-/// Leaves the network. Work that was cut off and a missing acknowledgement are only logged, because
+/// Leaves the cluster. Work that was cut off and a missing acknowledgement are only logged, because
 /// the member has stopped regardless.
 async fn leave(client: &Client) -> Result<(), ShutdownError> {
     check_left(client.leave().await)
@@ -517,12 +517,12 @@ fn check_left(result: Result<(), ShutdownError>) -> Result<(), ShutdownError> {
     }
 }
 
-async fn leave_network(client: &Client, signals: &mut Signals, out: Out) -> anyhow::Result<()> {
+async fn leave_cluster(client: &Client, signals: &mut Signals, out: Out) -> anyhow::Result<()> {
     tokio::select! {
         left = leave(client) => left?,
         () = signals.next() => bail!("interrupted while leaving: peers will report this member down"),
     }
-    print_end(out, "left", "left the network and stopped")
+    print_end(out, "left", "left the cluster and stopped")
 }
 
 async fn leave_on_request(client: &Client, request: LeaveRequest, out: Out) -> anyhow::Result<()> {
@@ -534,8 +534,8 @@ async fn leave_on_request(client: &Client, request: LeaveRequest, out: Out) -> a
     }
 
     match failed {
-        None => print_end(out, "left", "left the network and stopped"),
-        Some(error) => bail!("failed to leave the network: {error}"),
+        None => print_end(out, "left", "left the cluster and stopped"),
+        Some(error) => bail!("failed to leave the cluster: {error}"),
     }
 }
 

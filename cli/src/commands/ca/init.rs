@@ -1,4 +1,4 @@
-//! `ifrit ca init`: creates a network.
+//! `ifrit ca init`: creates a cluster.
 
 use super::admin::to_cli_error;
 use crate::{
@@ -11,7 +11,7 @@ use clap::Args;
 use ifrit_ca::{Ca, CaError, DATABASE_FILE, wall};
 use ifrit_core::{
     certificate::Root,
-    params::{NetworkParams, NetworkSpec, Params},
+    params::{ClusterParams, ClusterSpec, Params},
 };
 use ifrit_driver::{
     enrol,
@@ -40,7 +40,7 @@ Byzantine. Otherwise the crash is found more slowly, by the audits in which each
 
 `ca init` picks the smallest number of rings for which the risk of such a slow detection, at any given time, is at \
 most --epsilon. The risk accumulates as members are replaced. With the defaults, it is 1 in 1300000 at any given \
-time, and 1 in 16000 while all 1000 members are replaced once. `ifrit plan` prints both values for any network.")]
+time, and 1 in 16000 while all 1000 members are replaced once. `ifrit plan` prints both values for any cluster.")]
 pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
@@ -63,7 +63,7 @@ pub(crate) struct InitArgs {
     /// --epsilon.
     #[arg(long, value_name = "COUNT")]
     pub(crate) rings: Option<u8>,
-    /// Create a network without a CA. Anyone with its root file can add members, so it has no
+    /// Create a cluster without a CA. Anyone with its root file can add members, so it has no
     /// Byzantine fault tolerance.
     #[arg(long, conflicts_with = "cert_lifetime")]
     pub(crate) open: bool,
@@ -82,7 +82,7 @@ pub(crate) struct InitArgs {
     /// Value rate, which limits how often members can change the key-value pairs that they publish. It is the most
     /// traffic, in bytes per second, that all tolerated attackers together can cause at each member with such
     /// changes. From 2000 to 1000000.
-    #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
+    #[arg(long, value_name = "BYTES", default_value_t = ClusterSpec::default().values_rate)]
     pub(crate) values_rate: u32,
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
@@ -93,7 +93,7 @@ pub(crate) struct InitArgs {
 }
 
 pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
-    let spec = NetworkSpec {
+    let spec = ClusterSpec {
         members: args.members,
         byzantine_ppm: args.byzantine.0,
         epsilon_ppm: args.epsilon.0,
@@ -117,7 +117,7 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
     }
 
     let root =
-        if args.open { create_open_network(&args.dir, &spec)? } else { create_ca(args, &spec)? };
+        if args.open { create_open_cluster(&args.dir, &spec)? } else { create_ca(args, &spec)? };
     print_created(&root, args, out)
 }
 
@@ -128,7 +128,7 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
 
     out.print(
         &json!({
-            "network": root.params.id.to_string(),
+            "cluster": root.params.id.to_string(),
             "fingerprint": hex(&root.fingerprint),
             "dir": args.dir,
             "open": args.open,
@@ -146,7 +146,7 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
         }),
         format!(
             "{}\n\n{}\n\n{}\n{commands}\n\n{}",
-            paint(BOLD, format!("Created network {}.", root.params.id)),
+            paint(BOLD, format!("Created cluster {}.", root.params.id)),
             describe(root, &params, args.open),
             paint(BOLD, "Next steps"),
             paint(DIM, warning)
@@ -154,11 +154,11 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
     )
 }
 
-/// Checks the parameters of an existing network, except those that `ifrit ca rotate` changes.
-fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
-    let NetworkParams { id, preset, patience_ms, .. } = root.params;
+/// Checks the parameters of an existing cluster, except those that `ifrit ca rotate` changes.
+fn keep(root: &Root, spec: &ClusterSpec, out: Out) -> anyhow::Result<()> {
+    let ClusterParams { id, preset, patience_ms, .. } = root.params;
     let wanted =
-        NetworkParams::new(id, spec).map(|params| NetworkParams { preset, patience_ms, ..params });
+        ClusterParams::new(id, spec).map(|params| ClusterParams { preset, patience_ms, ..params });
     if wanted != Ok(root.params) {
         return Err(bad_input(format!(
             "the CA exists, but has other parameters for its size, rings, lease or value rate: {:?}",
@@ -167,12 +167,12 @@ fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
     }
 
     out.print(
-        &json!({ "network": id.to_string(), "fingerprint": hex(&root.fingerprint) }),
-        format!("Network {id} already exists."),
+        &json!({ "cluster": id.to_string(), "fingerprint": hex(&root.fingerprint) }),
+        format!("Cluster {id} already exists."),
     )
 }
 
-fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
+fn create_ca(args: &InitArgs, spec: &ClusterSpec) -> anyhow::Result<Root> {
     let configure = |ca: &Ca| {
         if let Some(lifetime) = args.cert_lifetime {
             ca.set_lifetime(lifetime)?;
@@ -188,8 +188,8 @@ fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
     Ok(ca.root())
 }
 
-/// Creates an open network, which has a root certificate but no CA.
-fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
+/// Creates an open cluster, which has a root certificate but no CA.
+fn create_open_cluster(dir: &Path, spec: &ClusterSpec) -> anyhow::Result<Root> {
     let file = dir.join(ROOT_FILE);
     if let Some(taken) = [&file, &dir.join(DATABASE_FILE)].into_iter().find(|path| path.exists()) {
         return Err(bad_input(format!(
@@ -199,7 +199,7 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
     }
 
     let (root, pem) =
-        enrol::create_open_network(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
+        enrol::create_open_cluster(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
 
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     ifrit_driver::host::system()
@@ -209,7 +209,7 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
     Ok(root)
 }
 
-/// The advice that is printed after creating a network.
+/// The advice that is printed after creating a cluster.
 struct NextSteps {
     commands: String,
     warning: String,
@@ -236,18 +236,18 @@ fn open_next_steps(dir: &Path) -> NextSteps {
 }
 
 fn describe(root: &Root, params: &Params, open: bool) -> String {
-    let network = &root.params;
+    let cluster = &root.params;
     let guarantees = format!(
         "  members      {} expected; more than {} Byzantine members can delay the detection of a crash\n  \
            rings        {}; {}\n  \
            risk         {} at any given time that some member has too many Byzantine monitors;\n               \
                         {} while every member is replaced once\n",
-        network.members,
-        network.byzantine_max(),
-        network.rings,
-        parameters::describe_tolerance(network),
-        parameters::odds(network.risk(0)),
-        parameters::odds(network.risk(network.members)),
+        cluster.members,
+        cluster.byzantine_max(),
+        cluster.rings,
+        parameters::describe_tolerance(cluster),
+        parameters::odds(cluster.risk(0)),
+        parameters::odds(cluster.risk(cluster.members)),
     );
 
     format!(
@@ -263,15 +263,15 @@ fn describe(root: &Root, params: &Params, open: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ifrit_core::{NetworkId, params::NetworkParams};
+    use ifrit_core::{ClusterId, params::ClusterParams};
 
     #[test]
     fn help_states_risk_of_default_parameters() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
+        let cluster = ClusterParams::new(ClusterId([0; 32]), &ClusterSpec::default())
             .expect("defaults are valid");
         let command = InitArgs::augment_args(clap::Command::new("init"));
         let help = command.get_after_help().expect("command has examples").to_string();
-        for risk in [network.risk(0), network.risk(1000)] {
+        for risk in [cluster.risk(0), cluster.risk(1000)] {
             let risk = parameters::odds(risk);
             assert!(help.contains(&risk), "{risk} not found in {help}");
         }

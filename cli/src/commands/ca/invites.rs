@@ -23,7 +23,7 @@ Examples:
   ifrit ca invite --dir ca --role db --name db-1
 
 Start `ifrit ca serve` first, because the invite contains its address. Keep the invite secret: anyone who \
-has it can join the network.")]
+has it can join the cluster.")]
 pub(crate) struct InviteArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]

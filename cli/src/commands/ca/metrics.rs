@@ -36,7 +36,7 @@ const REQUESTS: Definition =
 const ROOT_EXPIRY: Definition = (
     "ifrit_ca_root_expiry_timestamp_seconds",
     "",
-    "Time at which the network's root expires, in seconds since the Unix epoch",
+    "Time at which the cluster's root expires, in seconds since the Unix epoch",
 );
 
 #[cfg(test)]

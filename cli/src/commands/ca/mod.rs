@@ -19,7 +19,7 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
-    /// Create a network, including its root certificate and CA key.
+    /// Create a cluster, including its root certificate and CA key.
     Init(init::InitArgs),
     /// Run the CA service, which enrols new members that present an invite or a token.
     Serve(serve::ServeArgs),
@@ -41,7 +41,7 @@ pub(crate) enum CaCommand {
     Revoke(revoke::RevokeArgs),
     /// Print or export the revocation list.
     Revocations(revoke::RevocationsArgs),
-    /// Change the CA key, the patience or the preset of a running network.
+    /// Change the CA key, the patience or the preset of a running cluster.
     Rotate(rotate::RotateArgs),
 }
 

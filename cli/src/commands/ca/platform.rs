@@ -33,7 +33,7 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, pem::PemObject},
 };
 
-/// Stands for the issuer of the cluster in which the CA runs.
+/// Stands for the issuer of the Kubernetes cluster in which the CA runs.
 const KUBERNETES: &str = "kubernetes";
 /// The directory with a pod's credentials for the API server.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -90,7 +90,7 @@ impl TrustFile {
         let has_rule = |issuer: &str| self.rule.iter().any(|rule| rule.issuer == issuer);
         if url != KUBERNETES && has_rule(KUBERNETES) && has_rule(url) {
             return Err(bad_input(format!(
-                "{url} has two sources of keys, because it is also the issuer of this cluster: \
+                "{url} has two sources of keys, because it is also the issuer of this Kubernetes cluster: \
                  use only `{KUBERNETES}` or only the URL, and give each cluster its own --service-account-issuer"
             )));
         }
@@ -195,7 +195,7 @@ impl Issuers {
     }
 }
 
-/// Fetches keys from a file, from the cluster's API server, or by OpenID Connect discovery.
+/// Fetches keys from a file, from the Kubernetes API server, or by OpenID Connect discovery.
 async fn fetch_keys(source: &Source) -> anyhow::Result<Keys> {
     let issuer = source.issuer.as_str();
     if let Some(file) = &source.file {
@@ -221,7 +221,7 @@ async fn fetch_keys(source: &Source) -> anyhow::Result<Keys> {
     Ok(Keys { url: discovery.issuer, jwk_set })
 }
 
-/// Writes the fingerprint to a ConfigMap, unless that belongs to another network.
+/// Writes the fingerprint to a ConfigMap, unless that belongs to another Ifrit cluster.
 pub(super) async fn publish(name: &str, root: &Root) -> anyhow::Result<()> {
     let path = format!("/api/v1/namespaces/{}/configmaps/{name}", account("namespace")?);
     let map: Value = serde_json::from_slice(&call_cluster(&path, None).await?)?;
@@ -229,8 +229,8 @@ pub(super) async fn publish(name: &str, root: &Root) -> anyhow::Result<()> {
     let data =
         json!({ "network": root.params.id.to_string(), "fingerprint": hex(&root.fingerprint) });
     ensure!(
-        map["data"].get("network").is_none_or(|network| *network == data["network"]),
-        "ConfigMap {name} belongs to another network: restore the CA's volume, or remove the ConfigMap's data and restart all pods"
+        map["data"].get("network").is_none_or(|id| *id == data["network"]),
+        "ConfigMap {name} belongs to another Ifrit cluster: restore the CA's volume, or remove the ConfigMap's data and restart all pods"
     );
 
     if map["data"] != data {

@@ -28,7 +28,7 @@ Examples:
   ifrit ca rotate --dir ca --patience 1s       change the patience, and keep the key
   ifrit ca rotate --dir ca --preset wan        prepare for a second region
 
-The network keeps its id and its members. Agents fetch the new root from `ifrit ca serve` within a minute \
+The cluster keeps its id and its members. Agents fetch the new root from `ifrit ca serve` within a minute \
 and forward it to their peers.
 
 With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
@@ -42,7 +42,7 @@ pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
-    /// Replace the key, and accept certificates from both keys for this long. 30d suits most networks.
+    /// Replace the key, and accept certificates from both keys for this long. 30d suits most clusters.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
     /// Kind of network. Also resets the patience to the preset's default. [default: unchanged]
@@ -65,14 +65,14 @@ pub(crate) struct RotateArgs {
 pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     if !args.dir.join(DATABASE_FILE).exists() && args.dir.join(ROOT_FILE).exists() {
         return Err(bad_input(format!(
-            "{} contains the root of an open network: its key is not secret, so there is nothing to rotate",
+            "{} contains the root of an open cluster: its key is not secret, so there is nothing to rotate",
             args.dir.display()
         )));
     }
     if args.rings.is_some() {
         return Err(bad_input(
-            "only --patience and --preset can change in a running network. Rings and lease determine what members accept from \
-             each other, so members with old and new values would disagree. Create a new network with `ifrit ca init`",
+            "only --patience and --preset can change in a running cluster. Rings and lease determine what members accept from \
+             each other, so members with old and new values would disagree. Create a new cluster with `ifrit ca init`",
         ));
     }
 
@@ -103,7 +103,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     let patience = paint(BOLD, format_ms(patience_ms.into()));
     let text = match until_ms {
         Some(until_ms) => format!(
-            "The network has a new root, {}, and a patience of {patience}.\n{}\n\
+            "The cluster has a new root, {}, and a patience of {patience}.\n{}\n\
              Back up {dir} now: older backups contain the old key.\n{}",
             paint(BOLD, hex(&fingerprint)),
             describe_overlap(until_ms),
@@ -115,7 +115,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
             )
         ),
         None => format!(
-            "The network's patience is now {patience}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
+            "The cluster's patience is now {patience}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
             paint(DIM, next)
         ),
     };

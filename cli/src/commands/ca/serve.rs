@@ -216,7 +216,7 @@ fn verify_database(settings: &CaSettings, out: Out) -> anyhow::Result<()> {
         ("in-use", "The database is in use, so it was not verified.".to_owned())
     } else {
         let root = Ca::verify(dir).map_err(to_cli_error)?;
-        ("intact", format!("The database of network {} is intact.", root.params.id))
+        ("intact", format!("The database of cluster {} is intact.", root.params.id))
     };
     out.print(
         &json!({ "valid": true, "database": database }),
@@ -226,7 +226,7 @@ fn verify_database(settings: &CaSettings, out: Out) -> anyhow::Result<()> {
 
 fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Result<()> {
     let root = server.ca().root();
-    let network = root.params.id.to_string();
+    let cluster = root.params.id.to_string();
     let fingerprint = hex(&root.fingerprint);
     let serving = server.local_addr();
     let address = server.address();
@@ -234,10 +234,10 @@ fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Re
     let hint =
         format!("Invite: ifrit ca invite --dir {}    Stop: Ctrl-C", settings.dir().display());
     out.print(
-        &json!({ "serving": serving, "address": address, "network": network, "fingerprint": fingerprint }),
+        &json!({ "serving": serving, "address": address, "cluster": cluster, "fingerprint": fingerprint }),
         format!(
-            "The CA of network {} is listening on {}. Invites point to {address}.\nFingerprint: {fingerprint}\n{}",
-            paint(BOLD, &network),
+            "The CA of cluster {} is listening on {}. Invites point to {address}.\nFingerprint: {fingerprint}\n{}",
+            paint(BOLD, &cluster),
             paint(BOLD, serving),
             paint(DIM, hint)
         ),

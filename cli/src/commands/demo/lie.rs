@@ -1,6 +1,6 @@
 //! The `false-accusation` step: a member accuses a healthy member that it monitors.
 
-use super::{network::Network, peer::Peer};
+use super::{cluster::DemoCluster, peer::Peer};
 use crate::output::hex;
 use anyhow::{Context, bail, ensure};
 use ifrit_core::{
@@ -17,26 +17,26 @@ use tokio::time::timeout;
 /// an accusation if it has signed a new note in the meantime.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let mut subscriptions: Vec<_> = network.running().map(subscribe).collect();
+pub(super) async fn run(cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
+    let mut subscriptions: Vec<_> = cluster.running().map(subscribe).collect();
 
-    let [victim] = network.pick();
+    let [victim] = cluster.pick();
     let Lie { attacker, accusation, .. } = loop {
-        let lie = Lie::forge(&victim, network).await?;
-        if lie.deliver(network).await? {
+        let lie = Lie::forge(&victim, cluster).await?;
+        if lie.deliver(cluster).await? {
             break lie;
         }
     };
 
     let id = victim.id();
     let epoch = accusation.epoch;
-    network
+    cluster
         .wait_until(move |view| {
             view.member(&id).is_some_and(|seen| seen.state == State::Live && seen.epoch > epoch)
         })
         .await?;
 
-    for (observer, events) in network.running().zip(&mut subscriptions) {
+    for (observer, events) in cluster.running().zip(&mut subscriptions) {
         while let Some(event) = events.try_next() {
             let is_removal = matches!(event, Event::Down { member, .. } if member.id == id);
             ensure!(!is_removal, "{observer} reported {victim} down");
@@ -58,13 +58,13 @@ struct Lie {
 
 impl Lie {
     /// Signs an accusation against `victim` with the key of one of its monitors.
-    async fn forge(victim: &Peer, network: &Network) -> anyhow::Result<Self> {
+    async fn forge(victim: &Peer, cluster: &DemoCluster) -> anyhow::Result<Self> {
         let report = victim.client.explain(victim.id()).await?.and_then(|report| report.now);
         let report = report.with_context(|| format!("{victim} is not in its own view"))?;
 
         // A crashed member remains a monitor for a while after it was reported down.
         let mut running_monitors = report.monitors.iter().filter_map(|(ring, monitor)| {
-            Some((*ring, network.running().find(|member| member.id() == *monitor)?))
+            Some((*ring, cluster.running().find(|member| member.id() == *monitor)?))
         });
         let (ring, attacker) =
             running_monitors.next().with_context(|| format!("nobody monitors {victim}"))?;
@@ -78,9 +78,9 @@ impl Lie {
 
     /// Sends the accusation over all of the attacker's links. Returns `true` once the victim has
     /// received it, or `false` after [`DELIVERY_TIMEOUT`].
-    async fn deliver(&self, network: &Network) -> anyhow::Result<bool> {
+    async fn deliver(&self, cluster: &DemoCluster) -> anyhow::Result<bool> {
         let mut events = subscribe(&self.victim);
-        for member in network.running() {
+        for member in cluster.running() {
             self.attacker.client.send_raw(member.id(), self.accusation.frame()).await?;
         }
 
@@ -110,34 +110,34 @@ fn subscribe(member: &Peer) -> Events {
 mod tests {
     use super::*;
 
-    async fn joined_network(dir: &tempfile::TempDir) -> anyhow::Result<Network> {
-        let mut network = Network::new(dir.path(), 4, Some(1));
-        network.start_ca().await?;
-        network.start_all().await?;
-        network.wait_until_all_are_live().await?;
-        Ok(network)
+    async fn joined_cluster(dir: &tempfile::TempDir) -> anyhow::Result<DemoCluster> {
+        let mut cluster = DemoCluster::new(dir.path(), 4, Some(1));
+        cluster.start_ca().await?;
+        cluster.start_all().await?;
+        cluster.wait_until_all_are_live().await?;
+        Ok(cluster)
     }
 
     #[tokio::test]
     async fn crashed_monitor_is_never_the_attacker() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
-        let mut network = joined_network(&dir).await?;
-        let [victim] = network.pick();
-        let crashed = Lie::forge(&victim, &network).await?.attacker.id();
+        let mut cluster = joined_cluster(&dir).await?;
+        let [victim] = cluster.pick();
+        let crashed = Lie::forge(&victim, &cluster).await?.attacker.id();
 
-        network.crash(crashed).await?;
-        assert_ne!(Lie::forge(&victim, &network).await?.attacker.id(), crashed);
+        cluster.crash(crashed).await?;
+        assert_ne!(Lie::forge(&victim, &cluster).await?.attacker.id(), crashed);
 
-        network.tear_down().await;
+        cluster.tear_down().await;
         Ok(())
     }
 
     #[tokio::test]
     async fn stale_accusation_is_not_awaited_forever() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
-        let mut network = joined_network(&dir).await?;
-        let [victim] = network.pick();
-        let lie = Lie::forge(&victim, &network).await?;
+        let mut cluster = joined_cluster(&dir).await?;
+        let [victim] = cluster.pick();
+        let lie = Lie::forge(&victim, &cluster).await?;
 
         // R4: a member still reacts to an accusation against its previous note.
         for value in ["first", "second"] {
@@ -145,9 +145,9 @@ mod tests {
             victim.client.set_tag("note", value).await?;
             victim.client.wait_for(move |view| view.epoch() > epoch).await?;
         }
-        assert!(!lie.deliver(&network).await?);
+        assert!(!lie.deliver(&cluster).await?);
 
-        network.tear_down().await;
+        cluster.tear_down().await;
         Ok(())
     }
 }

@@ -1,10 +1,10 @@
-//! `ifrit demo`: runs a whole network in one process, with real sockets and real enrolment.
+//! `ifrit demo`: runs a whole cluster in one process, with real sockets and real enrolment.
 //!
 //! On a busy machine, members accuse each other and sign new notes at any time. A step therefore
 //! waits for its outcome, and assumes nothing about the order of the events that lead to it.
 
+mod cluster;
 mod lie;
-mod network;
 mod peer;
 mod steps;
 mod timeline;
@@ -12,7 +12,7 @@ mod timeline;
 use crate::{agent::signals::Signals, output::Out};
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use network::Network;
+use cluster::DemoCluster;
 use std::{path::Path, time::Duration};
 use steps::Step;
 use timeline::Timeline;
@@ -65,22 +65,22 @@ async fn run_demo(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()> {
     let mut hangup = signal(SignalKind::hangup()).context("failed to listen for SIGHUP")?;
 
     let timeline = Timeline::new(out, members)?;
-    let mut network = Network::new(dir, members, args.seed);
+    let mut cluster = DemoCluster::new(dir, members, args.seed);
     let result = tokio::select! {
-        result = run_steps(&timeline, &mut network) => result,
+        result = run_steps(&timeline, &mut cluster) => result,
         () = stop.next() => Err(anyhow!("interrupted")),
         _ = hangup.recv() => Err(anyhow!("interrupted")),
     };
 
-    network.tear_down().await;
+    cluster.tear_down().await;
     timeline.close(result.is_ok(), members)?;
     result
 }
 
-async fn run_steps(timeline: &Timeline, network: &mut Network) -> anyhow::Result<()> {
+async fn run_steps(timeline: &Timeline, cluster: &mut DemoCluster) -> anyhow::Result<()> {
     for step in Step::ALL {
         let running = timeline.begin(step.name(), step.description());
-        let result = timeout(STEP_TIMEOUT, step.run(network)).await;
+        let result = timeout(STEP_TIMEOUT, step.run(cluster)).await;
         let result =
             result.unwrap_or_else(|_| Err(anyhow!("timed out after {} s", STEP_TIMEOUT.as_secs())));
 

@@ -1,4 +1,4 @@
-//! A member of the demo network.
+//! A member of the demo cluster.
 
 use anyhow::Context;
 use ifrit_core::MemberId;

@@ -1,6 +1,6 @@
 //! The steps of the demo.
 
-use super::{lie, network::Network, peer};
+use super::{cluster::DemoCluster, lie, peer};
 use anyhow::{Context, ensure};
 use ifrit_core::view::State;
 
@@ -40,7 +40,7 @@ impl Step {
 
     pub(super) fn description(self) -> &'static str {
         match self {
-            Self::Ca => "creating a network and starting its CA",
+            Self::Ca => "creating a cluster and starting its CA",
             Self::Join => "waiting until all members see each other",
             Self::Message => "a member sends a request to another",
             Self::Crash => "a member crashes; waiting for its peers to detect it",
@@ -51,33 +51,33 @@ impl Step {
     }
 
     /// Runs the step and returns its output lines, summary first.
-    pub(super) async fn run(self, network: &mut Network) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn run(self, cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
         match self {
-            Self::Ca => network.start_ca().await,
-            Self::Join => join(network).await,
-            Self::Message => message(network).await,
-            Self::Crash => crash(network).await,
-            Self::FalseAccusation => lie::run(network).await,
-            Self::Restart => restart(network).await,
-            Self::Leave => leave(network).await,
+            Self::Ca => cluster.start_ca().await,
+            Self::Join => join(cluster).await,
+            Self::Message => message(cluster).await,
+            Self::Crash => crash(cluster).await,
+            Self::FalseAccusation => lie::run(cluster).await,
+            Self::Restart => restart(cluster).await,
+            Self::Leave => leave(cluster).await,
         }
     }
 }
 
-async fn join(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    network.start_all().await?;
-    network.wait_until_all_are_live().await?;
+async fn join(cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
+    cluster.start_all().await?;
+    cluster.wait_until_all_are_live().await?;
 
-    let members = network.running().count();
-    let names: Vec<_> = network.running().take(3).map(|member| member.name.as_str()).collect();
+    let members = cluster.running().count();
+    let names: Vec<_> = cluster.running().take(3).map(|member| member.name.as_str()).collect();
     Ok(vec![
         format!("{} and {} more joined with an invite", names.join(", "), members - names.len()),
         format!("each of them sees all {members} members"),
     ])
 }
 
-async fn message(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let [from, to] = network.pick();
+async fn message(cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
+    let [from, to] = cluster.pick();
 
     let response = from.client.request(to.id(), "hello").await;
     let response = response.with_context(|| format!("{to} did not respond to {from}"))?;
@@ -89,39 +89,39 @@ async fn message(network: &mut Network) -> anyhow::Result<Vec<String>> {
     ])
 }
 
-async fn crash(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let [member] = network.pick();
+async fn crash(cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
+    let [member] = cluster.pick();
     let id = member.id();
 
-    network.crash(id).await?;
-    network.wait_until(move |view| view.state_of(&id) == Some(State::Down)).await?;
+    cluster.crash(id).await?;
+    cluster.wait_until(move |view| view.state_of(&id) == Some(State::Down)).await?;
 
-    let others = network.running().count();
+    let others = cluster.running().count();
     Ok(vec![
         format!("{member} crashed, and all {others} others noticed"),
         format!("each probed {member} itself before reporting it down"),
     ])
 }
 
-async fn restart(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let member = network.restart_crashed().await?;
-    network.wait_until_all_are_live().await?;
+async fn restart(cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
+    let member = cluster.restart_crashed().await?;
+    cluster.wait_until_all_are_live().await?;
 
-    let others = network.running().count() - 1;
+    let others = cluster.running().count() - 1;
     Ok(vec![
         format!("{member} restarted with the same identity"),
         format!("all {others} others see it again"),
     ])
 }
 
-async fn leave(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let [member] = network.pick();
+async fn leave(cluster: &mut DemoCluster) -> anyhow::Result<Vec<String>> {
+    let [member] = cluster.pick();
     let id = member.id();
 
-    network.leave(id).await?;
-    network.wait_until(move |view| view.state_of(&id) == Some(State::Left)).await?;
+    cluster.leave(id).await?;
+    cluster.wait_until(move |view| view.state_of(&id) == Some(State::Left)).await?;
 
-    let others = network.running().count();
+    let others = cluster.running().count();
     Ok(vec![
         format!("{member} left the cluster"),
         format!("all {others} others know that it did not crash"),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    membership::fixture::{DummySigner, RINGS, certificate, id, network, note_fields, now, world},
+    membership::fixture::{DummySigner, RINGS, certificate, cluster, id, note_fields, now, world},
     records::note::NoteFields,
 };
 use alloc::{sync::Arc, vec};
@@ -29,7 +29,7 @@ impl Harness {
     fn new(hosts: &[u8]) -> Self {
         let mut harness = Self {
             dialer: Dialer::new(true),
-            members: world(&network(RINGS)),
+            members: world(&cluster(RINGS)),
             ms: 0,
             failure: None,
             dials: Vec::new(),
@@ -46,12 +46,12 @@ impl Harness {
 
     /// Has the peer sign a new note in the same generation.
     fn advertise(&mut self, hosts: &[u8]) {
-        let network = network(RINGS);
+        let cluster = cluster(RINGS);
         let previous = self.note();
         let addrs = hosts.iter().copied().map(addr).collect();
-        let fields = note_fields(&network, PEER, previous.epoch() + 1);
+        let fields = note_fields(&cluster, PEER, previous.epoch() + 1);
         let note =
-            NoteFields { addrs, generation: Some(1), ..fields }.sign(&network, &mut DummySigner);
+            NoteFields { addrs, generation: Some(1), ..fields }.sign(&cluster, &mut DummySigner);
 
         self.dialer.on_note(&note, &previous, self.members.params());
         self.members.apply_note(certificate(PEER), Arc::new(note), now(self.ms));

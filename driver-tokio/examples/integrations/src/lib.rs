@@ -18,7 +18,7 @@ pub struct Cluster {
 impl Cluster {
     pub async fn new() -> Result<Self> {
         let dir = tempfile::tempdir()?;
-        let ca = ca::builder(dir.path().join("ca")).network(Default::default()).start().await?;
+        let ca = ca::builder(dir.path().join("ca")).cluster(Default::default()).start().await?;
         Ok(Self { ca, dir })
     }
 

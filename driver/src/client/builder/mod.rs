@@ -13,7 +13,7 @@ use tracing::{Instrument, field::Empty};
 
 /// Configures and starts a member. Create a builder with `ifrit_tokio::builder()` or `ifrit_smol::builder()`.
 ///
-/// A member needs an *identity*: a private key, and a certificate from the network's certificate authority (CA).
+/// A member needs an *identity*: a private key, and a certificate from the cluster's certificate authority (CA).
 /// Usually you set a [`data_dir`](Self::data_dir) and an [`invite`](Self::invite). On its first start, the member
 /// *enrols*: it uses the invite to obtain a certificate from the CA. It stores the identity in the directory, and
 /// loads it from there on later starts.
@@ -26,8 +26,8 @@ use tracing::{Instrument, field::Empty};
 /// # Ok(()) }
 /// ```
 ///
-/// If you already have an identity, pass it to [`identity`](Self::identity). For a network without a CA, use
-/// [`open_network`](Self::open_network). All other settings have defaults.
+/// If you already have an identity, pass it to [`identity`](Self::identity). For a cluster without a CA, use
+/// [`open_cluster`](Self::open_cluster). All other settings have defaults.
 #[must_use = "a builder does nothing until `start()` is called"]
 pub struct Builder<R> {
     runtime: R,
@@ -113,7 +113,7 @@ impl<R: Runtime> Builder<R> {
     /// Sets the directory in which the member keeps its state across restarts. Only one process can use the
     /// directory at a time.
     ///
-    /// The state consists of the member's identity, its last view of the network, and its *epoch*. The epoch is
+    /// The state consists of the member's identity, its last view of the cluster, and its *epoch*. The epoch is
     /// like an incarnation number in SWIM, and must increase across restarts.
     ///
     /// Without a data directory, nothing is persisted. After a restart, the member then relies on its clock to pick
@@ -164,13 +164,13 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Joins an *open network*, which has no CA. Anyone who has the network's root certificate `root` (PEM) can
+    /// Joins an *open cluster*, which has no CA. Anyone who has the cluster's root certificate `root` (PEM) can
     /// join it.
     ///
-    /// An open network offers **no protection** against Byzantine members; see
-    /// [`create_open_network`](crate::enrol::create_open_network). With a [`Builder::data_dir`], the member keeps
+    /// An open cluster offers **no protection** against Byzantine members; see
+    /// [`create_open_cluster`](crate::enrol::create_open_cluster). With a [`Builder::data_dir`], the member keeps
     /// its identity across restarts.
-    pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
+    pub fn open_cluster(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.source.join_method = Some(JoinMethod::Open(root.into()));
         self
     }
@@ -213,7 +213,7 @@ impl<R: Runtime> Builder<R> {
     /// seeds. The member uses them in addition to the addresses that the CA supplies.
     ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
-    /// its network.
+    /// its cluster.
     pub fn seed_addr(mut self, addr: impl ToString) -> Self {
         self.seeds.push(addr.to_string());
         self
@@ -250,7 +250,7 @@ impl<R: Runtime> Builder<R> {
     /// Offers a service instance from the start, as part of the first values that the member publishes.
     ///
     /// Use this method to keep an instance discoverable across a quick restart. The restart must take less than the
-    /// network's *patience*, which is the longest pause that a member can take without being reported down.
+    /// cluster's *patience*, which is the longest pause that a member can take without being reported down.
     ///
     /// If [`Services::register`](super::discovery::Services::register) would reject the instance, the member logs a
     /// warning. If the only reason is that the member lacks a role or an address, the instance is published anyway.
@@ -302,7 +302,7 @@ impl<R: Runtime> Builder<R> {
     /// Sets the interval between rounds of the application's [gossip](Client::set_gossip). The interval does not
     /// affect the membership protocol.
     ///
-    /// The minimum is 10 ms. The default is the network's *gossip time*, which is the time allowed for gossip to
+    /// The minimum is 10 ms. The default is the cluster's *gossip time*, which is the time allowed for gossip to
     /// reach all members (0.9 s on a LAN).
     pub fn gossip_interval(mut self, interval: Duration) -> Self {
         self.gossip_interval = Some(interval);
@@ -325,7 +325,7 @@ impl<R: Runtime> Builder<R> {
     ///
     /// Enable this option for tests with paused time, or to run many members in one process. Any task that blocks
     /// the runtime then also stalls the member. Peers report the member down if the stall is longer than the
-    /// network's *patience*, which is the longest pause that they tolerate.
+    /// cluster's *patience*, which is the longest pause that they tolerate.
     pub fn single_runtime(mut self, enabled: bool) -> Self {
         self.is_single_runtime = enabled;
         self
@@ -338,7 +338,7 @@ impl<R: Runtime> Builder<R> {
     ///
     /// **Keep the file secret.** It contains certificates, addresses, tags, values and **the payloads of one-way
     /// messages**, but no private key. An attacker who can read the file while it is being written can hide another
-    /// member's crash from this member. In an open network, anyone who has a copy of the file can join. The file is
+    /// member's crash from this member. In an open cluster, anyone who has a copy of the file can join. The file is
     /// created with mode 0600.
     ///
     /// Each start of the member begins a new file. Earlier traces are renamed to `PATH.1`, `PATH.2` and so on, and
@@ -377,7 +377,7 @@ impl<R: Runtime> Builder<R> {
 
     /// Binds the socket, enrols if necessary, loads the data directory and starts the member.
     ///
-    /// The member joins the network in the background; use [`Client::joined`] to wait for it.
+    /// The member joins the cluster in the background; use [`Client::joined`] to wait for it.
     ///
     /// # Errors
     /// See [`StartError`]. On failure, nothing is left running, and the socket and the data

@@ -115,7 +115,7 @@ impl<R: Runtime> Builder<R> {
         let Loaded { identity, store, mut state, addrs } = loaded;
 
         let id = identity.id();
-        let network = identity.root.params;
+        let cluster = identity.root.params;
         let signer = AppSigner::new(&identity);
         span.record("id", display(id.short()));
 
@@ -171,7 +171,7 @@ impl<R: Runtime> Builder<R> {
         let member = LocalMember {
             id,
             local_addr,
-            network,
+            cluster,
             clock,
             warnings,
             events,
@@ -417,7 +417,7 @@ async fn open_when_free(
 pub(super) enum JoinMethod {
     Invite(String),
     Token(PlatformToken),
-    /// The root certificate (PEM) of an open network.
+    /// The root certificate (PEM) of an open cluster.
     Open(Vec<u8>),
 }
 
@@ -477,13 +477,13 @@ impl StateSource {
             (Some(identity), join_method, _) => {
                 if join_method.is_some() {
                     tracing::warn!(
-                        "an identity was given, so the invite or open network is not used"
+                        "an identity was given, so the invite or open cluster is not used"
                     );
                 }
                 identity
             }
             (None, Some(JoinMethod::Open(root)), Some(store)) => {
-                enrol::join_open_network_in(root, store)?
+                enrol::join_open_cluster_in(root, store)?
             }
             (None, Some(JoinMethod::Open(root)), None) => {
                 enrol::identity_for_key(root, host.generate_key())?

@@ -17,7 +17,7 @@ const CUT_OFF_RATIO: usize = 4;
 /// likely that peer's own fault.
 const CUT_OFF_MIN: usize = 2;
 /// Time after which a lost peer is assumed to be dead, provided that some other peer is live. Without this limit, a
-/// member of a network that has really shrunk would stay cut off.
+/// member of a cluster that has really shrunk would stay cut off.
 const LOST_RETENTION: Duration = Duration::from_secs(15 * 60);
 
 /// Expiries count as one mass expiry until this long after the last of them. If ephemeral certificates cannot be
@@ -33,7 +33,7 @@ pub enum Completeness {
     /// [all values](crate::values::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry).
     #[default]
     Incomplete,
-    /// This member may be isolated from the network, so peers that appear to be down may be running.
+    /// This member may be isolated from the cluster, so peers that appear to be down may be running.
     ///
     /// If a lookup finds no passing instance, it therefore returns the instances that last passed, as
     /// [`Health::Stale`].
@@ -46,16 +46,16 @@ pub enum Completeness {
     ///
     /// Silent peers cease to count after 15 minutes, unless no peer is left.
     CutOff,
-    /// The catalog has all of the network's instances, apart from changes that are still propagating.
+    /// The catalog has all of the cluster's instances, apart from changes that are still propagating.
     Complete,
 }
 
 impl fmt::Display for Completeness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Incomplete => "this member does not have a complete view of the network",
+            Self::Incomplete => "this member does not have a complete view of the cluster",
             Self::CutOff => "this member is cut off from nearly all other members",
-            Self::Complete => "this member has a complete view of the network",
+            Self::Complete => "this member has a complete view of the cluster",
         })
     }
 }

@@ -46,7 +46,7 @@ impl Client {
 ///
 /// # Roles
 /// **Other members accept an instance only if its member's certificate has a role with the service's name, or the
-/// role `*`.** Every member checks this itself. In an open network, any member can offer any service. A member that
+/// role `*`.** Every member checks this itself. In an open cluster, any member can offer any service. A member that
 /// has the role can still lie about its own health and address.
 ///
 /// # Publishing

@@ -9,63 +9,63 @@ type Change<'a> = &'a dyn Fn(&mut CertificateParams);
 
 const NOW: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
-fn network() -> (Root, String) {
-    create_open_network(&NetworkSpec::default(), NOW).expect("default spec is valid")
+fn cluster() -> (Root, String) {
+    create_open_cluster(&ClusterSpec::default(), NOW).expect("default spec is valid")
 }
 
 #[test]
 fn joining_with_root_yields_distinct_valid_identities() {
-    let (root, pem) = network();
+    let (root, pem) = cluster();
     assert!(root.is_open());
     let (one, two) = (
-        join_open_network(pem.as_bytes()).expect("join"),
-        join_open_network(pem.as_bytes()).expect("join"),
+        join_open_cluster(pem.as_bytes()).expect("join"),
+        join_open_cluster(pem.as_bytes()).expect("join"),
     );
     assert_ne!(one.id(), two.id());
     assert_eq!(one.id(), open_id(&one.certificate.key()));
     assert_eq!(one.check_dates(NOW).ok(), Some(()));
     let parsed = Certificate::parse(two.certificate.der(), &one.root)
-        .expect("certificate belongs to the network");
+        .expect("certificate belongs to the cluster");
     assert!(parsed.verify(&one.root, &P256Verifier) && parsed.verify(&one.root, &RingVerifier));
 }
 
 #[test]
 fn identity_is_stable_across_restarts_and_retries() {
-    let ((_, pem), dir) = (network(), tempfile::tempdir().expect("create temp dir"));
+    let ((_, pem), dir) = (cluster(), tempfile::tempdir().expect("create temp dir"));
     let store = Store::open(dir.path()).expect("open store");
-    let first = join_open_network_in(pem.as_bytes(), &store).expect("join");
+    let first = join_open_cluster_in(pem.as_bytes(), &store).expect("join");
     std::fs::remove_file(dir.path().join(CERTIFICATE_FILE)).expect("certificate file exists");
-    let again = join_open_network_in(pem.as_bytes(), &store).expect("join again");
+    let again = join_open_cluster_in(pem.as_bytes(), &store).expect("join again");
     assert_eq!(again.certificate, first.certificate);
     assert_eq!(load_identity(dir.path()).expect("identity was saved").id(), first.id());
     assert!(dir.path().join(KEY_FILE).exists());
 }
 
 #[test]
-fn network_with_ca_is_not_open() {
+fn cluster_with_ca_is_not_open() {
     let (begin, end) = (NOW, NOW + ROOT_VALIDITY);
     let ca =
-        Authority::create(generate_key(), NetworkId([3; 32]), &NetworkSpec::default(), begin, end)
+        Authority::create(generate_key(), ClusterId([3; 32]), &ClusterSpec::default(), begin, end)
             .expect("create CA");
     assert!(!ca.root().is_open());
     let root = pem("CERTIFICATE", ca.root().der());
     assert!(matches!(
-        join_open_network(root.as_bytes()),
-        Err(OpenError::NotOpen(NetworkId([3, ..])))
+        join_open_cluster(root.as_bytes()),
+        Err(OpenError::NotOpen(ClusterId([3, ..])))
     ));
-    assert!(matches!(join_open_network(b"not PEM"), Err(OpenError::Pem(_))));
-    // In a closed network, the CA may assign arbitrary ids.
+    assert!(matches!(join_open_cluster(b"not PEM"), Err(OpenError::Pem(_))));
+    // In a closed cluster, the CA may assign arbitrary ids.
     let key = generate_key().public_key();
     let der = ca.issue(&key, MemberId([9; 32]), begin, end, 7);
     assert_eq!(Certificate::parse(&der, ca.root()).map(|cert| cert.id), Ok(MemberId([9; 32])));
 }
 
 /// Covers the certificate variants that an attacker could issue with the root's key, which is
-/// public in an open network.
+/// public in an open cluster.
 #[test]
 fn key_has_exactly_one_valid_certificate() {
-    let (root, pem) = network();
-    let victim = join_open_network(pem.as_bytes()).expect("join");
+    let (root, pem) = cluster();
+    let victim = join_open_cluster(pem.as_bytes()).expect("join");
     let attacker =
         Authority::open(open_signer(&root.params.id), root.der()).expect("root key is public");
     let (key, id) = (victim.certificate.key(), victim.id());
@@ -90,8 +90,8 @@ fn key_has_exactly_one_valid_certificate() {
 
 #[test]
 fn certificate_with_modified_fields_is_rejected() {
-    let (root, pem) = network();
-    let victim = join_open_network(pem.as_bytes()).expect("join");
+    let (root, pem) = cluster();
+    let victim = join_open_cluster(pem.as_bytes()).expect("join");
     let attacker =
         Authority::open(open_signer(&root.params.id), root.der()).expect("root key is public");
     let issue_with = |change: Change<'_>| {
@@ -120,17 +120,17 @@ fn certificate_with_modified_fields_is_rejected() {
     }
 }
 
-/// Anyone can sign with the root's key in an open network, so its revocation lists cannot be
+/// Anyone can sign with the root's key in an open cluster, so its revocation lists cannot be
 /// trusted.
 #[test]
-fn r18_open_network_rejects_revocations() {
+fn r18_open_cluster_rejects_revocations() {
     use ifrit_core::{
         Command, Config, Input, Mono, Now, PersistedState, Protocol, Refused, RngSeed, Seeds,
         records::{RevocationEntry, RevocationFields},
     };
 
-    let (root, pem) = network();
-    let [me, victim] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("join"));
+    let (root, pem) = cluster();
+    let [me, victim] = [(); 2].map(|()| join_open_cluster(pem.as_bytes()).expect("join"));
     let config = Config {
         has_packets: true,
         is_draining: false,

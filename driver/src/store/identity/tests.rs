@@ -1,6 +1,6 @@
 use super::*;
 use ifrit_core::{
-    MemberId, NetworkId, Wall, certificate::CertificateError, crypto::Signer, params::NetworkSpec,
+    ClusterId, MemberId, Wall, certificate::CertificateError, crypto::Signer, params::ClusterSpec,
 };
 use ifrit_node::pki::{Authority, generate_key};
 use std::{fs, time::Duration};
@@ -10,7 +10,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 fn authority(seed: u8) -> Authority {
     let key = P256Signer::from_scalar(&[seed; 32]).expect("scalar is in range");
-    Authority::create(key, NetworkId([seed; 32]), &NetworkSpec::default(), START, START + DAY * 365)
+    Authority::create(key, ClusterId([seed; 32]), &ClusterSpec::default(), START, START + DAY * 365)
         .expect("default parameters are valid")
 }
 
@@ -75,7 +75,7 @@ fn mismatched_key_or_root_is_rejected() {
     let wrong_key = Identity::new(ours.root().der(), a.certificate.der(), b.signer.clone());
     assert!(matches!(wrong_key, Err(IdentityError::WrongKey(id)) if id == a.id()));
     let wrong_root = Identity::new(theirs.root().der(), a.certificate.der(), a.signer.clone());
-    assert!(matches!(wrong_root, Err(IdentityError::Certificate(CertificateError::OtherNetwork))));
+    assert!(matches!(wrong_root, Err(IdentityError::Certificate(CertificateError::OtherCluster))));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use crate::{
 use bytes::Bytes;
 use ifrit_core::{
     BROADCAST_MAX, MemberId, Mono, Now,
-    params::NetworkParams,
+    params::ClusterParams,
     records::{BroadcastMessage, SeriesId},
 };
 use std::{
@@ -80,7 +80,7 @@ pub(crate) struct Disseminator {
 impl Disseminator {
     pub(crate) fn new(signer: AppSigner, capacity: usize) -> Self {
         Self {
-            broadcasts: BroadcastState::new(*signer.network(), signer.me(), capacity),
+            broadcasts: BroadcastState::new(*signer.cluster(), signer.me(), capacity),
             neighbours: BTreeMap::new(),
             backoff: BTreeMap::new(),
             banned: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl Disseminator {
             refresh_at: Mono::default(),
             draining: None,
             unprocessed: BTreeMap::new(),
-            gossip_time: signer.network().gossip_time(),
+            gossip_time: signer.cluster().gossip_time(),
             signer,
         }
     }
@@ -98,7 +98,7 @@ impl Disseminator {
 struct ViewValidator<'a> {
     view: &'a dyn Directory,
     now: Now,
-    network: NetworkParams,
+    cluster: ClusterParams,
 }
 
 impl Validator for ViewValidator<'_> {
@@ -113,7 +113,7 @@ impl Validator for ViewValidator<'_> {
     }
 
     fn is_untimely(&self, message: &BroadcastMessage) -> bool {
-        untimely(&self.network, self.now.wall, message)
+        untimely(&self.cluster, self.now.wall, message)
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
@@ -407,7 +407,7 @@ impl Disseminator {
     }
 
     fn validator<'a>(&self, io: &Io<'a>) -> ViewValidator<'a> {
-        ViewValidator { view: io.view, now: io.now, network: *self.signer.network() }
+        ViewValidator { view: io.view, now: io.now, cluster: *self.signer.cluster() }
     }
 }
 

@@ -111,7 +111,7 @@ impl BroadcastState {
     /// bound ago. Pings have since announced them to the connected neighbours, and a silent
     /// neighbour could otherwise delay every stop.
     pub(crate) fn settle(&mut self, now: Mono) {
-        let bound = Params::derive(&self.network).detection;
+        let bound = Params::derive(&self.cluster).detection;
         for published in self.published.values_mut() {
             let (handed_over_end, handed_over_at) = published.handed_over;
             if now.since(handed_over_at) >= bound {
@@ -231,7 +231,7 @@ impl BroadcastState {
             Wall::from_unix_millis(
                 now.wall
                     .as_unix_millis()
-                    .saturating_sub(self.network.max_clock_skew().as_millis() as u64),
+                    .saturating_sub(self.cluster.max_clock_skew().as_millis() as u64),
             )
         } else {
             first_start

@@ -107,7 +107,7 @@ use ifrit_core::{
     MemberId, Mono, Now, Wall,
     crypto::{Signature, Signed},
     internals::{RateLimit, TokenBucket},
-    params::NetworkParams,
+    params::ClusterParams,
     records::{BroadcastMessage, BroadcastMessageError, SeriesId},
 };
 use std::{
@@ -157,8 +157,8 @@ pub(crate) trait Validator {
 
 /// Returns `true` if a message is older than the retention time or its timestamp is too far in the
 /// future.
-pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &BroadcastMessage) -> bool {
-    let max_clock_skew = network.max_clock_skew();
+pub(crate) fn untimely(cluster: &ClusterParams, now: Wall, message: &BroadcastMessage) -> bool {
+    let max_clock_skew = cluster.max_clock_skew();
     let is_future = message.at() > now + max_clock_skew;
     is_future || message.at() + BROADCAST_RETENTION + max_clock_skew < now
 }
@@ -193,7 +193,7 @@ enum Timer {
 /// The local member's broadcast state machine.
 #[derive(Debug)]
 pub(crate) struct BroadcastState {
-    network: NetworkParams,
+    cluster: ClusterParams,
     me: MemberId,
     gossip_time: Duration,
     published: BTreeMap<SeriesId, Published>,
@@ -223,11 +223,11 @@ pub(crate) struct BroadcastState {
 }
 
 impl BroadcastState {
-    pub(crate) fn new(network: NetworkParams, me: MemberId, capacity: usize) -> Self {
+    pub(crate) fn new(cluster: ClusterParams, me: MemberId, capacity: usize) -> Self {
         Self {
-            network,
+            cluster,
             me,
-            gossip_time: network.gossip_time(),
+            gossip_time: cluster.gossip_time(),
             published: BTreeMap::new(),
             first_start: Wall::UNIX_EPOCH,
             restored_at: Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH },
@@ -289,7 +289,7 @@ impl BroadcastState {
 
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
         let message =
-            BroadcastMessage::new(&self.network, series_id, sequence, wall, (topic, bytes), sign);
+            BroadcastMessage::new(&self.cluster, series_id, sequence, wall, (topic, bytes), sign);
         published.unsent_bytes += size(&message);
 
         // Opening the series may end an earlier generation of the local member, but no broadcasts
@@ -441,7 +441,7 @@ impl BroadcastState {
             self.prune_at = now + PRUNE_INTERVAL;
             // Outlast the window in which `untimely` accepts a broadcast, or a replay of it would
             // be delivered again.
-            let author_ttl = BROADCAST_RETENTION + 2 * self.network.max_clock_skew();
+            let author_ttl = BROADCAST_RETENTION + 2 * self.cluster.max_clock_skew();
             self.store.prune(now, author_ttl, validator);
             self.saved_quotas.retain(|_, uploaded| !uploaded.is_full(now));
         }
@@ -608,9 +608,9 @@ impl BroadcastState {
         bytes: &[u8],
         validator: &impl Validator,
     ) {
-        let message = match BroadcastMessage::parse(bytes, &self.network) {
+        let message = match BroadcastMessage::parse(bytes, &self.cluster) {
             Ok(message) => message,
-            Err(BroadcastMessageError::NewerVersion | BroadcastMessageError::OtherNetwork) => {
+            Err(BroadcastMessageError::NewerVersion | BroadcastMessageError::OtherCluster) => {
                 return;
             }
             Err(BroadcastMessageError::Malformed) => {
@@ -803,7 +803,7 @@ impl BroadcastState {
     /// up to date.
     fn announce(&mut self, series_id: SeriesId, fetch: &Fetch, validator: &impl Validator) {
         let (range, tip) = self.store.range(series_id);
-        let rings = self.network.rings;
+        let rings = self.cluster.rings;
         // The tip selects the rings, so that all members use the same rings.
         let first_ring = usize::from(tip[0] % rings);
 

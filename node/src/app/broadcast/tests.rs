@@ -6,7 +6,7 @@ mod net;
 
 use self::net::*;
 use super::*;
-use ifrit_core::{NetworkId, Wall, params::NetworkSpec};
+use ifrit_core::{ClusterId, Wall, params::ClusterSpec};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -221,7 +221,7 @@ fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
     let series_id = SeriesId { author: id(7), generation: 1, topic: [0; 8] };
     let signed_message = |text: &[u8]| {
-        BroadcastMessage::new(&network(), series_id, 0, Wall::UNIX_EPOCH, ("", text), |body| {
+        BroadcastMessage::new(&cluster(), series_id, 0, Wall::UNIX_EPOCH, ("", text), |body| {
             sign(id(7), body)
         })
     };
@@ -253,7 +253,7 @@ fn equivocation_is_reported_once() {
 #[test]
 fn store_respects_configured_capacity() {
     for capacity in [20_000, 100_000] {
-        let mut state = BroadcastState::new(network(), id(0), capacity);
+        let mut state = BroadcastState::new(cluster(), id(0), capacity);
         for author in 10..60u8 {
             let series_id = SeriesId { author: id(author), generation: 1, topic: [0; 8] };
             state.open(Mono::ORIGIN, series_id);
@@ -263,7 +263,7 @@ fn store_respects_configured_capacity() {
                     Mono::ORIGIN,
                     Stamp::at(Mono::ORIGIN),
                     BroadcastMessage::new(
-                        &network(),
+                        &cluster(),
                         series_id,
                         n,
                         Wall::UNIX_EPOCH,
@@ -281,14 +281,14 @@ fn store_respects_configured_capacity() {
 #[test]
 fn offer_overflow_triggers_resync() {
     let mut net = Net::new(2);
-    let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+    let mut state = BroadcastState::new(cluster(), id(0), BROADCAST_STORED_BYTES);
     // Exceed the per-neighbour offer limit: 150 authors with 4 generations each.
     for author in 10..160u8 {
         for generation in 1..=BROADCAST_GENERATIONS_MAX as u64 {
             let series_id = SeriesId { author: id(author), generation, topic: [0; 8] };
             state.open(net.now, series_id);
             let message = BroadcastMessage::new(
-                &network(),
+                &cluster(),
                 series_id,
                 0,
                 Wall::UNIX_EPOCH,
@@ -375,7 +375,7 @@ fn positions_survive_restarts() {
         [&first_start[..], &series_id.author.0, numbers.as_flattened(), &series_id.topic].concat();
 
     for _ in 0..2 {
-        let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+        let mut state = BroadcastState::new(cluster(), id(0), BROADCAST_STORED_BYTES);
         state.restore(clocks(Mono::from_nanos(MS)), &saved, false);
         assert_eq!(
             (
@@ -390,7 +390,7 @@ fn positions_survive_restarts() {
 
 #[test]
 fn topics_are_numbered_separately_and_limited() {
-    let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+    let mut state = BroadcastState::new(cluster(), id(0), BROADCAST_STORED_BYTES);
     let mut publish = |topic: usize| {
         state.publish(
             clocks(Mono::from_nanos(MS)),
@@ -428,7 +428,7 @@ fn hostile() -> impl Strategy<Value = BroadcastFrame> {
         });
     let body = (series_id, 0..100u64, any::<bool>()).prop_map(|(series_id, sequence, is_valid)| {
         let message = BroadcastMessage::new(
-            &network(),
+            &cluster(),
             series_id,
             sequence,
             Wall::UNIX_EPOCH,

@@ -10,7 +10,7 @@ use crate::{
     limits::{GOSSIP_INTERVAL_MIN, GOSSIP_MAX},
 };
 use bytes::Bytes;
-use ifrit_core::{Mono, params::NetworkParams};
+use ifrit_core::{Mono, params::ClusterParams};
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -29,10 +29,10 @@ pub(crate) struct Gossip {
 impl Gossip {
     /// The interval defaults to the gossip time, within which a new note reaches all members. A
     /// shorter interval costs more than the membership protocol itself.
-    pub(crate) fn new(network: &NetworkParams, interval: Option<Duration>) -> Self {
-        let period = interval.unwrap_or_else(|| network.gossip_time()).max(GOSSIP_INTERVAL_MIN);
-        let timeout = period.max(network.gossip_time());
-        Self { content: None, period, timeout, due: Mono::default(), ring: 0, rings: network.rings }
+    pub(crate) fn new(cluster: &ClusterParams, interval: Option<Duration>) -> Self {
+        let period = interval.unwrap_or_else(|| cluster.gossip_time()).max(GOSSIP_INTERVAL_MIN);
+        let timeout = period.max(cluster.gossip_time());
+        Self { content: None, period, timeout, due: Mono::default(), ring: 0, rings: cluster.rings }
     }
 
     /// Sets the content; `None` stops gossiping. Returns `false` if the content is too large.

@@ -628,7 +628,7 @@ fn failed_request_by_address_reports_one_result() {
     let end = world.end(1);
     let late = end.session(now).requests().send(addr(9), "?".into(), short);
     assert_eq!(wait_for_result(&mut world, 1, late), Err(RequestError::NotSent));
-    // A member of another network counts as unreachable.
+    // A member of another cluster counts as unreachable.
     let outsider = identity(&authority(1), 7);
     world.start_as(7, &outsider);
     let foreign = send_to_addr(&mut world, 1, addr(7));

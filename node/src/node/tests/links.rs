@@ -3,10 +3,10 @@
 use super::*;
 use crate::{StreamError, StreamEvent, Target, limits::IDLE_TIMEOUT};
 use ifrit_core::{
-    DisconnectReason, LinkError, NetworkId,
+    ClusterId, DisconnectReason, LinkError,
     crypto::P256Signer,
     internals::{DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, FRAME_RECORDS},
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 
 const MEMBERS: u8 = 8;
@@ -33,10 +33,10 @@ impl Pair {
     fn new() -> Self {
         let mut world = World::new();
         let key = P256Signer::from_scalar(&[1; 32]).unwrap();
-        let spec = NetworkSpec { rings: Some(1), ..NetworkSpec::default() };
+        let spec = ClusterSpec { rings: Some(1), ..ClusterSpec::default() };
         world.authority = Authority::create(
             key,
-            NetworkId([0; 32]),
+            ClusterId([0; 32]),
             &spec,
             START,
             Wall::from_unix_millis(u64::from(u32::MAX) * 1000),

@@ -3,9 +3,9 @@
 
 use crate::pki::{Authority, Identity};
 use ifrit_core::{
-    MemberId, Mono, NetworkId, Now, Wall,
+    ClusterId, MemberId, Mono, Now, Wall,
     crypto::{P256Signer, Signer, hash},
-    params::NetworkSpec,
+    params::ClusterSpec,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,8 +21,8 @@ pub(crate) const RTT: Duration = Duration::from_millis(5);
 pub(crate) fn authority(n: u8) -> Authority {
     let key = P256Signer::from_scalar(&[n + 1; 32]).expect("scalar is in range");
     let until = Wall::from_unix_millis(START.as_unix_millis() + 3650 * DAY);
-    Authority::create(key, NetworkId([n; 32]), &NetworkSpec::default(), START, until)
-        .expect("valid network parameters")
+    Authority::create(key, ClusterId([n; 32]), &ClusterSpec::default(), START, until)
+        .expect("valid cluster parameters")
 }
 
 /// Returns the id of member `n`. Ids sort in the same order as `n`.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::pki::identity::generate_key;
 use ifrit_core::{
-    NetworkId, Wall,
+    ClusterId, Wall,
     certificate::Certificate,
     crypto::Signer,
     records::{RevocationEntry, RevocationFields, Revocations},
@@ -110,15 +110,15 @@ fn r18_newcomer_with_new_root_joins_via_outdated_members() {
 fn r18_root_not_signed_by_former_root_is_rejected() {
     let mut world = World::joined(2);
 
-    // The attacker's root has the same network id and differs only in its key.
+    // The attacker's root has the same cluster id and differs only in its key.
     let attacker = Authority::create(
         generate_key(),
-        NetworkId(world.authority.root().params.id.0),
-        &ifrit_core::params::NetworkSpec::default(),
+        ClusterId(world.authority.root().params.id.0),
+        &ifrit_core::params::ClusterSpec::default(),
         START,
         START + HOUR * 24 * 365,
     );
-    let attacker = attacker.expect("valid network parameters");
+    let attacker = attacker.expect("valid cluster parameters");
     let next =
         attacker.successor(generate_key(), START, START + HOUR, START + HOUR).expect("valid dates");
 

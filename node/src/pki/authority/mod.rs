@@ -10,10 +10,10 @@ pub use self::csr::{CSR_MAX, CsrError, generate_csr, requested_key};
 use self::key::{DeterministicKey, SubjectKey};
 use der::{Encode, asn1::OctetString};
 use ifrit_core::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     certificate::{CertificateError, GRANT_OID, Grant, GrantError, PARAMS_OID, Root, member_uri},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
-    params::{NetworkParams, NetworkSpec, ParamsError},
+    params::{ClusterParams, ClusterSpec, ParamsError},
 };
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType,
@@ -36,7 +36,7 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// same key, id, dates and serial number produce the same bytes on every machine. The simulator
 /// relies on this.
 ///
-/// The `ifrit-ca` crate adds a database and a service. In an open network, each member uses this
+/// The `ifrit-ca` crate adds a database and a service. In an open cluster, each member uses this
 /// module to issue its own certificate.
 #[derive(Debug)]
 pub struct Authority {
@@ -48,7 +48,7 @@ pub struct Authority {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthorityError {
-    /// The network parameters are invalid.
+    /// The cluster parameters are invalid.
     #[error(transparent)]
     Params(#[from] ParamsError),
     /// The root certificate is invalid.
@@ -60,7 +60,7 @@ pub enum AuthorityError {
 }
 
 impl Authority {
-    /// Creates a network: a self-signed root that contains the parameters derived from `spec`.
+    /// Creates a cluster: a self-signed root that contains the parameters derived from `spec`.
     ///
     /// Dates are truncated to whole seconds. The root has serial number 1.
     ///
@@ -69,24 +69,24 @@ impl Authority {
     /// [`AuthorityError::Root`] if `not_after` precedes `not_before`.
     pub fn create(
         key: P256Signer,
-        network: NetworkId,
-        spec: &NetworkSpec,
+        cluster: ClusterId,
+        spec: &ClusterSpec,
         not_before: Wall,
         not_after: Wall,
     ) -> Result<Self, AuthorityError> {
-        let params = NetworkParams::new(network, spec)?;
+        let params = ClusterParams::new(cluster, spec)?;
         let der = self_signed_root(&params, 1, &key, not_before, not_after);
         let root = Root::parse(&der, &P256Verifier)?;
         Ok(Self { key, root })
     }
 
-    /// Creates the network's next root, with a new key. The old root signs a cross-certificate that
+    /// Creates the cluster's next root, with a new key. The old root signs a cross-certificate that
     /// names the new root as its successor. Members accept certificates from both roots until
     /// `until`, which may have passed.
     ///
     /// # Errors
     /// Returns [`AuthorityError::Root`] if the dates are out of order, `key` is the current root's
-    /// key, or the network is open.
+    /// key, or the cluster is open.
     pub fn successor(
         &self,
         key: P256Signer,
@@ -104,7 +104,7 @@ impl Authority {
     /// the patience is invalid, or [`AuthorityError::Root`] if any other parameter changes.
     pub fn successor_with(
         &self,
-        params: &NetworkParams,
+        params: &ClusterParams,
         key: P256Signer,
         not_before: Wall,
         not_after: Wall,
@@ -128,10 +128,10 @@ impl Authority {
     ///
     /// # Errors
     /// Returns [`AuthorityError::Params`] if the patience is invalid, or [`AuthorityError::Root`]
-    /// if any other parameter changes or the network is open.
+    /// if any other parameter changes or the cluster is open.
     pub fn reissue(
         &self,
-        params: &NetworkParams,
+        params: &ClusterParams,
         not_before: Wall,
     ) -> Result<Self, AuthorityError> {
         params.check()?;
@@ -260,16 +260,16 @@ impl Authority {
     }
 }
 
-/// Creates a self-signed root certificate (DER) that contains the network parameters.
+/// Creates a self-signed root certificate (DER) that contains the cluster parameters.
 fn self_signed_root(
-    network: &NetworkParams,
+    cluster: &ClusterParams,
     serial: u64,
     key: &P256Signer,
     not_before: Wall,
     not_after: Wall,
 ) -> Vec<u8> {
-    let mut params = ca_params(&network.id, serial, not_before, not_after);
-    params.custom_extensions = vec![extension(&PARAMS_OID.map(u64::from), &network.encode())];
+    let mut params = ca_params(&cluster.id, serial, not_before, not_after);
+    params.custom_extensions = vec![extension(&PARAMS_OID.map(u64::from), &cluster.encode())];
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 
@@ -280,17 +280,17 @@ fn extension(oid: &[u64], value: &[u8]) -> CustomExtension {
     CustomExtension::from_oid_content(oid, value.expect("extension values are small"))
 }
 
-/// Returns the parameters of a root certificate or cross-certificate. Each root of a network has a
+/// Returns the parameters of a root certificate or cross-certificate. Each root of a cluster has a
 /// distinct subject name.
 fn ca_params(
-    network: &NetworkId,
+    cluster: &ClusterId,
     serial: u64,
     not_before: Wall,
     not_after: Wall,
 ) -> CertificateParams {
     let suffix = if serial == 1 { String::new() } else { format!(" root {serial}") };
     let mut params = base_params(serial, not_before, not_after);
-    params.distinguished_name.push(DnType::CommonName, format!("ifrit {network}{suffix}"));
+    params.distinguished_name.push(DnType::CommonName, format!("ifrit {cluster}{suffix}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

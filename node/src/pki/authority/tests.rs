@@ -14,8 +14,8 @@ fn signer(seed: u8) -> P256Signer {
 }
 
 fn authority(seed: u8) -> Authority {
-    let spec = NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() };
-    Authority::create(signer(seed), NetworkId([seed; 32]), &spec, START, END).expect("valid spec")
+    let spec = ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() };
+    Authority::create(signer(seed), ClusterId([seed; 32]), &spec, START, END).expect("valid spec")
 }
 
 #[test]
@@ -35,16 +35,16 @@ fn issuance_is_deterministic_and_accepted_by_core() {
             && certificate.verify(ca.root(), &P256Verifier)
     );
     assert_eq!(ca.root().params.rings, 23);
-    assert_eq!(ca.root().params.id, NetworkId([1; 32]));
+    assert_eq!(ca.root().params.id, ClusterId([1; 32]));
 }
 
-/// In an open network every member derives its own certificate, so the encoding must not change
+/// In an open cluster every member derives its own certificate, so the encoding must not change
 /// with the version of rcgen.
 #[test]
 fn certificate_encoding_is_stable() {
-    let spec = NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() };
+    let spec = ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() };
     let ca =
-        Authority::create(signer(1), NetworkId([1; 32]), &spec, START, END).expect("valid spec");
+        Authority::create(signer(1), ClusterId([1; 32]), &spec, START, END).expect("valid spec");
     let key = signer(2).public_key();
     let next = ca.successor(signer(3), START, END, END).expect("valid rotation");
     let member = ca.issue(
@@ -75,12 +75,12 @@ fn renewal_preserves_id_and_key() {
 fn certificate_from_other_ca_is_rejected() {
     let (ours, theirs) = (authority(1), authority(3));
     let der = theirs.issue(&signer(2).public_key(), MemberId([9; 32]), START, END, 7);
-    assert_eq!(Certificate::parse(&der, ours.root()), Err(CertificateError::OtherNetwork));
+    assert_eq!(Certificate::parse(&der, ours.root()), Err(CertificateError::OtherCluster));
 
-    // A CA that claims our network id with its own key issues well-formed certificates with invalid
+    // A CA that claims our cluster id with its own key issues well-formed certificates with invalid
     // signatures.
     let impostor =
-        Authority::create(signer(3), NetworkId([1; 32]), &NetworkSpec::default(), START, END)
+        Authority::create(signer(3), ClusterId([1; 32]), &ClusterSpec::default(), START, END)
             .expect("default spec is valid");
     let der = impostor.issue(&signer(2).public_key(), MemberId([9; 32]), START, END, 7);
     let certificate =

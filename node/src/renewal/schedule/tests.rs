@@ -1,6 +1,6 @@
 use super::*;
 use crate::pki::{authority::Authority, identity::generate_key};
-use ifrit_core::{MemberId, NetworkId, crypto::Signer, params::NetworkSpec};
+use ifrit_core::{ClusterId, MemberId, crypto::Signer, params::ClusterSpec};
 
 const ISSUED: Wall = Wall::from_unix_millis(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -10,8 +10,8 @@ const ROTATED: Duration = Duration::from_secs(40 * 24 * 3600);
 const ROOT_BEGIN: Wall = Wall::from_unix_millis(ISSUED.as_unix_millis() - 86_400_000);
 
 fn authority() -> Authority {
-    let spec = NetworkSpec::default();
-    Authority::create(generate_key(), NetworkId([1; 32]), &spec, ROOT_BEGIN, ISSUED + DAY * 100)
+    let spec = ClusterSpec::default();
+    Authority::create(generate_key(), ClusterId([1; 32]), &spec, ROOT_BEGIN, ISSUED + DAY * 100)
         .unwrap()
 }
 
@@ -236,7 +236,7 @@ fn check_in_rate_is_independent_of_the_cluster_size() {
         let times = check_ins(settled(members), 40);
         assert!(times[0] <= FIRST_CHECK_IN_DELAY_MAX);
         let each = times[39] / 40 / members as u32;
-        let expected = DRAW_INTERVAL / (DRAWN as u32 + 1)..NETWORK_INTERVAL;
+        let expected = DRAW_INTERVAL / (DRAWN as u32 + 1)..CLUSTER_INTERVAL;
         assert!(expected.contains(&each), "{each:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::transport::{lane::LaneOut, probe::word};
 use data_encoding::HEXLOWER;
-use ifrit_core::{Lane, NetworkId, internals::FRAME_CLOCK_REQUEST};
+use ifrit_core::{ClusterId, Lane, internals::FRAME_CLOCK_REQUEST};
 use std::{fs, path::Path};
 
 /// Asserts that the test vector `name` in WIRE.md equals `bytes`. Each line of a vector starts with
@@ -20,9 +20,9 @@ pub(crate) fn assert_wire_vector(name: &str, bytes: &[u8]) {
 
 #[test]
 fn packets_and_lanes_match_wire_vectors() {
-    let network = NetworkId([3; 32]);
-    assert_wire_vector("packet knock", [word(&network, 0), [9; 8]].as_flattened());
-    assert_wire_vector("packet knock-answer", [word(&network, 1), [9; 8]].as_flattened());
+    let cluster = ClusterId([3; 32]);
+    assert_wire_vector("packet knock", [word(&cluster, 0), [9; 8]].as_flattened());
+    assert_wire_vector("packet knock-answer", [word(&cluster, 1), [9; 8]].as_flattened());
     let mut lane = LaneOut::default();
     lane.push(&[FRAME_CLOCK_REQUEST]).expect("lane should have capacity");
     assert_wire_vector("lane records", &lane.all(Lane::Records));

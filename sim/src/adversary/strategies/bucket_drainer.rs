@@ -19,7 +19,7 @@ const PARAMS: &[Param] = &[
     ("copies", "5", "garbage notes per victim, peer and round"),
 ];
 
-/// Byte range of the epoch in a note body, after the version, domain, network and id.
+/// Byte range of the epoch in a note body, after the version, domain, cluster and id.
 const EPOCH_AT: core::ops::Range<usize> = 42..50;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {

@@ -3,7 +3,7 @@
 //!
 //! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the
 //! accuser's ring. It may disable as many rings as the tolerance allows. The probability that it
-//! has more Byzantine predecessors than that is at most the network's accepted risk (R4). An
+//! has more Byzantine predecessors than that is at most the cluster's accepted risk (R4). An
 //! accusation is only valid if it comes from the closest predecessor (R2).
 
 use crate::{

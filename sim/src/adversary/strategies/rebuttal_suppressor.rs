@@ -12,7 +12,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{MemberId, params::NetworkParams, records::Note};
+use ifrit_core::{MemberId, params::ClusterParams, records::Note};
 
 pub(super) const STRATEGY: Strategy =
     Strategy { name: "rebuttal-suppressor", params: PARAMS, make };
@@ -33,7 +33,7 @@ struct Suppressor {
 }
 
 impl Suppressor {
-    fn is_rebuttal(&self, params: &NetworkParams, bundle: &Bundle) -> bool {
+    fn is_rebuttal(&self, params: &ClusterParams, bundle: &Bundle) -> bool {
         let note = bundle.note.as_ref().and_then(|note| Note::parse(note, params).ok());
         !self.colluders.contains(&bundle.id) && note.is_some_and(|note| note.is_rebuttal())
     }

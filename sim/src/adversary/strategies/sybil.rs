@@ -1,7 +1,7 @@
-//! Introduces identities certified by a different CA that uses the same network id.
+//! Introduces identities certified by a different CA that uses the same cluster id.
 //!
 //! *Goal*: create enough identities to surround a victim on every ring. *Defence*: a certificate
-//! must be signed by this network's root. Sending any other certificate is misbehaviour (R22) and
+//! must be signed by this cluster's root. Sending any other certificate is misbehaviour (R22) and
 //! closes the link.
 
 use crate::{
@@ -14,7 +14,7 @@ use core::time::Duration;
 use ifrit_core::{
     MemberId, Wall,
     crypto::{P256Signer, Signer},
-    params::NetworkSpec,
+    params::ClusterSpec,
     records::{Mask, NoteFields},
 };
 use ifrit_node::pki::Authority;
@@ -56,7 +56,7 @@ impl Sybil {
     fn create_identities(&mut self, ctx: &AdversaryCtx<'_>) -> Option<Vec<Bundle>> {
         let from = Wall::from_unix_millis(ctx.now.wall.as_unix_millis() - 3_600_000);
         let until = ctx.now.wall + VALIDITY;
-        let spec = NetworkSpec {
+        let spec = ClusterSpec {
             members: ctx.params.members,
             rings: Some(ctx.params.rings),
             ..crate::world::default_spec()

@@ -15,7 +15,7 @@ Examples:
   ifrit-sim run my-scenario.toml --members 100 --seed 7 --json
   ifrit-sim run liar --seed 1 --report liar.html
   ifrit-sim run crash --members 10 --seed 1 --timeline
-  ifrit-sim sweep crash --members 16,64 --set network_params.patience=1s,2s,4s --csv runs.csv
+  ifrit-sim sweep crash --members 16,64 --set cluster_params.patience=1s,2s,4s --csv runs.csv
   ifrit-sim sweep crash liar restart --seeds 256 --members 20
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl
   ifrit-sim search --for 5m --seed 1
@@ -24,7 +24,7 @@ Examples:
 
 Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.";
 
-/// Checks the Ifrit protocol in a simulated network with Byzantine members, packet loss and
+/// Checks the Ifrit protocol in a simulated cluster with Byzantine members, packet loss and
 /// partitions
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]

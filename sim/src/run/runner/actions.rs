@@ -137,7 +137,7 @@ impl Runner<'_> {
     }
 
     /// Performs `action`. Returns the groups of members that it affected, or none if it is
-    /// network-wide.
+    /// cluster-wide.
     fn perform(
         &mut self,
         action: &ScenarioAction,

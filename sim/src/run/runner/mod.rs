@@ -7,7 +7,7 @@ mod paths;
 
 use self::{churn::Cycle, operator::Operator};
 use super::{
-    CallCounter, Completion, NetworkSummary, Operation, Options, Outcome, Verdict, ViewSizes,
+    CallCounter, ClusterSummary, Completion, Operation, Options, Outcome, Verdict, ViewSizes,
     Violation,
     active_period::ActivePeriod,
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
@@ -708,7 +708,7 @@ impl<'a> Runner<'a> {
                 .map(|it| (it.key().into(), it.value().into()))
                 .collect(),
             members: self.scenario.members,
-            network: NetworkSummary {
+            cluster: ClusterSummary {
                 rings: params.rings,
                 patience_s: params.patience.as_secs_f64(),
                 preset: preset_name(self.scenario.preset).into(),

@@ -38,7 +38,7 @@ pub(super) struct Operator {
     pub(super) failure: Option<String>,
 }
 
-/// The groups of an action that has had an effect on the whole network, or none.
+/// The groups of an action that has had an effect on the whole cluster, or none.
 fn effect(has_effect: bool) -> Vec<Vec<usize>> {
     if has_effect { Vec::new() } else { vec![Vec::new()] }
 }

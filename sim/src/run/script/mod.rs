@@ -250,7 +250,7 @@ impl Script {
 }
 
 fn flood_relays(world: &mut World, by: usize, relays: &[usize], target: usize) {
-    let network = *world.pki().params();
+    let cluster = *world.pki().params();
     let observer = world.id(by);
     let target = world.id(target);
 
@@ -258,7 +258,7 @@ fn flood_relays(world: &mut World, by: usize, relays: &[usize], target: usize) {
         dial(world, by, relay);
         for index in 0..=RELAYED_BURST as u128 {
             let nonce = (u128::from(world.now().as_nanos()) << 64) | index;
-            let probe = wire::relayed_probe(&network, &observer, &target, &nonce.to_be_bytes());
+            let probe = wire::relayed_probe(&cluster, &observer, &target, &nonce.to_be_bytes());
             world.inject_datagram(by, relay, &[&[DATAGRAM_PACKET], &probe[..]].concat());
         }
     }

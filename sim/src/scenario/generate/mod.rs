@@ -60,7 +60,7 @@ const PREFIX: &str = "generated:";
 pub fn generate(seed: u64) -> String {
     let text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed, None) };
     let text = if seed % 8 >= 6 {
-        text.replacen("[network_params]\n", "[network_params]\naudits = false\n", 1)
+        text.replacen("[cluster_params]\n", "[cluster_params]\naudits = false\n", 1)
     } else {
         text
     };
@@ -90,7 +90,7 @@ fn with_expectations(mut text: String) -> String {
         text += "false_removals = 0\n";
     }
 
-    if scenario.network_params.rings.is_some_and(|rings| rings <= 3)
+    if scenario.cluster_params.rings.is_some_and(|rings| rings <= 3)
         && !scenario.adversary.is_empty()
     {
         // A crashed member may have no correct monitor. `crash-detected` applies if it has one.
@@ -109,7 +109,7 @@ fn mixed(seed: u64) -> String {
     let until = if rng.below(32) == 0 { 700 } else { 80 };
     let mut text = format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until}s\"\n\
-         start = \"{start}\"\npreset = \"{preset}\"\n\n[network_params]\nmembers = {members}\nrings = {rings}\nepsilon = 0.001\n",
+         start = \"{start}\"\npreset = \"{preset}\"\n\n[cluster_params]\nmembers = {members}\nrings = {rings}\nepsilon = 0.001\n",
     );
 
     links(&mut rng, &mut text);
@@ -140,7 +140,7 @@ fn meets_gossip_time(scenario: &Scenario) -> bool {
     });
 
     let gossip_time =
-        Params::derive(&scenario.network().expect("scenario was validated")).gossip_time;
+        Params::derive(&scenario.cluster().expect("scenario was validated")).gossip_time;
     scenario.links.latency.plus(added.sum()).delivers_within(gossip_time, scenario.links.loss)
 }
 
@@ -248,8 +248,8 @@ fn add_pauses(rng: &mut ScenarioRng, text: &mut String) {
     }
 
     let patience = rng.pick(&["500ms", "1s", "2s", "10s"]);
-    let network = "[network_params]\n";
-    *text = text.replacen(network, &format!("{network}patience = \"{patience}\"\n"), 1);
+    let cluster = "[cluster_params]\n";
+    *text = text.replacen(cluster, &format!("{cluster}patience = \"{patience}\"\n"), 1);
 
     for _ in 0..=rng.below(3) {
         let at = 1 + rng.below(40);

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::world::quic::tls;
 use ifrit_ca::internals::{read_request, write_response};
-use ifrit_core::params::NetworkParams;
+use ifrit_core::params::ClusterParams;
 use ifrit_driver::host::{
     Connection, File, Host, Lock, LockError, Metadata, ProbeTarget, Untrusted,
 };
@@ -71,7 +71,7 @@ impl Host for VirtualHost {
         }))
     }
 
-    fn probe(&self, targets: &[ProbeTarget], _: &NetworkParams) -> io::Result<bool> {
+    fn probe(&self, targets: &[ProbeTarget], _: &ClusterParams) -> io::Result<bool> {
         Ok(targets.iter().any(|target| self.shared.answers_ca(target.member, target.addr)))
     }
 

@@ -22,7 +22,7 @@ pub struct Ideal {
 }
 
 impl Ideal {
-    /// Creates the scheme for a network whose CA has the keys `ca`.
+    /// Creates the scheme for a cluster whose CA has the keys `ca`.
     pub fn new(secret: [u8; 32], ca: [PublicKey; 2]) -> Self {
         Self { secret, ca, checked: Arc::default() }
     }

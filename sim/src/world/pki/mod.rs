@@ -6,10 +6,10 @@ pub use ideal::{Ideal, IdealSigner};
 
 use crate::rng::{CounterRng, Decision};
 use ifrit_core::{
-    MemberId, NetworkId, Wall,
+    ClusterId, MemberId, Wall,
     certificate::{Grant, GrantError, Root},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer, Verifier},
-    params::{NetworkParams, NetworkSpec},
+    params::{ClusterParams, ClusterSpec},
     records::{self, Accusation, Note, RevocationEntry, Revocations},
 };
 use ifrit_node::pki::Authority;
@@ -39,7 +39,7 @@ const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Index that identifies the CA in random decisions. Members have small indices.
 const CA: usize = usize::MAX;
 
-/// The CA of a network, and the signature scheme used by its members.
+/// The CA of a cluster, and the signature scheme used by its members.
 #[derive(Debug)]
 pub struct Pki {
     authority: Authority,
@@ -50,7 +50,7 @@ pub struct Pki {
     rng: CounterRng,
     /// Public keys by secret scalar. Never iterated.
     keys: Mutex<HashMap<[u8; 32], PublicKey>>,
-    /// Members enrolled so far, if this network is shared by several worlds. Never iterated.
+    /// Members enrolled so far, if this cluster is shared by several worlds. Never iterated.
     enrolled: Option<Mutex<HashMap<usize, Credentials>>>,
 }
 
@@ -66,17 +66,17 @@ pub struct Credentials {
 }
 
 impl Pki {
-    /// Creates the PKI for the network described by `spec`. All randomness is derived from `rng`.
+    /// Creates the PKI for the cluster described by `spec`. All randomness is derived from `rng`.
     ///
     /// # Panics
-    /// Panics if the network spec is invalid.
-    pub fn new(spec: &NetworkSpec, crypto: Crypto, rng: CounterRng) -> Self {
+    /// Panics if the cluster spec is invalid.
+    pub fn new(spec: &ClusterSpec, crypto: Crypto, rng: CounterRng) -> Self {
         let key =
             P256Signer::from_scalar(&scalar(rng, CA)).expect("scalar is below the group order");
-        let network = NetworkId(rng.bytes(Decision::Identity, CA, 1));
+        let cluster = ClusterId(rng.bytes(Decision::Identity, CA, 1));
         let not_before = Wall::from_unix_millis(WALL_START.as_unix_millis() - 24 * 3600 * 1000);
-        let authority = Authority::create(key, network, spec, not_before, WALL_START + VALIDITY)
-            .expect("network spec is valid");
+        let authority = Authority::create(key, cluster, spec, not_before, WALL_START + VALIDITY)
+            .expect("cluster spec is valid");
 
         let next =
             P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("scalar is below the group order");
@@ -95,7 +95,7 @@ impl Pki {
         }
     }
 
-    /// Makes this network shareable between worlds. Each member is enrolled only once.
+    /// Makes this cluster shareable between worlds. Each member is enrolled only once.
     pub fn shared(self) -> Arc<Self> {
         Arc::new(Self { enrolled: Some(Mutex::default()), ..self })
     }
@@ -160,8 +160,8 @@ impl Pki {
         self.authority.root()
     }
 
-    /// Returns the network parameters.
-    pub fn params(&self) -> &NetworkParams {
+    /// Returns the cluster parameters.
+    pub fn params(&self) -> &ClusterParams {
         &self.authority.root().params
     }
 
@@ -197,14 +197,14 @@ impl Pki {
         self.successor().issue(&self.key(scalar), id, from, from + VALIDITY, from.as_unix_millis())
     }
 
-    /// Like [`succeed`](Self::succeed), but also changes the network's patience.
+    /// Like [`succeed`](Self::succeed), but also changes the cluster's patience.
     ///
     /// # Panics
     /// Panics if the patience is invalid or `until` is before the start of the world.
     pub fn succeed_with_patience(&self, patience: Duration, until: Wall) -> Authority {
         let patience_ms =
             u32::try_from(patience.as_millis()).expect("patience fits in u32 milliseconds");
-        let params = NetworkParams { patience_ms, ..*self.params() };
+        let params = ClusterParams { patience_ms, ..*self.params() };
 
         let from = self.root().not_before;
         let to = WALL_START + VALIDITY * 2;
@@ -216,7 +216,7 @@ impl Pki {
     ///
     /// # Panics
     /// Panics if anything but the timing changes, or if `sequence` is 0.
-    pub fn reissue(&self, sequence: u64, params: &NetworkParams) -> Revocations {
+    pub fn reissue(&self, sequence: u64, params: &ClusterParams) -> Revocations {
         let next = self.authority.reissue(params, WALL_START + Duration::from_secs(sequence));
         let next = next.expect("only the timing changes");
         sign_list(&next, sequence, &[], next.root().bundle())

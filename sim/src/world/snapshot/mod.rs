@@ -23,7 +23,7 @@ pub struct WorldSnapshot<'a> {
     pub truth: &'a GroundTruth,
     /// The members that each member sees as live, as reported to its application.
     pub views: &'a Views,
-    /// The protocol's timing parameters and limits for this network.
+    /// The protocol's timing parameters and limits for this cluster.
     pub params: &'a Params,
 }
 

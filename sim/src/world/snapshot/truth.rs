@@ -40,7 +40,7 @@ pub struct MemberFacts {
     /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono::ORIGIN`
     /// if there was no disturbance.
     pub disturbed_until: Mono,
-    /// End time of the member's last pause. A pause within the network's patience is not a
+    /// End time of the member's last pause. A pause within the cluster's patience is not a
     /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
     /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,

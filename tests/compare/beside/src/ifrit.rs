@@ -9,7 +9,7 @@ use ifrit_tokio::{
     low_level::{
         ifrit_node::{
             ifrit_core::{
-                NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields,
+                ClusterId, Wall, crypto::Signer, params::ClusterSpec, records::AccusationFields,
             },
             pki::{Authority, generate_key},
         },
@@ -36,10 +36,10 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// longer than the default.
 pub fn enrol(count: usize, extension: f64, dir: &Path) -> Result<()> {
     let now = Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
-    let network = NetworkId(generate_key().scalar());
+    let cluster = ClusterId(generate_key().scalar());
     let patience = Some(Duration::try_from_secs_f64(PATIENCE + extension)?);
-    let spec = NetworkSpec { patience, ..NetworkSpec::default() };
-    let ca = Authority::create(generate_key(), network, &spec, now, now + DAY)?;
+    let spec = ClusterSpec { patience, ..ClusterSpec::default() };
+    let ca = Authority::create(generate_key(), cluster, &spec, now, now + DAY)?;
 
     for member in 0..count {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));

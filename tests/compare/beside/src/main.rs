@@ -5,12 +5,12 @@ mod chitchat;
 mod foca;
 mod ifrit;
 mod member;
-mod network;
+mod cluster;
 mod serf;
 
 use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{Table, presets::ASCII_MARKDOWN};
-use network::LONGEST_PAUSE;
+use cluster::LONGEST_PAUSE;
 use std::{
     collections::BTreeMap,
     env,
@@ -31,8 +31,8 @@ fn main() -> Result<()> {
     let args: Vec<String> = env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [count] if count.parse().is_ok_and(|count| (9..=250).contains(&count)) => compare(count),
-        ["network", experiment, kind, count, extension] => {
-            network::measure(experiment, kind, count.parse()?, extension.parse()?)
+        ["cluster", experiment, kind, count, extension] => {
+            cluster::measure(experiment, kind, count.parse()?, extension.parse()?)
         }
         ["member", kind, me, count, extension, dir] => {
             member::run(kind, me.parse()?, count.parse()?, extension.parse()?, dir.as_ref())
@@ -91,18 +91,18 @@ impl Results {
         count: &str,
         extensions: [f64; CONTENDERS.len()],
     ) -> Result<()> {
-        let mut networks = Vec::new();
+        let mut clusters = Vec::new();
         for (kind, extension) in CONTENDERS.into_iter().zip(extensions) {
-            let mut network = command(&OWN_LOOPBACK);
-            network.arg(env::current_exe()?);
-            network.args(["network", experiment, kind, count, &extension.to_string()]);
-            networks.push((kind, network.stdout(Stdio::piped()).spawn()?));
+            let mut cluster = command(&OWN_LOOPBACK);
+            cluster.arg(env::current_exe()?);
+            cluster.args(["cluster", experiment, kind, count, &extension.to_string()]);
+            clusters.push((kind, cluster.stdout(Stdio::piped()).spawn()?));
             thread::sleep(STAGGER);
         }
 
         let mut failed = Vec::new();
-        for (kind, network) in networks {
-            let output = network.wait_with_output()?;
+        for (kind, cluster) in clusters {
+            let output = cluster.wait_with_output()?;
             if !output.status.success() {
                 failed.push(kind);
             }

@@ -11,7 +11,7 @@ use std::{net::UdpSocket, process::Command};
 const DEAD: u8 = 5;
 const COMPOUND: u8 = 7;
 
-/// Name of the network with encryption.
+/// Name of the cluster with encryption.
 pub const ENCRYPTED: &str = "serf, encrypted";
 /// The shared key, and its encoding in base64.
 const KEY: ([u8; 32], &str) = ([0; 32], "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=");

@@ -16,7 +16,7 @@ name = "one-liar"
 members = 100
 until = "390s"
 links.ordered = false
-[network_params]
+[cluster_params]
 members = 1000
 epsilon = 0.000001
 [[adversary]]

@@ -169,7 +169,7 @@ pub fn run(seed: u64, lies: bool) -> Result<Views> {
     network.run_until(WARM_UP)?;
     ensure!(
         network.views().iter().all(|size| *size == MEMBERS),
-        "network did not converge during warm-up"
+        "cluster did not converge during warm-up"
     );
     if lies {
         let second = |second: usize| Duration::from_secs(second as u64);

@@ -11,9 +11,9 @@ use ifrit_tokio::{
     identity::Identity,
     low_level::ifrit_node::{
         ifrit_core::{
-            NetworkId, Wall,
+            ClusterId, Wall,
             crypto::{P256Signer, Signer},
-            params::{NetworkSpec, Preset},
+            params::{ClusterSpec, Preset},
         },
         pki::{Authority, generate_key},
     },
@@ -32,9 +32,9 @@ fn member(id: MemberId, bind: SocketAddr, is_isolated: bool) -> Result<Builder> 
     // Both processes derive the same CA.
     let key = P256Signer::from_scalar(&[1; 32]).expect("the scalar is in range");
     let spec =
-        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
+        ClusterSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..ClusterSpec::default() };
     let begin = Wall::from_unix_millis(1_767_225_600_000);
-    let ca = Authority::create(key, NetworkId([1; 32]), &spec, begin, begin + VALIDITY)?;
+    let ca = Authority::create(key, ClusterId([1; 32]), &spec, begin, begin + VALIDITY)?;
 
     let key = generate_key();
     let certificate =

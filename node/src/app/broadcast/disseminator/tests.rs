@@ -229,7 +229,7 @@ fn pull_of_unavailable_broadcasts_gets_single_response() {
     run_until_delivered(&mut world, 1, 1);
     let at = world.at();
     let (now, end) = (at.mono, world.end(1));
-    let validator = ViewValidator { view: &end.view, now: at, network: *end.app.signer.network() };
+    let validator = ViewValidator { view: &end.view, now: at, cluster: *end.app.signer.cluster() };
     let broadcasts = &mut end.app.parts.disseminator.broadcasts;
     let mut responses = Vec::new();
     for author in [1, 9] {

@@ -19,7 +19,7 @@ fn range(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
 }
 
 fn signed_message(series_id: SeriesId, sequence: u64, text: &[u8]) -> BroadcastMessage {
-    BroadcastMessage::new(&network(), series_id, sequence, Wall::UNIX_EPOCH, ("", text), |body| {
+    BroadcastMessage::new(&cluster(), series_id, sequence, Wall::UNIX_EPOCH, ("", text), |body| {
         sign(series_id.author, body)
     })
 }
@@ -30,7 +30,7 @@ fn body(message: &BroadcastMessage) -> BroadcastFrame {
 
 /// Creates a member with the given neighbours, which send nothing unless the test injects it.
 fn with_neighbours(neighbours: Range<u8>) -> BroadcastState {
-    let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+    let mut state = BroadcastState::new(cluster(), id(0), BROADCAST_STORED_BYTES);
     for n in neighbours {
         state.add_peer(id(n));
     }
@@ -250,7 +250,7 @@ impl Validator for ClockedValidator {
     }
 
     fn is_untimely(&self, message: &BroadcastMessage) -> bool {
-        untimely(&network(), clocks(self.now).wall, message)
+        untimely(&cluster(), clocks(self.now).wall, message)
     }
 
     fn successor(&self, _: u8) -> Option<MemberId> {
@@ -436,7 +436,7 @@ fn late_offer_is_not_skipped_as_history() {
         (with_neighbours(1..3), series_of(9, 1), Mono::from_nanos(MS));
     let last = body(&signed_message(series_id, 99, b"last"));
     feed(&mut state, now, [(1, start(series_id, 99..100)), (1, last)]);
-    let now = now + network().gossip_time();
+    let now = now + cluster().gossip_time();
     feed(&mut state, now, [(2, start(series_id, 5..100))]);
     assert_eq!(state.next_event(), None);
     state.wake(now + LONG, &Known(u8::MAX));
@@ -489,7 +489,7 @@ fn waiting_in_the_buffer_does_not_make_a_broadcast_younger() {
     net.run(LONG);
     add_newcomer(&mut net, 8, &[1]);
     net.publish(0, b"flush");
-    net.run(network().gossip_time() / 2);
+    net.run(cluster().gossip_time() / 2);
     add_newcomer(&mut net, 9, &[8]);
     net.run(LONG);
     assert_eq!((net.bodies(8, 0).len(), net.received(9, 0)), (1, Vec::new()));

@@ -8,10 +8,10 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 pub(super) const MS: u64 = 1_000_000;
 
-pub(super) fn network() -> NetworkParams {
+pub(super) fn cluster() -> ClusterParams {
     let patience = Some(Duration::from_millis(1470)); // a gossip time of 0.8 s
-    NetworkParams::new(NetworkId([9; 32]), &NetworkSpec { patience, ..NetworkSpec::default() })
-        .expect("network parameters should be valid")
+    ClusterParams::new(ClusterId([9; 32]), &ClusterSpec { patience, ..ClusterSpec::default() })
+        .expect("cluster parameters should be valid")
 }
 
 /// Creates a fake signature from the first byte of the author's id and the last byte of the body.
@@ -290,7 +290,7 @@ impl Net {
     }
 
     pub(super) fn start(&mut self, n: u8) {
-        let state = BroadcastState::new(network(), id(n), BROADCAST_STORED_BYTES);
+        let state = BroadcastState::new(cluster(), id(n), BROADCAST_STORED_BYTES);
         let generation = self.ends.get(&n).map_or(1, |end| end.generation + 1);
         self.delays.remove(&n);
         self.ends.insert(

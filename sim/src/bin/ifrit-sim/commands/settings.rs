@@ -4,7 +4,7 @@ use ifrit_sim::scenario::Setting;
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct Settings {
-    /// Replace a value of the scenario, such as `network_params.patience=5s` or `at[0].t=20s`
+    /// Replace a value of the scenario, such as `cluster_params.patience=5s` or `at[0].t=20s`
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<Setting>,
     /// Short for `--set members=N`

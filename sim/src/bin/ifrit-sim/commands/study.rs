@@ -238,15 +238,15 @@ impl Study {
             row.extend(keys.iter().map(|key| run.job.settings[*key].value().to_owned()));
             row.push(run.job.seed.to_string());
 
-            if let Ok(outcome @ Outcome { network, .. }) = &run.result {
+            if let Ok(outcome @ Outcome { cluster, .. }) = &run.result {
                 let figure =
                     |value: Option<f64>| value.map(|value| value.to_string()).unwrap_or_default();
                 let rate =
                     |kind: &&str| outcome.traffic.by_kind.get(*kind).unwrap_or(&0.0).to_string();
 
                 row.push(if outcome.passed() { "pass" } else { "fail" }.into());
-                row.extend([outcome.members.to_string(), network.rings.to_string()]);
-                row.extend([network.patience_s.to_string(), network.preset.clone()]);
+                row.extend([outcome.members.to_string(), cluster.rings.to_string()]);
+                row.extend([cluster.patience_s.to_string(), cluster.preset.clone()]);
                 row.extend(METRICS.iter().map(|metric| figure(metric.of(run))));
                 for stats in [&outcome.calls, &outcome.messages] {
                     let count = |error| stats.errors.get(error).unwrap_or(&0).to_string();

@@ -19,7 +19,7 @@ use std::{collections::BTreeMap, fs::File, num::NonZero, path::PathBuf, thread};
 Examples:
   ifrit-sim sweep crash --members 20 --seeds 100
   ifrit-sim sweep crash --members 16,64,256 --plot detection.svg --metric detection_s
-  ifrit-sim sweep crash --members 20 --set network_params.patience=1s,2s,4s --set links.loss=0,0.2 --csv runs.csv
+  ifrit-sim sweep crash --members 20 --set cluster_params.patience=1s,2s,4s --set links.loss=0,0.2 --csv runs.csv
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl")]
 pub(crate) struct Args {
     /// Scenario files, or names of bundled scenarios (see `list`)

@@ -1,7 +1,7 @@
 //! The theme `deployments`, which varies how a cluster is laid out and used, rather than what breaks.
 
 use super::{Draft, line};
-use ifrit_core::params::{NetworkSpec, Preset};
+use ifrit_core::params::{ClusterSpec, Preset};
 
 /// Theme: one of the deployments below, without attackers.
 pub(super) fn deployments(draft: &mut Draft) {
@@ -67,7 +67,7 @@ fn first_start(draft: &mut Draft) {
 
 /// Two or three sites reach each other only through a hub, and a member of a site crashes.
 fn hub(draft: &mut Draft) {
-    draft.spec = NetworkSpec::default();
+    draft.spec = ClusterSpec::default();
     let (sites, size) = (2 + draft.rng.below(2), 2 + draft.rng.below(4));
     draft.members = sites * size + 1 + draft.rng.below(3);
 

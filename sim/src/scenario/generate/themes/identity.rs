@@ -7,7 +7,7 @@
 use super::{Draft, line};
 use crate::invariant::identity::BOUND;
 use core::time::Duration;
-use ifrit_core::params::{NetworkSpec, Preset};
+use ifrit_core::params::{ClusterSpec, Preset};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -16,7 +16,7 @@ const MEMBERS_MAX: u64 = 5;
 /// The member at which most steps are aimed.
 const VICTIM: u64 = 1;
 
-/// The spans of time that matter in a network, in seconds.
+/// The spans of time that matter in a cluster, in seconds.
 #[derive(Clone, Copy)]
 struct Scale {
     /// The lease and the certificates' lifetime, or `None` for the defaults.
@@ -166,7 +166,7 @@ impl<'a> History<'a> {
         draft.members = INITIAL_MEMBERS;
         draft.preset = Preset::Lan;
         draft.spec =
-            NetworkSpec { lease: lease.map(Duration::from_secs), ..NetworkSpec::default() };
+            ClusterSpec { lease: lease.map(Duration::from_secs), ..ClusterSpec::default() };
 
         line(&mut draft.keys, format_args!("stack = \"client\""));
         line(

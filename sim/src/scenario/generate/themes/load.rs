@@ -7,7 +7,7 @@
 
 use super::{Draft, ScenarioRng, line};
 use core::fmt::Write as _;
-use ifrit_core::params::{NetworkSpec, Preset};
+use ifrit_core::params::{ClusterSpec, Preset};
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -25,7 +25,7 @@ const IN_FLIGHT_MAX: u64 = 128 * MIB;
 pub(super) fn clients(draft: &mut Draft) {
     draft.members = draft.rng.pick(&[3, 3, 4, 6]);
     draft.preset = Preset::Lan;
-    draft.spec = NetworkSpec::default();
+    draft.spec = ClusterSpec::default();
     line(&mut draft.keys, format_args!("stack = \"client\"\ncontacts = [0]"));
     if draft.seed % 5 == 4 {
         return strained(draft);

@@ -10,8 +10,8 @@ use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, scenario::preset_name, world::quic::SENDING_STRATEGIES};
 use core::time::Duration;
 use ifrit_core::{
-    NetworkId,
-    params::{NetworkParams, NetworkSpec, Params, Preset},
+    ClusterId,
+    params::{ClusterParams, ClusterSpec, Params, Preset},
 };
 
 /// Strategies that need several colluders. They are sampled more often, because they only work in a
@@ -88,7 +88,7 @@ pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
 
     // The default parameters have many rings, which makes a run slow.
     let is_default = given.is_none() && rng.below(12) == 0;
-    let spec = if is_default { NetworkSpec::default() } else { crate::world::default_spec() };
+    let spec = if is_default { ClusterSpec::default() } else { crate::world::default_spec() };
 
     let mut draft = Draft {
         seed,
@@ -103,15 +103,15 @@ pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
     theme(&mut draft);
 
     let Draft { members, preset, spec, until_s, keys, tables, .. } = draft;
-    let mut network =
+    let mut cluster =
         format!("members = {}\nepsilon = {}\n", spec.members, f64::from(spec.epsilon_ppm) / 1e6);
-    network.extend(spec.rings.map(|rings| format!("rings = {rings}\n")));
-    network.extend(spec.lease.map(|lease| format!("lease = \"{}s\"\n", lease.as_secs())));
+    cluster.extend(spec.rings.map(|rings| format!("rings = {rings}\n")));
+    cluster.extend(spec.lease.map(|lease| format!("lease = \"{}s\"\n", lease.as_secs())));
 
     let preset = preset_name(preset);
     format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until_s}s\"\n\
-         preset = \"{preset}\"\n{keys}\n[network_params]\n{network}{tables}"
+         preset = \"{preset}\"\n{keys}\n[cluster_params]\n{cluster}{tables}"
     )
 }
 
@@ -120,8 +120,8 @@ pub(super) struct Draft {
     pub(super) rng: ScenarioRng,
     pub(super) members: u64,
     pub(super) preset: Preset,
-    /// The network, except for its preset.
-    pub(super) spec: NetworkSpec,
+    /// The cluster, except for its preset.
+    pub(super) spec: ClusterSpec,
     pub(super) until_s: u64,
     /// Additional top-level keys.
     pub(super) keys: String,
@@ -136,15 +136,15 @@ impl Draft {
         self.members = min + first.min(second);
     }
 
-    fn network(&self) -> NetworkParams {
-        let spec = NetworkSpec { preset: self.preset, ..self.spec };
-        NetworkParams::new(NetworkId([0; 32]), &spec).expect("default network spec is valid")
+    fn cluster(&self) -> ClusterParams {
+        let spec = ClusterSpec { preset: self.preset, ..self.spec };
+        ClusterParams::new(ClusterId([0; 32]), &spec).expect("default cluster spec is valid")
     }
 
     /// Samples the number of Byzantine members, from `min` up to the number that the cluster
     /// tolerates after losing `gone` members.
     fn attackers(&mut self, min: u64, gone: u64) -> u64 {
-        let max = u64::from(self.network().tolerated_byzantine((self.members - gone) as u32));
+        let max = u64::from(self.cluster().tolerated_byzantine((self.members - gone) as u32));
         max - self.rng.below(max.saturating_sub(min) + 1)
     }
 
@@ -176,13 +176,13 @@ impl Draft {
     /// Crashes the selected members, and extends the run past the detection deadline.
     fn crash_selected(&mut self, at_s: u64, selector: &str) {
         self.at(at_s, &format!("{{ crash = {selector} }}"));
-        let params = Params::derive(&self.network());
+        let params = Params::derive(&self.cluster());
         self.until_s = at_s + (params.detection + params.gossip_time * 4).as_secs() + 3;
     }
 
     /// Sets the clocks of a few members ahead or behind, by less than the max clock skew.
     fn skew(&mut self) {
-        let max_s = u64::from(self.network().max_clock_skew_s) * 9 / 10;
+        let max_s = u64::from(self.cluster().max_clock_skew_s) * 9 / 10;
         let count = 1 + self.rng.below(self.members / 3);
         let sign = self.rng.pick(&["", "", "-"]);
         let by = self.rng.pick(&[3, max_s]);
@@ -196,7 +196,7 @@ impl Draft {
 
     /// Pauses some members for slightly less than the patience.
     fn pause(&mut self, at_ms: u64) {
-        let span_ms = self.network().patience().as_millis() as u64 - 1 - self.rng.below(100);
+        let span_ms = self.cluster().patience().as_millis() as u64 - 1 - self.rng.below(100);
         let share = self.rng.pick(&["0.1", "0.3", "0.5"]);
 
         let action = format_args!(
@@ -227,7 +227,7 @@ fn colluders(draft: &mut Draft) {
 fn small(draft: &mut Draft) {
     draft.size(3, 8);
     if draft.members % 2 == 1 {
-        draft.spec = NetworkSpec::default();
+        draft.spec = ClusterSpec::default();
     }
 
     let strategy = draft.any_strategy(HIDING);
@@ -272,7 +272,7 @@ fn pauses(draft: &mut Draft) {
         format_args!("params = {{ notes = {notes}, ask = false, every = \"{every}\" }}"),
     );
 
-    let gossip_time_ms = Params::derive(&draft.network()).gossip_time.as_millis() as u64;
+    let gossip_time_ms = Params::derive(&draft.cluster()).gossip_time.as_millis() as u64;
     let at_ms = 5000 + draft.rng.below(gossip_time_ms * 2);
     draft.pause(at_ms);
     draft.until_s = 40;
@@ -436,7 +436,7 @@ fn sparse(draft: &mut Draft) {
 fn relays(draft: &mut Draft) {
     draft.size(8, 14);
     draft.preset = Preset::Lan;
-    draft.spec = NetworkSpec::default();
+    draft.spec = ClusterSpec::default();
 
     let slow = Vec::from_iter(3..draft.members);
     draft.at(0, &format!("{{ latency = {{ members = {{ ids = {slow:?} }}, add = \"5ms\" }} }}"));
@@ -461,7 +461,7 @@ fn relays(draft: &mut Draft) {
 fn joins(draft: &mut Draft) {
     draft.size(4, 30);
     draft.preset = Preset::Lan;
-    draft.spec = NetworkSpec::default();
+    draft.spec = ClusterSpec::default();
     draft.until_s = 20;
 
     let stack = draft.rng.pick(&["core", "core", "node"]);
@@ -502,7 +502,7 @@ fn expiry(draft: &mut Draft) {
         draft.skew();
     }
     // The only table so far is the skew, if there is one.
-    let lead = if draft.tables.is_empty() { 0 } else { draft.network().max_clock_skew_s };
+    let lead = if draft.tables.is_empty() { 0 } else { draft.cluster().max_clock_skew_s };
 
     let at = 145 + draft.rng.below(10);
     draft.crash_selected(at, "{ ids = [1] }");

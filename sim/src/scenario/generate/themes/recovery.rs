@@ -6,7 +6,7 @@
 use super::{Draft, ScenarioRng, line};
 use crate::invariant::recovery::{BOUND, OUTCOME_TIMEOUT};
 use core::{ops::Range, time::Duration};
-use ifrit_core::params::{NetworkSpec, Preset};
+use ifrit_core::params::{ClusterSpec, Preset};
 
 /// Number of members, counted from 0, that all members have as seeds. They never stop for good.
 const CONTACTS: u64 = 2;
@@ -84,7 +84,7 @@ type Faults = fn(&mut ScenarioRng, u64) -> (Steps, u64);
 fn history(draft: &mut Draft, faults: Faults, sizes: &[u64], links: &str) {
     draft.members = draft.rng.pick(sizes);
     draft.preset = Preset::Lan;
-    draft.spec = NetworkSpec::default();
+    draft.spec = ClusterSpec::default();
     let contacts = Vec::from_iter(0..CONTACTS);
     line(&mut draft.keys, format_args!("contacts = {contacts:?}\ngreet_on_up = true"));
 

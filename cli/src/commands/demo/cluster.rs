@@ -1,4 +1,4 @@
-//! The demo network: a CA and its members.
+//! The demo cluster: a CA and its members.
 
 use super::peer::{self, Peer};
 use anyhow::{Context, ensure};
@@ -6,7 +6,7 @@ use futures_util::future::{join_all, try_join_all};
 use ifrit_ca::Server;
 use ifrit_core::{
     MemberId, Rng, RngSeed,
-    params::{NetworkSpec, Preset},
+    params::{ClusterSpec, Preset},
     view::View,
 };
 use std::{
@@ -21,7 +21,7 @@ const INVITE_LIFETIME: Duration = Duration::from_secs(600);
 /// requests would time out on a busy machine.
 const START_BATCH: usize = 4;
 
-pub(super) struct Network {
+pub(super) struct DemoCluster {
     dir: PathBuf,
     size: usize,
     rng: Rng,
@@ -31,7 +31,7 @@ pub(super) struct Network {
     crashed: Option<Peer>,
 }
 
-impl Network {
+impl DemoCluster {
     pub(super) fn new(dir: &Path, size: usize, seed: Option<u64>) -> Self {
         Self {
             dir: dir.into(),
@@ -47,9 +47,9 @@ impl Network {
     /// Creates the CA and starts its service.
     pub(super) async fn start_ca(&mut self) -> anyhow::Result<Vec<String>> {
         let members = u32::try_from(self.size)?;
-        let spec = NetworkSpec { members, preset: Preset::Local, ..NetworkSpec::default() };
+        let spec = ClusterSpec { members, preset: Preset::Local, ..ClusterSpec::default() };
 
-        let server = ifrit_ca::builder(self.dir.join("ca")).network(spec).start().await?;
+        let server = ifrit_ca::builder(self.dir.join("ca")).cluster(spec).start().await?;
         self.invite = server.invite_many(members, INVITE_LIFETIME).await?;
         self.ca = Some(server);
 

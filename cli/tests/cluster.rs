@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 const MEMBERS: usize = 4;
 
 /// Enrols members over HTTPS with a shared invite and waits until their views converge.
-fn network(world: &World) -> (Ca, Vec<Agent>) {
+fn cluster(world: &World) -> (Ca, Vec<Agent>) {
     let ca = Ca::init(world, "ca").serve(world);
     let invite = ca.invite(world, &["--uses", &MEMBERS.to_string()]);
     let join = |n| {
@@ -28,7 +28,7 @@ fn network(world: &World) -> (Ca, Vec<Agent>) {
 #[test]
 fn agents_join_send_crash_restart_and_leave() {
     let world = World::new();
-    let (mut ca, mut agents) = network(&world);
+    let (mut ca, mut agents) = cluster(&world);
     // From here on, members do not need the CA, even to rejoin.
     ca.stop();
 

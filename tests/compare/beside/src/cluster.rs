@@ -1,4 +1,4 @@
-//! Runs a network of one implementation and measures it externally.
+//! Runs a cluster of one implementation and measures it externally.
 
 use crate::{ifrit, member::addr, serf, succeeds};
 use anyhow::{Context, Result, bail, ensure};
@@ -46,7 +46,7 @@ const LIES: u32 = 300;
 /// Interval at which each member updates a value.
 const CHANGE: Duration = Duration::from_secs(10);
 
-struct Network {
+struct ProcessCluster {
     kind: String,
     count: usize,
     /// Seconds that are added to the default timeout.
@@ -80,23 +80,23 @@ struct Usage {
 
 /// Runs one experiment, and prints a label and a value for each result.
 pub fn measure(experiment: &str, kind: &str, count: usize, extension: f64) -> Result<()> {
-    let mut network = Network::new(kind, count, extension)?;
-    let start = network.start()?;
-    network.run_for(SETTLE);
+    let mut cluster = ProcessCluster::new(kind, count, extension)?;
+    let start = cluster.start()?;
+    cluster.run_for(SETTLE);
 
     match experiment {
-        "default timeouts" => network.timeouts(experiment),
+        "default timeouts" => cluster.timeouts(experiment),
         "matched timeouts" => {
-            network.report("matched timeouts: change of timeout, s", format!("{extension:+.1}"));
-            network.timeouts(experiment)
+            cluster.report("matched timeouts: change of timeout, s", format!("{extension:+.1}"));
+            cluster.timeouts(experiment)
         }
-        "loss" => network.loss(),
-        "costs" => network.costs(start),
+        "loss" => cluster.loss(),
+        "costs" => cluster.costs(start),
         _ => bail!("unknown experiment: {experiment}"),
     }
 }
 
-impl Network {
+impl ProcessCluster {
     fn new(kind: &str, count: usize, extension: f64) -> Result<Self> {
         let (sender, lines) = mpsc::channel();
         let dir = tempfile::tempdir()?;
@@ -487,7 +487,7 @@ fn spread(mut samples: Vec<f64>) -> String {
     format!("{median:.1} ({min:.1} to {max:.1})")
 }
 
-impl Drop for Network {
+impl Drop for ProcessCluster {
     fn drop(&mut self) {
         // The processes may already have exited.
         for member in &self.alive {
