@@ -8,7 +8,8 @@ use ifrit_driver::{
     values::{ValueChange, ValueWatch},
 };
 use ifrit_sim::app::Simulation;
-use proptest::{prelude::*, test_runner::RngSeed};
+use ifrit_tests::repeatable;
+use proptest::prelude::*;
 use std::{collections::BTreeMap, future::pending, net::SocketAddr, time::Duration};
 use tokio::time::{Instant, timeout};
 

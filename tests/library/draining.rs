@@ -8,10 +8,7 @@ use ifrit_driver::{
     service::{Health, ServiceDefinition},
 };
 use ifrit_sim::app::{Simulation, Virtual};
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);
