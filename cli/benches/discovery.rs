@@ -1,4 +1,4 @@
-//! Service discovery beside Consul, for `docs/BENCHMARKS.md`: `cargo bench --profile
+//! Service discovery beside Consul, for `docs/internals/benchmarks.md`: `cargo bench --profile
 //! dist --bench discovery`. Requires `consul` on the `PATH`.
 //!
 //! Each system runs five agents with its LAN defaults. One is the reader; for Consul it is the only

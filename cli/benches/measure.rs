@@ -1,4 +1,4 @@
-//! Measurements for `docs/BENCHMARKS.md`, using real processes on this machine: `cargo bench
+//! Measurements for `docs/internals/benchmarks.md`, using real processes on this machine: `cargo bench
 //! --bench measure`.
 
 #[path = "../tests/common/mod.rs"]

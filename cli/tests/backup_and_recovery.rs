@@ -5,7 +5,7 @@
 use crate::common::{Agent, Ca, Process, World, free_port, json_lines, wait_for};
 use std::{fs, path::Path, process::Command, sync::LazyLock};
 
-static GUIDE: LazyLock<String> = LazyLock::new(|| crate::common::document("OPERATING.md"));
+static GUIDE: LazyLock<String> = LazyLock::new(|| crate::common::document("guide/ca.md"));
 
 /// Returns the title and the shell script of each procedure.
 fn procedures() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -124,9 +124,9 @@ fn consuls_keys_work_or_get_advice() {
         fs::write(world.path("a.toml"), text).unwrap();
         world.run(&["config", "show", "--config", world.path("a.toml").to_str().unwrap()])
     };
-    let guide = crate::common::document("MIGRATING.md");
+    let guide = crate::common::document("agent/migrating.md");
     let block = |kind| guide.split(kind).nth(1).unwrap().split("```").next().unwrap();
-    load(block("```json")).expect_code(2).expect_stderr(&["MIGRATING.md"]);
+    load(block("```json")).expect_code(2).expect_stderr(&["docs/agent/migrating.md"]);
     load(block("```toml")).expect_code(0);
     let service = |keys| load(&format!("[[service]]\nname = 'web'\nport = 80\n{keys}"));
     service("checks = [{ id = 'a', name = 'b', http = '/', method = 'GET' }]").expect_code(0);

@@ -1,4 +1,4 @@
-//! Checks the agent's files and interfaces against those of every release (docs/COMPATIBILITY.md).
+//! Checks the agent's files and interfaces against those of every release (docs/reference/compatibility.md).
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, World, document, json_lines, wait_with_context};
@@ -127,7 +127,7 @@ fn assert_names(release: PathBuf) {
     }
 
     // Another test checks this page against a running agent.
-    let page = document("METRICS.md");
+    let page = document("reference/metrics.md");
     for row in fixture(&release, "metrics.txt").lines() {
         assert!(page.contains(row), "{row}");
     }

@@ -87,7 +87,7 @@ fn agent_exports_exactly_the_documented_metrics() {
         scrape(port).keys().map(|name| name.split('{').next().unwrap().to_owned()).collect();
     let tools: std::collections::BTreeSet<_> = rows.iter().map(|row| text(row, "name")).collect();
     assert_eq!(names, tools);
-    let page = crate::common::document("METRICS.md");
+    let page = crate::common::document("reference/metrics.md");
     assert!(listed.iter().all(|[name, ..]| page.contains(&format!("| `{name}` |"))));
 }
 

@@ -15,14 +15,17 @@ fn crate_dir() -> &'static Path {
 }
 
 fn guide() -> String {
-    document("OPERATING.md")
+    document("agent/deployment.md")
 }
 
 /// The guides and deployment files that name commands, variables or metrics.
 const PAGES: &[&str] = &[
-    "../docs/MIGRATING.md",
-    "../docs/OPERATING.md",
-    "../docs/SERVICES.md",
+    "../docs/agent/migrating.md",
+    "../docs/agent/deployment.md",
+    "../docs/agent/production.md",
+    "../docs/guide/ca.md",
+    "../docs/guide/troubleshooting.md",
+    "../docs/agent/services.md",
     "deploy/discovery/dnsmasq.conf",
     "deploy/discovery/haproxy.cfg",
     "deploy/discovery/nginx.conf",
@@ -149,7 +152,7 @@ fn every_documented_variable_and_metric_exists() {
     let agent = helps.get(&["agent".to_owned()]).to_owned();
     let ca = helps.get(&["ca".to_owned(), "serve".to_owned()]).to_owned();
     let known: BTreeSet<&str> = words(&agent, "IFRIT_").chain(words(&ca, "IFRIT_")).collect();
-    let metrics = document("METRICS.md");
+    let metrics = document("reference/metrics.md");
     let metrics: BTreeSet<&str> = words(&metrics, "ifrit_").collect();
     let mut seen = 0;
     for (name, text) in pages() {

@@ -1,4 +1,4 @@
-//! Runs real programs against agents, with the files that SERVICES.md shows. Only ports are changed.
+//! Runs real programs against agents, with the files that docs/agent/services.md shows. Only ports are changed.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::{
@@ -41,7 +41,7 @@ fn configure(site: &Site, name: &str, listen: u16) -> PathBuf {
 
 #[test]
 fn guide_shows_the_tested_files() {
-    let guide = crate::common::document("SERVICES.md");
+    let guide = crate::common::document("agent/services.md");
     for name in [
         "dnsmasq.conf",
         "haproxy.cfg",
@@ -52,7 +52,10 @@ fn guide_shows_the_tested_files() {
         "unbound.conf",
     ] {
         let text = recipe(name, &[]);
-        assert!(guide.contains(&format!("\n{text}```")), "SERVICES.md differs from {name}");
+        assert!(
+            guide.contains(&format!("\n{text}```")),
+            "docs/agent/services.md differs from {name}"
+        );
     }
 }
 

@@ -22,7 +22,7 @@
 //! }
 //! ```
 //!
-//! The repository's `docs/PROTOCOL.md` describes the protocol, its terminology, its rules, and the
+//! The repository's `docs/internals/protocol` describes the protocol, its terminology, its rules, and the
 //! attack that each rule prevents. [`recorder`] records a run and replays it bit for bit. All
 //! periods and quotas are derived from [`params`]. The private module `limits` bounds the resources
 //! that a peer can consume.
@@ -110,11 +110,11 @@
 //!
 //! **Once faults have stopped, the cluster recovers** within a bound that does not depend on its history.
 //!
-//! `PROTOCOL.md` has the exact conditions, the proofs and the limitations.
+//! `docs/internals/protocol` has the exact conditions, the proofs and the limitations.
 //!
 //! # Components
 //! [`Protocol`] has one field for each of these 14 components, and routes inputs and changes
-//! between them. The components are private. The glossary in `docs/PROTOCOL.md` defines the terms.
+//! between them. The components are private. The glossary in `docs/reference/glossary.md` defines the terms.
 //!
 //! ```text
 //!   ifrit-node (QUIC), the adapter (byte streams), the simulator, or your own event loop
@@ -193,8 +193,7 @@
 //!    the change in turn, and emits [`Notification::ValuesChanged`].
 //!
 //! # Reading the source
-//! Comments refer to the rules of `docs/PROTOCOL.md` by number, such as R11. The repository's
-//! `docs/RULES.md` lists the modules and the tests of each rule.
+//! Comments refer to the rules of `docs/internals/protocol` by number, such as R11. Tests are named after their rule.
 //! `cargo doc --document-private-items` also documents the private modules. The `mark!` macro is a
 //! test hook that is compiled out of normal builds.
 #![no_std]

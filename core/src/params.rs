@@ -2,7 +2,7 @@
 //!
 //! An operator describes a new cluster with a [`ClusterSpec`]. The CA turns the spec into
 //! [`ClusterParams`], and stores them in the root certificate. Each member derives its timers, the
-//! [`Params`], from those parameters. The glossary in the repository's `docs/PROTOCOL.md` defines
+//! [`Params`], from those parameters. The glossary in the repository's `docs/reference/glossary.md` defines
 //! the terms, and numbers such as R11 refer to the rules in that document.
 
 use crate::{
@@ -29,7 +29,7 @@ pub enum Preset {
     Local,
 }
 
-/// Parameters shared by all members, stored in an extension of the root certificate (PROTOCOL.md,
+/// Parameters shared by all members, stored in an extension of the root certificate (docs/internals/protocol,
 /// "Cluster parameters").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterParams {

@@ -1,4 +1,4 @@
-//! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change
+//! Checks that this version's encodings match the examples in docs/internals/wire.md byte for byte. Any change
 //! breaks compatibility with deployed members.
 
 use crate::{
@@ -34,7 +34,7 @@ use std::sync::LazyLock;
 
 /// Read at run time, because the published crate does not contain the document.
 static WIRE_SPEC: LazyLock<String> = LazyLock::new(|| {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/WIRE.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/wire.md");
     std::fs::read_to_string(path).expect("the test runs in the repository")
 });
 
@@ -267,12 +267,12 @@ fn encodings_match_wire_spec() {
         mismatches.map(|(name, bytes)| format!("{name}: {}", HEXLOWER.encode(&bytes))).collect();
     assert!(
         mismatches.is_empty(),
-        "encodings that do not match WIRE.md:\n{}",
+        "encodings that do not match docs/internals/wire.md:\n{}",
         mismatches.join("\n")
     );
     assert!(
         examples.is_empty(),
-        "examples in WIRE.md without a matching encoding: {:?}",
+        "examples in docs/internals/wire.md without a matching encoding: {:?}",
         examples.keys()
     );
 }

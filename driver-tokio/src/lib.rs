@@ -100,7 +100,7 @@
 //!   and the assumptions behind them.
 //! - [`ifrit_driver`] contains everything except the integration with tokio. `ifrit-smol` shares that code.
 //! - The [`migration`] guide is the place to start if you are coming from the Go library.
-//! - The repository's `docs/PROTOCOL.md` specifies the protocol, and has a glossary. Numbers such as R9 refer to
+//! - The repository's `docs/internals/protocol` specifies the protocol, and has a glossary. Numbers such as R9 refer to
 //!   its rules.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]

@@ -40,7 +40,7 @@
 //! - A *generation* is the life of a member's process, from one start to the exit.
 //! - The *gossip time* is the time allowed for gossip to reach all members: 0.9 s by default.
 //!
-//! The glossary in `docs/PROTOCOL.md` defines all terms. Numbers such as R19 refer to the rules in
+//! The glossary in `docs/reference/glossary.md` defines all terms. Numbers such as R19 refer to the rules in
 //! that document.
 //!
 //! # Delivery guarantees

@@ -175,7 +175,7 @@ fn bundled_scenarios_are_listed_and_run_in_any_directory() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn guide_commands_work_on_its_first_scenario() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/SIMULATOR.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/simulator.md");
     let guide = std::fs::read_to_string(path).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let first = guide.split("```toml").nth(1).unwrap().split("```").next().unwrap();

@@ -4,11 +4,11 @@ use ifrit_tests::{read, sources};
 
 #[test]
 fn every_invariant_is_documented() {
-    let text = read("sim/src/invariant/checks.md");
+    let text = read("docs/reference/invariants.md");
     for (name, _) in ifrit_sim::invariant::all() {
         assert!(
             text.contains(&format!("| `{name}` |")),
-            "{name} is not in sim/src/invariant/checks.md"
+            "{name} is not in docs/reference/invariants.md"
         );
     }
 }

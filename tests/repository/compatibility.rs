@@ -1,4 +1,4 @@
-//! Checks the promises of docs/COMPATIBILITY.md against the files that each release wrote. The tests pass the time at
+//! Checks the promises of docs/reference/compatibility.md against the files that each release wrote. The tests pass the time at
 //! which the files were written, so that their certificates never expire. `tests/fixtures/create` shows their history.
 
 use ifrit_ca::{Ca, CertificateState};
@@ -124,7 +124,7 @@ fn scenario_loads_and_passes() {
 
 #[test]
 fn wire_examples_are_unchanged() {
-    let page = read("docs/WIRE.md");
+    let page = read("docs/internals/wire.md");
     let current = crate::docs::examples(&page);
     let bytes = |lines: &[Vec<&str>]| lines.iter().map(|line| line[0]).collect::<String>();
 

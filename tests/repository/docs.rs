@@ -1,22 +1,36 @@
 //! Checks that the documentation matches the repository.
 
 use ifrit_tests::{files, read, root, sources};
-use std::{path::Path, process::Command};
+use std::process::Command;
 
-/// Returns the first Rust code block in a Markdown document.
-fn rust_block(markdown: &str) -> &str {
-    let (_, rest) = markdown.split_once("```rust\n").expect("document has a Rust code block");
-    rest.split_once("```").expect("code block is closed").0
+/// CI compiles and runs the examples, so the code in these pages works.
+#[test]
+fn rust_code_is_taken_from_the_examples() {
+    let words = |code: &str| Vec::from_iter(code.split_whitespace()).join(" ");
+    let examples =
+        ["core", "node", "driver", "driver-tokio"].map(|name| sources(&format!("{name}/examples")));
+    let examples = words(&examples.concat());
+
+    for page in ["README.md", "docs/guide/tokio.md", "docs/guide/event-loop.md"] {
+        let text = read(page);
+        assert!(text.contains("```rust\n"), "{page} has no code");
+
+        for block in text.split("```rust\n").skip(1) {
+            let (code, _) = block.split_once("```").expect("code block is closed");
+            assert!(examples.contains(&words(code)), "{page}: no example contains\n{code}");
+        }
+    }
 }
 
 #[test]
-fn readme_example_matches_first_rs() {
-    let first = read("driver-tokio/examples/join_with_invite.rs");
-    assert_eq!(
-        rust_block(&read("README.md")),
-        first,
-        "README must match driver-tokio/examples/join_with_invite.rs"
-    );
+fn pages_named_in_comments_and_messages_exist() {
+    for dir in ["core", "node", "driver", "driver-tokio/src", "driver-smol", "ca", "cli", "sim"] {
+        for rest in sources(dir).split("docs/").skip(1) {
+            let mut words = rest.split(|c: char| !c.is_ascii_alphanumeric() && !"/-.".contains(c));
+            let page = words.next().unwrap_or_default().trim_end_matches('.');
+            assert!(root().join("docs").join(page).exists(), "{dir} names docs/{page}");
+        }
+    }
 }
 
 #[test]
@@ -51,7 +65,7 @@ fn documentation_links_resolve() {
     assert!(seen > 10, "too few links found");
 }
 
-/// Parses the examples in docs/WIRE.md or in the decoder's output into their names and
+/// Parses the examples in docs/internals/wire.md or in the decoder's output into their names and
 /// whitespace-separated fields.
 pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks = page
@@ -67,7 +81,7 @@ pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
 
 #[test]
 fn every_wire_tag_has_tested_example() {
-    let page = read("docs/WIRE.md");
+    let page = read("docs/internals/wire.md");
     let examples = examples(&page);
     let sources = sources("core/src") + &sources("node/src");
     for (name, _) in &examples {
@@ -104,17 +118,20 @@ fn every_wire_tag_has_tested_example() {
             let has_tag = |(of, lines): &(&str, Vec<Vec<&str>>)| {
                 of.starts_with(&format!("{kind} ")) && lines[at][0] == format!("{tag:02x}")
             };
-            assert!(examples.iter().any(has_tag), "docs/WIRE.md has no example of {name}");
+            assert!(
+                examples.iter().any(has_tag),
+                "docs/internals/wire.md has no example of {name}"
+            );
         }
     }
 }
 
 /// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in
-/// docs/WIRE.md.
+/// docs/internals/wire.md.
 #[test]
 #[ignore = "needs python3"]
 fn independent_decoder_reads_wire_format() {
-    let page = root().join("docs/WIRE.md");
+    let page = root().join("docs/internals/wire.md");
     let output = Command::new("python3")
         .arg(root().join("tests/wire/decode.py"))
         .arg(&page)
@@ -133,58 +150,8 @@ fn is_heading(line: &str, anchor: &str) -> bool {
 }
 
 #[test]
-fn rule_table_references_existing_modules_and_tests() {
-    let core = read("docs/RULES.md");
-    let tests = sources("core/src")
-        + &sources("sim/tests")
-        + &sources("tests/protocol")
-        + &sources("tests/library")
-        + &sources("tests/simulator");
-    let rows: Vec<Vec<&str>> = core
-        .lines()
-        .filter(|line| line.starts_with("| R"))
-        .map(|line| line.split('|').collect())
-        .collect();
-    let rules: Vec<&str> = rows.iter().map(|row| row[1].trim()).collect();
-    let all: Vec<String> = (1..=38).map(|rule| format!("R{rule}")).collect();
-    assert_eq!(rules, all, "one row per rule");
-    for row in rows {
-        let modules = row[3].split('`').skip(1).step_by(2);
-        for module in modules {
-            let here = root().join("core/src").join(module.replace("::", "/"));
-            assert!(
-                here.with_extension("rs").exists() || here.join("mod.rs").exists(),
-                "{}: {module}",
-                row[1]
-            );
-        }
-        for test in row[4].split('`').skip(1).step_by(2) {
-            assert!(tests.contains(&format!("fn {test}(")), "{}: test {test} not found", row[1]);
-        }
-    }
-}
-
-#[test]
-fn every_promise_names_an_existing_check() {
-    let page = read("docs/PROMISES.md");
-    for row in page.lines().filter(|line| line.starts_with("| ") && *line != "| promise | check |")
-    {
-        let checks = row.rsplit(" | ").next().expect("row has two cells");
-        assert!(checks.contains("]("), "no check: {row}");
-        for link in checks.split("[`").skip(1) {
-            let (name, rest) = link.split_once("`](").expect("test name is a link");
-            let source = read(Path::new("docs").join(&rest[..rest.find(')').expect("link ends")]));
-            assert!(
-                ["(", "<"].iter().any(|it| source.contains(&format!("fn {name}{it}"))),
-                "{name} not found"
-            );
-        }
-    }
-}
-
-#[test]
 fn readme_comparison_matches_the_benchmarks() {
-    let (readme, benchmarks) = (read("README.md"), read("docs/BENCHMARKS.md"));
+    let (readme, benchmarks) = (read("README.md"), read("docs/internals/benchmarks.md"));
     let row = |page: &str, name: &str| -> Vec<f64> {
         let row = page.lines().find(|line| line.starts_with(&format!("| {name}"))).expect(name);
         row.split('|')

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Decodes the examples in docs/WIRE.md and prints them field by field.
+"""Decodes the examples in docs/internals/wire.md and prints them field by field.
 
 This decoder is based only on that document, and shares no code with Ifrit.
 
-    python3 tests/wire/decode.py docs/WIRE.md                  decode all examples in the document
-    python3 tests/wire/decode.py docs/WIRE.md 'frame x' 09     decode the given bytes, to add an example
+    python3 tests/wire/decode.py docs/internals/wire.md                  decode all examples in the document
+    python3 tests/wire/decode.py docs/internals/wire.md 'frame x' 09     decode the given bytes, to add an example
 """
 
 import re

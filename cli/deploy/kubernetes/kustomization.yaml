@@ -1,4 +1,4 @@
-# A CA, and a Deployment with the agent as a sidecar. See "Kubernetes" in OPERATING.md.
+# A CA, and a Deployment with the agent as a sidecar. See "Kubernetes" in docs/agent/deployment.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ifrit # if you change the namespace, change it in trust.toml too

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
     use std::fmt::Write;
 
-    /// Renders the contents of METRICS.md.
+    /// Renders the contents of docs/reference/metrics.md.
     fn page() -> String {
         let mut page = "\
 # Metrics of `ifrit agent`
@@ -65,7 +65,7 @@ mod tests {
 opening a port. `/healthz` reports whether the agent is responsive, and `/readyz` whether it is ready and answers lookups. Programs that embed a member export
 the same metrics: see `Client::metrics`.
 
-[alerts.yml](../cli/deploy/prometheus/alerts.yml) has alerting rules for them. A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
+[alerts.yml](../../cli/deploy/prometheus/alerts.yml) has alerting rules for them. A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
 
 | name | type | unit | labels | |
 |---|---|---|---|---|
@@ -99,11 +99,14 @@ the same metrics: see `Client::metrics`.
 
     #[test]
     fn metrics_page_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/METRICS.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
         if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(path, page()).expect("failed to write METRICS.md");
+            std::fs::write(path, page()).expect("failed to write docs/reference/metrics.md");
         }
         let file = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(file == page(), "METRICS.md is out of date: rerun this test with UPDATE=1");
+        assert!(
+            file == page(),
+            "docs/reference/metrics.md is out of date: rerun this test with UPDATE=1"
+        );
     }
 }

@@ -424,7 +424,7 @@ mod tests {
         assert_eq!((&half["members"], &half["attackers"]), (&json!(500), &json!(57)));
         assert_eq!(json["detection_bound_ms"], json!(plan.params.detection.as_millis() as u64));
         assert!(json["expected_detection_ms"].as_u64() < json["detection_bound_ms"].as_u64());
-        // The estimate must match the measurement in `docs/BENCHMARKS.md`.
+        // The estimate must match the measurement in `docs/internals/benchmarks.md`.
         assert!((1_100..1_150).contains(&member_bytes(23)), "{}", member_bytes(23));
     }
 

@@ -103,7 +103,7 @@ fn offset_of(error: &Error) -> usize {
 fn syntax_error_message(error: &Error, text: &str) -> String {
     let is_consul = ["{", "service {"].iter().any(|prefix| text.trim_start().starts_with(prefix));
     if is_consul {
-        "expected TOML: MIGRATING.md shows how to translate Consul's files".to_owned()
+        "expected TOML: docs/agent/migrating.md shows how to translate Consul's files".to_owned()
     } else {
         error.message().replace('\n', ", ")
     }

@@ -1,4 +1,4 @@
-//! The name and roles that the CA attests in a member certificate (PROTOCOL.md, "Records").
+//! The name and roles that the CA attests in a member certificate (docs/internals/protocol, "Records").
 
 use crate::limits::{GRANT_MAX, MEMBER_NAME_MAX};
 use alloc::{

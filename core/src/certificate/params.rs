@@ -14,7 +14,7 @@ pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 pub(super) const VERSION: u8 = 3;
 
 impl ClusterParams {
-    /// Encodes the parameters for the root's extension, as specified in WIRE.md.
+    /// Encodes the parameters for the root's extension, as specified in docs/internals/wire.md.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut put = |field: &[u8]| bytes.extend_from_slice(field);

@@ -16,7 +16,7 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// Minor protocol version of this build. WIRE.md describes what later versions may add, which this
+/// Minor protocol version of this build. docs/internals/wire.md describes what later versions may add, which this
 /// build ignores. Peers are never rejected because of their minor version, which allows rolling
 /// upgrades.
 const MINOR: u16 = 1;

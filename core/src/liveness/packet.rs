@@ -1,4 +1,4 @@
-//! Probes and their answers (R10). WIRE.md specifies the format.
+//! Probes and their answers (R10). docs/internals/wire.md specifies the format.
 //!
 //! One signature answers a whole batch of probes: it covers the root of a Merkle tree over their
 //! nonces, and each answer carries the path from its nonce to that root.

@@ -1,6 +1,6 @@
 //! Queries on a member's *view*, which is everything that it knows about all members.
 //!
-//! [`Protocol::view`] returns a [`View`]. The repository's `docs/PROTOCOL.md` defines the terms in
+//! [`Protocol::view`] returns a [`View`]. The repository's `docs/internals/protocol` defines the terms in
 //! its glossary, and describes the rules that are cited here by number, such as R12.
 //! Linear and logarithmic running times refer to the number of known members.
 

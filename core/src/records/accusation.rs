@@ -1,4 +1,4 @@
-//! Accusations: signed statements that a member is unresponsive (PROTOCOL.md, "Records").
+//! Accusations: signed statements that a member is unresponsive (docs/internals/protocol, "Records").
 
 use crate::{
     MemberId,

@@ -1,4 +1,4 @@
-//! Notes: a member's signed description of itself (PROTOCOL.md, "Records").
+//! Notes: a member's signed description of itself (docs/internals/protocol, "Records").
 
 use crate::{
     MemberId, Wall,
@@ -155,7 +155,7 @@ fn read_addr(reader: &mut Reader<'_>) -> Option<SocketAddr> {
 ///
 /// Stores little more than the encoded bytes, because a view contains one note per member.
 ///
-/// WIRE.md specifies the format. Later versions may add flags, and fields after the tags. This
+/// docs/internals/wire.md specifies the format. Later versions may add flags, and fields after the tags. This
 /// version ignores them but preserves them when forwarding the note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {

@@ -1,4 +1,4 @@
-//! Revocation lists: members that the CA has removed before their certificates expire (PROTOCOL.md,
+//! Revocation lists: members that the CA has removed before their certificates expire (docs/internals/protocol,
 //! "Certificates and revocation").
 
 use crate::{

@@ -1,4 +1,4 @@
-//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body. WIRE.md
+//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body. docs/internals/wire.md
 //! specifies the format and has an example of each. Only hellos and datagrams may have unknown
 //! trailing fields, which are ignored.
 //!

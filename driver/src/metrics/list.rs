@@ -1,4 +1,4 @@
-//! Definitions of all metrics. The repository's `docs/METRICS.md` is generated from this list, and tests check
+//! Definitions of all metrics. The repository's `docs/reference/metrics.md` is generated from this list, and tests check
 //! both against a running member.
 
 use super::sample::MetricsSample;

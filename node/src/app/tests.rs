@@ -1,4 +1,4 @@
-//! Checks that the examples in WIRE.md match this version's encoding byte for byte.
+//! Checks that the examples in docs/internals/wire.md match this version's encoding byte for byte.
 
 use super::{
     Failure, Io, Parts, Session,

@@ -1,7 +1,7 @@
 //! The strategies that users may rely on. The others follow the protocol's internals, and may change
 //! in any version.
 
-/// A strategy whose name and parameters are covered by `docs/COMPATIBILITY.md`.
+/// A strategy whose name and parameters are covered by `docs/reference/compatibility.md`.
 #[derive(Debug)]
 pub struct StableStrategy {
     /// The heading under which `ifrit-sim list` shows it.

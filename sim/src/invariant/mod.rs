@@ -7,7 +7,7 @@
 //! independently, and `overdue` tracks how long a view has been wrong. Expensive checks cover a few
 //! members per virtual second, round-robin; each file's module documentation gives the number.
 //!
-#![doc = include_str!("checks.md")]
+//! The repository's `docs/reference/invariants.md` lists them.
 
 mod audit_bound;
 mod blame;

@@ -120,7 +120,7 @@ pub enum TrafficKind {
     Packets,
 }
 
-/// The frames that a scripted attacker can forge. WIRE.md describes them.
+/// The frames that a scripted attacker can forge. docs/internals/wire.md describes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FrameKind {

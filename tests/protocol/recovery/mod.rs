@@ -1,4 +1,4 @@
-//! The recovery guarantee of `docs/PROTOCOL.md`: once the faults of a random history have stopped, the
+//! The recovery guarantee of `docs/internals/protocol`: once the faults of a random history have stopped, the
 //! cluster works as if they had never happened.
 //!
 //! The histories are generated scenarios, and the invariant `recovery` checks them. For more of them, run

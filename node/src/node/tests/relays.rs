@@ -12,7 +12,7 @@ fn relay_request(world: &World, observer: u8, nonce: u16) -> Vec<u8> {
     let probe = ExternalProbe { member: id(TARGET), nonce: u128::from(nonce).to_be_bytes() };
     let mut request = probe.encode(&world.authority.root().params);
 
-    // WIRE.md gives the position of the observer's short id.
+    // docs/internals/wire.md gives the position of the observer's short id.
     request[42..50].fill(observer);
     request
 }

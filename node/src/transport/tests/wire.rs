@@ -1,14 +1,14 @@
-//! Checks that the examples in WIRE.md match the actual encoding byte for byte.
+//! Checks that the examples in docs/internals/wire.md match the actual encoding byte for byte.
 
 use crate::transport::{lane::LaneOut, probe::word};
 use data_encoding::HEXLOWER;
 use ifrit_core::{ClusterId, Lane, internals::FRAME_CLOCK_REQUEST};
 use std::{fs, path::Path};
 
-/// Asserts that the test vector `name` in WIRE.md equals `bytes`. Each line of a vector starts with
+/// Asserts that the test vector `name` in docs/internals/wire.md equals `bytes`. Each line of a vector starts with
 /// a hex string.
 pub(crate) fn assert_wire_vector(name: &str, bytes: &[u8]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/WIRE.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/wire.md");
     let page = fs::read_to_string(path).expect("test must be run from a repository checkout");
     let example = page
         .split_once(&format!("\n```vector {name}\n"))

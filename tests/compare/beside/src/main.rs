@@ -1,5 +1,5 @@
 //! Runs clusters of Ifrit, foca, chitchat and serf side by side, with one process per member, and
-//! prints a comparison table. Requires Linux. docs/BENCHMARKS.md has the command, and explains the rows.
+//! prints a comparison table. Requires Linux. docs/internals/benchmarks.md has the command, and explains the rows.
 
 mod chitchat;
 mod foca;
