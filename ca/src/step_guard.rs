@@ -8,7 +8,8 @@ use std::time::Duration;
 ///
 /// Deletion is suspended after the CA starts, and after the wall clock jumps forward. If the clock is ahead,
 /// records that seem expired belong to invites that are still open and to members that are still running. A
-/// revocation of their trust rule or invite must still find those members.
+/// revocation of their trust rule or invite must still find those members. The suspension ends after the
+/// lifetime of an ephemeral certificate plus the tolerated clock skew, by the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct StepGuard {
     last: Option<Now>,

@@ -1,6 +1,6 @@
 //! A rolling upgrade from the previous release, with traffic through Traefik and HAProxy: `bash .ci/run upgrade`.
 //!
-//! It follows the operator's guide, once with the CA first and once with the CA last. Halfway, one member of each
+//! It follows docs/agent/deployment.md, once with the CA first and once with the CA last. Halfway, one member of each
 //! version crashes, and one of each version enrols. At the end, one agent is rolled back and upgraded again. The test fails
 //! if a request fails, an identity changes, or a running member is reported down.
 //!

@@ -1,4 +1,4 @@
-//! Runs each recovery procedure of the operator's guide, as written there. Some wait for
+//! Runs each recovery procedure of docs/guide/ca.md, as written there. Some wait for
 //! half a minute, so this module's name sorts early: tests start in alphabetical order.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 

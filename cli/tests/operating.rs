@@ -1,4 +1,4 @@
-//! Checks that the commands, flags, settings and metrics in the operator's guide and in `deploy/`
+//! Checks that the commands, flags, settings and metrics in the guides and in `deploy/`
 //! exist, and that the numbers quoted there are correct.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
@@ -160,8 +160,9 @@ fn every_documented_variable_and_metric_exists() {
             seen += 1;
             assert!(known.contains(variable), "{name}: {variable}");
         }
-        // Prometheus's discovery labels are not metrics.
-        for metric in words(&text.replace("__meta_ifrit_", ""), "ifrit_") {
+        // Prometheus's discovery labels and log targets are not metrics.
+        for metric in words(&text.replace("__meta_ifrit_", "").replace("ifrit_core=", ""), "ifrit_")
+        {
             let metric = metric.strip_suffix("_bucket").unwrap_or(metric);
             assert!(metrics.contains(metric), "{name}: {metric}");
         }

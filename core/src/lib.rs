@@ -22,16 +22,14 @@
 //! }
 //! ```
 //!
-//! The repository's `docs/internals/protocol` describes the protocol, its terminology, its rules, and the
-//! attack that each rule prevents. [`recorder`] records a run and replays it bit for bit. All
-//! periods and quotas are derived from [`params`]. The private module `limits` bounds the resources
-//! that a peer can consume.
+//! The repository's `docs/guide/how-it-works.md` introduces the terms, and `docs/guide/event-loop.md` is a
+//! tutorial. [`recorder`] records a run and replays it bit for bit. All periods and quotas are derived from
+//! [`params`]. The private module `limits` bounds the resources that a peer can consume.
 //!
 //! # Embedding the core
 //! Most applications use `ifrit-tokio`, or `ifrit-node`, which adds QUIC in the same sans-IO style.
 //! Embed this crate only if you need your own transport. **All members need the same transport,** so yours
-//! cannot join a cluster of those crates or of agents. A transport provides *links*, which are
-//! connections on which both members have proved their identity.
+//! cannot join a cluster of those crates or of agents.
 //!
 //! * **Over TCP or another byte stream,** use the [`adapter`]. It needs only sockets, TLS and a clock, and
 //!   implements the section on links below. The example `tcp_transport` of `ifrit-driver` is a complete member.
@@ -47,7 +45,7 @@
 //!   members judge each other, and need no link.
 //! * **Save state** when asked to, and report once it is durable. After a restart, pass it back as
 //!   [`PersistedState`].
-//! * **Never block for long.** If the loop stalls for longer than the *patience* (2 s by default), other
+//! * **Never block for long.** If the loop stalls for longer than the patience (2 s by default), other
 //!   members may report this member down.
 //! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's roots and revocation
 //!   lists. The core does not contact the CA; `ifrit_driver::enrol` does. Whenever
@@ -110,11 +108,12 @@
 //!
 //! **Once faults have stopped, the cluster recovers** within a bound that does not depend on its history.
 //!
-//! `docs/internals/protocol` has the exact conditions, the proofs and the limitations.
+//! `docs/internals/protocol/guarantees.md` has the exact conditions and the proofs, and
+//! `docs/guide/limits.md` has the limitations.
 //!
 //! # Components
 //! [`Protocol`] has one field for each of these 14 components, and routes inputs and changes
-//! between them. The components are private. The glossary in `docs/reference/glossary.md` defines the terms.
+//! between them. The components are private.
 //!
 //! ```text
 //!   ifrit-node (QUIC), the adapter (byte streams), the simulator, or your own event loop
@@ -156,29 +155,21 @@
 //! 4. On each receiver, `intake` parses the accusation and compares it with the stored records.
 //!    `trust` verifies the signature last. `membership` then decides whether the accusation is
 //!    valid.
-//! 5. If the accusation is valid, `liveness` runs a *liveness check* of the accused: two probe
-//!    trains, one patience apart. If no probe is answered, **`Subject::report_down` reports the
-//!    member down** with [`Notification::Down`].
+//! 5. If the accusation is valid, `liveness` runs a liveness check of the accused. If no probe is
+//!    answered, **`Subject::report_down` reports the member down** with [`Notification::Down`].
 //!
-//! Attackers may suppress the accusation, so `liveness` also *audits* live members. An audit needs
-//! no accusation. It starts when it is the member's turn, when the member misses pings, or when a
-//! ring neighbour sends an *alarm* about the member.
-//!
-//! An audit consists of one probe, then a liveness check, then indirect probing through other
-//! members. If none of these probes is answered, the audit also ends in `Subject::report_down`.
+//! `liveness` also runs the audits. An audit that gets no answer ends in `Subject::report_down` too.
 //!
 //! # Walkthrough: a rebuttal
 //! 1. `intake` validates an accusation against the local member, which is then passed to `local`.
 //! 2. **`LocalNote::must_rebut`, in the module `rebuttal`, decides whether to rebut the
 //!    accusation.**
-//! 3. `Protocol::sign_note` signs the rebuttal, which is a note with a higher epoch. The note may
-//!    also disable the ring of the false accuser. `dissemination` pushes the note in full.
+//! 3. `Protocol::sign_note` signs the rebuttal, and `dissemination` pushes it in full.
 //! 4. On each receiver, the note supersedes all accusations for older epochs in `membership`.
 //!    `liveness` cancels its check of the member, and emits [`Notification::Rebutted`].
 //!
 //! # Walkthrough: a join
-//! 1. `bootstrap` chooses the *contacts* and has them dialled. They are the seeds, and members of
-//!    the view that was saved before the last restart.
+//! 1. `bootstrap` chooses the contacts and has them dialled.
 //! 2. `dissemination` syncs the whole view with each contact, and requests the missing records.
 //! 3. `liveness` starts a liveness check of every member in the view.
 //! 4. The member emits [`Notification::Joined`], followed by [`Notification::Up`] for each member

@@ -3,7 +3,7 @@
 //! An operator describes a new cluster with a [`ClusterSpec`]. The CA turns the spec into
 //! [`ClusterParams`], and stores them in the root certificate. Each member derives its timers, the
 //! [`Params`], from those parameters. The glossary in the repository's `docs/reference/glossary.md` defines
-//! the terms, and numbers such as R11 refer to the rules in that document.
+//! the terms, and numbers such as R11 refer to the rules in `docs/internals/protocol`.
 
 use crate::{
     ClusterId,
@@ -29,8 +29,8 @@ pub enum Preset {
     Local,
 }
 
-/// Parameters shared by all members, stored in an extension of the root certificate (docs/internals/protocol,
-/// "Cluster parameters").
+/// Parameters shared by all members, stored in an extension of the root certificate
+/// (docs/internals/protocol/model.md, "Cluster parameters").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterParams {
     /// Unique cluster id.

@@ -4,28 +4,14 @@
 //! exchange requests, streams and broadcasts over QUIC. A certificate authority (CA) admits each member, and issues
 //! the certificate that identifies the member to its peers.
 //!
-//! Start a member with [`builder`], use it through a [`Client`], and serve other members with [`Handlers`]. This
-//! crate is the top of four layers:
-//!
-//! ```text
-//!        your service
-//!  ┌──────────▼─────────────────────────────────────────────────┐
-//!  │ ifrit-smol    smol sockets, timers and tasks               │  you are here
-//!  ├────────────────────────────────────────────────────────────┤
-//!  │ ifrit-driver  Client, event loop, files, renewal           │  any runtime
-//!  ├────────────────────────────────────────────────────────────┤
-//!  │ ifrit-node    QUIC links, requests, streams                │  no I/O
-//!  ├────────────────────────────────────────────────────────────┤
-//!  │ ifrit-core    the protocol: rings, notes, accusations      │  no I/O, no clock
-//!  └────────────────────────────────────────────────────────────┘
-//! ```
+//! Start a member with [`builder`], use it through a [`Client`], and serve other members with [`Handlers`]. The
+//! repository's `docs/guide/how-it-works.md` introduces the terms.
 //!
 //! # Example
 //! To try the library without any set-up, run `cargo run --example hello_smol` in the repository.
 //!
 //! The following program joins an existing cluster, greets all peers, replies to their greetings and prints events.
-//! It needs an *invite*, which is a string that lets a new member obtain a certificate from the CA. Create an
-//! invite with `ifrit ca invite`, and put it in the environment variable `IFRIT_JOIN`.
+//! Create an invite with `ifrit ca invite`, and put it in the environment variable `IFRIT_JOIN`.
 //!
 //! ```no_run
 //! use ifrit_smol::builder;

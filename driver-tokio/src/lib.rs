@@ -21,12 +21,12 @@
 //! ```
 //!
 //! # Example
-//! To try the library without any set-up, run `cargo run --example hello_tokio` in the repository.
+//! To try the library without any set-up, run `cargo run --example hello_tokio` in the repository. Its
+//! `docs/guide/how-it-works.md` introduces the terms, and `docs/guide/tokio.md` is a tutorial.
 //!
-//! The following program joins an existing cluster, and greets each member that comes up. It needs an *invite*,
-//! which is a string that lets a new member obtain a certificate from the CA. Create an invite with
-//! `ifrit ca invite`, put it in the environment variable `IFRIT_JOIN`, and run `cargo run --example join_with_invite -- DIR`.
-//! The member keeps its key and its state in the directory `DIR`.
+//! The following program joins an existing cluster, and greets each member that comes up. Create an invite with
+//! `ifrit ca invite`, put it in the environment variable `IFRIT_JOIN`, and run
+//! `cargo run --example join_with_invite -- DIR`. The member keeps its key and its state in the directory `DIR`.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/join_with_invite.rs")]
@@ -100,8 +100,7 @@
 //!   and the assumptions behind them.
 //! - [`ifrit_driver`] contains everything except the integration with tokio. `ifrit-smol` shares that code.
 //! - The [`migration`] guide is the place to start if you are coming from the Go library.
-//! - The repository's `docs/internals/protocol` specifies the protocol, and has a glossary. Numbers such as R9 refer to
-//!   its rules.
+//! - The repository's `docs/internals/protocol` specifies the protocol. Numbers such as R9 refer to its rules.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 

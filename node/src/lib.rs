@@ -24,24 +24,14 @@
 //! This crate depends on no file, socket or HTTP crate. `ifrit-driver` provides file storage,
 //! enrolment and the async API. `ifrit-ca` provides the certificate authority (CA).
 //!
+//! The repository's `docs/guide/how-it-works.md` introduces the terms, and `docs/reference/glossary.md`
+//! lists them all. Numbers such as R19 refer to the rules in `docs/internals/protocol`.
+//!
 //! # Features
 //!
 //! - `rustls-ring` (the default) and `rustls-aws-lc-rs` select the crypto provider of rustls.
 //!   Choose the provider that your application uses.
 //! - `testing` and `raw-frames` add hooks that violate the protocol.
-//!
-//! # Terms
-//!
-//! - A *link* is a QUIC connection on which both members have proved their identity.
-//! - A member is *live* if the local member's application sees it as up.
-//! - A *correct* member follows the protocol. A *Byzantine* member may deviate from it in any way.
-//! - The *rings* are circular orders of all members. A member's *ring neighbours* are its
-//!   predecessors and successors on these rings.
-//! - A *generation* is the life of a member's process, from one start to the exit.
-//! - The *gossip time* is the time allowed for gossip to reach all members: 0.9 s by default.
-//!
-//! The glossary in `docs/reference/glossary.md` defines all terms. Numbers such as R19 refer to the rules in
-//! that document.
 //!
 //! # Delivery guarantees
 //!
@@ -65,7 +55,7 @@
 //! the last messages may be lost.
 //!
 //! **Gossip.** The current content is sent to the current ring neighbours once per interval, which
-//! is one gossip time by default. Lost gossip is not retransmitted, and late replies are dropped.
+//! is one gossip time (0.9 s) by default. Lost gossip is not retransmitted, and late replies are dropped.
 //!
 //! **Broadcasts.** A *series* consists of the broadcasts that one author sends on one topic in one
 //! generation. A broadcast reaches every correct member that has joined and is connected through
@@ -87,10 +77,11 @@
 //! certificate renewals, check-ins with the CA and the fetching of revocations. If the loop never
 //! reports the result of an output, the node logs a warning and emits [`NodeEvent::Unreported`].
 //! Send [`NodeInput::Persisted`] only after the data is on disk, so that the member never reuses an
-//! epoch, which is the version number of its signed note (R19).
+//! epoch (R19).
 //!
 //! Start with the example `event_loop`, which runs a node on a plain `UdpSocket` and needs no set-up. The
-//! example `storage_and_renewal` of `ifrit-driver` adds files, enrolment and renewal.
+//! example `storage_and_renewal` of `ifrit-driver` adds files, enrolment and renewal. The tutorial
+//! `docs/guide/event-loop.md` explains both.
 //!
 //! No packet can make [`Node::handle`] fail, panic, block or exceed the [`NodeLimits`].
 #![forbid(unsafe_code)]

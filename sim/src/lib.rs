@@ -9,7 +9,7 @@
 //!
 //! # Run a scenario
 //! A scenario describes a cluster, the faults and attacks that it suffers, and the expected results.
-//! The repository's `docs/guide/simulator.md` documents its format.
+//! The repository's `docs/reference/scenarios.md` documents its format.
 //!
 //! ```
 //! # use ifrit_sim::Scenario;

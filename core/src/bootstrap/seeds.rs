@@ -15,6 +15,7 @@ pub(super) struct Seeds {
 struct Seed {
     state: State,
     next: Mono,
+    /// Doubles with each retry, within the [`Backoff`] range. A full sync with the seed resets it.
     backoff: Duration,
     /// Whether at least one attempt has completed.
     was_tried: bool,

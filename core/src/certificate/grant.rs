@@ -1,4 +1,4 @@
-//! The name and roles that the CA attests in a member certificate (docs/internals/protocol, "Records").
+//! The name and roles that the CA attests in a member certificate (docs/internals/protocol/suspicion.md, "Records").
 
 use crate::limits::{GRANT_MAX, MEMBER_NAME_MAX};
 use alloc::{

@@ -1,4 +1,4 @@
-//! The exact X.509 profile that the CA issues (docs/internals/protocol, "Certificates and revocation").
+//! The exact X.509 profile that the CA issues (docs/internals/protocol/identity.md, "Certificates and revocation").
 //!
 //! `x509-cert` does the parsing, and this module enforces the profile. The signed part (TBS) is
 //! verified and hashed as received, without re-encoding. The rest is not malleable either: the

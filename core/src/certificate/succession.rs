@@ -1,4 +1,4 @@
-//! Root rotation (docs/internals/protocol, "Certificates and revocation").
+//! Root rotation (docs/internals/protocol/identity.md, "Certificates and revocation").
 //!
 //! The cluster id and all parameters except the timing stay the same. Like every root, the new
 //! root is self-signed. The old root issues a *cross certificate* for the new root's name and key.

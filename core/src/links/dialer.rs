@@ -70,9 +70,11 @@ struct Peer {
     dialed: Option<Mono>,
     /// Time of the last probe in place of a round, unless the member has answered since.
     probed: Option<Mono>,
-    /// Earliest time for maintenance, and the backoff that led to it.
+    /// Earliest time for maintenance, and the backoff that led to it. An answer to a probe, a new
+    /// note or a link resets the backoff.
     next: Mono,
     backoff: Duration,
+    /// Time until which a member that has misbehaved is not dialled (R22). Only a link ends the penalty early.
     penalty_ends: Mono,
     /// Whether a demand has been neither met nor failed.
     is_demanded: bool,

@@ -1,7 +1,7 @@
 //! Queries on a member's *view*, which is everything that it knows about all members.
 //!
-//! [`Protocol::view`] returns a [`View`]. The repository's `docs/internals/protocol` defines the terms in
-//! its glossary, and describes the rules that are cited here by number, such as R12.
+//! [`Protocol::view`] returns a [`View`]. The repository's `docs/reference/glossary.md` defines the terms,
+//! and numbers such as R12 refer to the rules in `docs/internals/protocol`.
 //! Linear and logarithmic running times refer to the number of known members.
 
 use super::Protocol;

@@ -1,4 +1,4 @@
-//! Accusations: signed statements that a member is unresponsive (docs/internals/protocol, "Records").
+//! Accusations: signed statements that a member is unresponsive (docs/internals/protocol/suspicion.md, "Records").
 
 use crate::{
     MemberId,

@@ -1,4 +1,4 @@
-//! Notes: a member's signed description of itself (docs/internals/protocol, "Records").
+//! Notes: a member's signed description of itself (docs/internals/protocol/suspicion.md, "Records").
 
 use crate::{
     MemberId, Wall,

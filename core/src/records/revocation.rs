@@ -1,5 +1,5 @@
-//! Revocation lists: members that the CA has removed before their certificates expire (docs/internals/protocol,
-//! "Certificates and revocation").
+//! Revocation lists: members that the CA has removed before their certificates expire
+//! (docs/internals/protocol/identity.md, "Certificates and revocation").
 
 use crate::{
     MemberId, Wall,

@@ -1,4 +1,4 @@
-//! Rings: the orderings of members that determine monitoring relationships (docs/internals/protocol, "Rings").
+//! Rings: the orderings of members that determine monitoring relationships (docs/internals/protocol/suspicion.md, "Rings").
 
 mod table;
 #[cfg(test)]

@@ -143,7 +143,7 @@ pub(crate) const BROADCAST_UPLOAD_BURST: u64 = 2 * BROADCAST_STORED_BYTES as u64
 /// Initial period for which a neighbour is ignored after sending an invalid signature. Doubles up
 /// to [`BROADCAST_PENALTY_MAX`].
 pub(crate) const BROADCAST_PENALTY: Duration = Duration::from_secs(1);
-/// Upper bound for [`BROADCAST_PENALTY`].
+/// Upper bound for [`BROADCAST_PENALTY`], and the penalty for a malformed frame. Both end when their time is up.
 pub(crate) const BROADCAST_PENALTY_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum number of connections that are not active links, such as retired and closed ones: 40 MB

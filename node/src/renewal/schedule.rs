@@ -54,7 +54,7 @@ const ISOLATED_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Initial check-in interval of a member that needs contacts. Doubles up to
-/// [`JOINING_INTERVAL_MAX`].
+/// [`JOINING_INTERVAL_MAX`]. The backoff ends when the member has joined and is confirmed.
 const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// With jitter, this is at most a minute, the time within which members must fetch a revocation.
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);

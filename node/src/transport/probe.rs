@@ -55,7 +55,8 @@ pub(super) struct SeedProbes {
     response_word: Word,
     rng: Rng,
     pending: Vec<SeedProbe>,
-    /// Addresses to which dials are likely to fail.
+    /// Addresses to which dials are likely to fail. An address is removed when its probe gets a response,
+    /// or when a link to it opens.
     unreachable: BTreeSet<SocketAddr>,
 }
 

@@ -3,6 +3,8 @@
 //!
 //! This assumes that the member's key is secret and that the observer is running. It must hold regardless of rings,
 //! masks, leases, gossip, other members' clocks and the number of attackers.
+//!
+//! The check is skipped if the scenario disables audits, or if the observer has paused within the bound.
 
 use super::{Findings, Invariant, overdue::Overdue};
 use crate::world::{Observation, snapshot::WorldSnapshot};

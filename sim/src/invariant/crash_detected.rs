@@ -7,6 +7,8 @@
 //!
 //! A member that left or was revoked needs no monitor. During a partition, a revocation only
 //! applies on the sides that have the revocation list (R18).
+//!
+//! If CPU time is limited, the bound grows with the highest slowdown of any member (R25).
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, WorldSnapshot};

@@ -1,7 +1,10 @@
 //! The invariants of runs with the real CA. Their model is the [ledger](crate::world::snapshot::ledger): a command
-//! that has succeeded must take effect, unless the operator's guide says that a restore may lose it.
+//! that has succeeded must take effect, unless docs/guide/ca.md says that a restore may lose it.
 //!
 //! They check all pairs every second, because such runs have few members.
+//!
+//! Most of them wait until the run has been calm for a while, with no fault or command. After a restore, the calm
+//! begins 30 s later, because the CA waits that long for the records that its backup lacks.
 
 use super::{Findings, Invariant};
 use crate::world::{

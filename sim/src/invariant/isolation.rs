@@ -8,6 +8,9 @@
 //!
 //! Hosts and network must be healthy, but members may start, stop and pause. The bounds on time also need a constant
 //! latency and no loss, because congestion control otherwise limits the rate.
+//!
+//! Up to 5 % loss counts as healthy, but an attacker does not. A call is exempt if its recipient has crashed, or if
+//! either end has recently paused.
 
 use super::{Findings, Invariant, recovery};
 use crate::{

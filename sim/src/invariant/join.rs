@@ -14,6 +14,8 @@
 //!
 //! A member has synced once it has a note for the current generation of every correct member that
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
+//!
+//! The check is skipped if any link has been severed since the member started.
 
 use super::{Findings, Invariant, lost::findable_contacts};
 use crate::{

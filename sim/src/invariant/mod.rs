@@ -55,6 +55,9 @@ use core::time::Duration;
 use ifrit_core::{Mono, view::View};
 
 /// Name of the violation reported when a healthy member fails to detect a crash.
+///
+/// This is checked at the end of the run. The detection bound must have passed since the crash, since the observer's
+/// join, and since the end of any fault that affected the observer.
 pub const UNDETECTED: &str = "undetected";
 
 /// A rule that must hold in every run.

@@ -7,6 +7,9 @@
 //! The bound is that of the preset `lan` with up to 100 members, valid certificates and no attacker.
 //! Each member must have a way to the others. Members that stay away are left to
 //! [`crash-detected`](super::crash_detected).
+//!
+//! The patience must be at most 2 s. Any packet loss, clock skew, or limit on CPU time or bandwidth counts as a
+//! fault, and so does a certificate that is about to expire.
 
 use super::{
     Findings, Invariant,

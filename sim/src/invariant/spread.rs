@@ -8,6 +8,13 @@
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
 //! views.
+//!
+//! A record must reach an observer from the sampled member only if:
+//!
+//! - neither has paused, and both had joined and could talk one detection bound earlier;
+//! - a chain of correct contacts connects them, and during a partition also a path of ring neighbours;
+//! - the network delays no message for longer than the gossip time, and no link was recently severed;
+//! - the record's subject is not revoked, and its certificate and note are not about to expire.
 
 use super::{Findings, Invariant, lost::are_unknown_to_each_other};
 use crate::world::snapshot::WorldSnapshot;

@@ -5,6 +5,8 @@
 //!   detection bound before, in which a healed network reconnects;
 //! - the member's certificate is valid on the observer's clock (R18);
 //! - a chain of correct contacts connects them (R9).
+//!
+//! If CPU time is limited, the bound grows with the highest slowdown of any member (R25).
 
 use super::{
     Findings, Invariant,

@@ -8,6 +8,9 @@
 //! - A member has all values, and knows it, one detection bound after it has joined.
 //! - In a run that ends calmly and without attackers, every correct member has the latest values of
 //!   every other.
+//!
+//! The bound per hop applies if the reader and the owner could [talk](crate::world::ConditionHistory::could_talk)
+//! while the set was spreading, and for one detection bound before.
 
 use super::{
     Findings, Invariant,

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The expectations of a scenario. Every key is optional. If an expectation is not met, the run
-/// fails with `expect.KEY`. The repository's `docs/guide/simulator.md` describes each key.
+/// fails with `expect.KEY`. The repository's `docs/reference/scenarios.md` describes each key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "fields are documented in the guide")]
+#[expect(missing_docs, reason = "fields are documented in the scenario reference")]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
     #[serde(skip_serializing_if = "is_default")]

@@ -1,6 +1,6 @@
 //! Scenario files, which describe the members, the events of a run and the expected results.
 //!
-//! The repository's `docs/guide/simulator.md` describes the format. Unknown keys are rejected, and every
+//! The repository's `docs/reference/scenarios.md` describes the format. Unknown keys are rejected, and every
 //! error reports the file, line and key.
 
 mod action;

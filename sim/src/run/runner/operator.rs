@@ -1,4 +1,4 @@
-//! The operator of the real CA, who follows `docs/agent/deployment.md` and keeps the [`Ledger`], and the supervisor of the
+//! The operator of the real CA, who follows `docs/guide/ca.md` and keeps the [`Ledger`], and the supervisor of the
 //! members.
 
 use super::Runner;

@@ -212,6 +212,9 @@ impl ConditionHistory {
     }
 
     /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
+    ///
+    /// No [`Excuse`] may apply to them, and neither may have had a long pause or been starved of CPU time. Both need a
+    /// valid certificate, and a clock within the maximum skew.
     pub fn could_talk(&self, a: usize, b: usize, since: Mono) -> bool {
         let is_absent = |member: MemberConditions| member.is_paused || member.is_rejected;
         let is_either_absent =
