@@ -71,7 +71,7 @@ struct Pool(BTreeMap<MemberId, Starved>);
 #[derive(Debug)]
 struct Starved {
     until: Mono,
-    /// Number of requests that have timed out in the pool.
+    /// Number of requests that have timed out despite the pool's limit.
     failures: u32,
 }
 
@@ -239,7 +239,7 @@ impl Shedder {
         let Some(to) = key.to else { return };
         let until = now + timeout * SHED_POOL_TIMEOUTS;
         let pool = self.pools.entry(key.pool()).or_default();
-        pool.0.entry(to).or_insert(Starved { until, failures: 0 }).until = until;
+        pool.0.entry(to).or_insert(Starved { until, failures: 0 });
         if !self.is_pooled(key) {
             return;
         }
@@ -306,6 +306,7 @@ impl Shedder {
 
         let is_starved = matches!(verdict, Verdict::TimedOut { is_in_transfer: true })
             && flow.served == request.served;
+        let was_limited = flow.limit.as_ref().is_some_and(|limit| limit.lowered <= request.at);
         match verdict {
             Verdict::Served(deadline) => flow.on_served(request, deadline, now),
             Verdict::TimedOut { .. } => flow.on_timeout(request, now),
@@ -317,6 +318,7 @@ impl Shedder {
         }
 
         if let Verdict::TimedOut { .. } = verdict
+            && was_limited
             && let Some(starved) = self.pools.get_mut(key).and_then(|pool| pool.0.get_mut(&to))
         {
             starved.failures += 1;
