@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
-    Action, Config, Input, LocalIdentity, MemberId, Mono, ClusterId, Now, PersistedState, Protocol,
+    Action, ClusterId, Config, Input, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
     RngSeed, Seeds,
     certificate::{Certificate, Root},
     crypto::{P256Signer, P256Verifier, Signed, Signer},

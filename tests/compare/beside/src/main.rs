@@ -2,15 +2,15 @@
 //! prints a comparison table. Requires Linux. docs/internals/benchmarks.md has the command, and explains the rows.
 
 mod chitchat;
+mod cluster;
 mod foca;
 mod ifrit;
 mod member;
-mod cluster;
 mod serf;
 
 use anyhow::{Context, Result, bail, ensure};
-use comfy_table::{Table, presets::ASCII_MARKDOWN};
 use cluster::LONGEST_PAUSE;
+use comfy_table::{Table, presets::ASCII_MARKDOWN};
 use std::{
     collections::BTreeMap,
     env,
