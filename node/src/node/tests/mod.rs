@@ -283,6 +283,22 @@ fn seed_retry_resolves_name_again_and_tries_all_addresses() {
 }
 
 #[test]
+fn clusters_that_share_a_seed_name_merge() {
+    let mut world = World::new();
+    for (name, pair) in [(8, [1, 2]), (9, [3, 4])] {
+        world.shared.names.insert(seed_name(name), pair.map(addr).into());
+        for n in pair {
+            world.start(n, &[name]);
+        }
+    }
+    world.until(|world| (1..=4).all(|n| world.live(n) == 2));
+    world.run(LONG);
+
+    world.shared.names.insert(seed_name(9), [1, 2, 3, 4].map(addr).into());
+    world.until(|world| world.all_live(4));
+}
+
+#[test]
 #[cfg(debug_assertions)]
 fn different_minor_versions_interoperate() {
     const LATER: u16 = u16::MAX;
