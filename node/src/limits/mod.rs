@@ -38,8 +38,8 @@ pub(crate) const SHED_HOLD_SHARE: u32 = 8;
 /// Number of timeouts for which a flow's limit outlasts its last use. Batches that are sent once per timeout would
 /// otherwise never meet it.
 pub(crate) const SHED_LIMIT_TIMEOUTS: u32 = 2;
-/// Number of timeouts for which a starved flow shares a limit with others. If the overload lasts, it takes about three
-/// timeouts to find that out again, which costs less than a tenth of the throughput.
+/// Number of timeouts for which a starved flow shares a limit with others after that was last needed, or stays excluded
+/// from it. Finding either out again costs about three timeouts.
 pub(crate) const SHED_POOL_TIMEOUTS: u32 = 32;
 /// Number of timeouts after which a flow is excluded from a shared limit. The first can occur while the link still drains.
 pub(crate) const SHED_POOL_FAILURES: u32 = 3;

@@ -306,6 +306,7 @@ impl Shedder {
 
         let is_starved = matches!(verdict, Verdict::TimedOut { is_in_transfer: true })
             && flow.served == request.served;
+        let is_holding = !flow.held.is_empty();
         let was_limited = flow.limit.as_ref().is_some_and(|limit| limit.lowered <= request.at);
         match verdict {
             Verdict::Served(deadline) => flow.on_served(request, deadline, now),
@@ -317,11 +318,15 @@ impl Shedder {
             self.flows.remove(key);
         }
 
-        if let Verdict::TimedOut { .. } = verdict
-            && was_limited
-            && let Some(starved) = self.pools.get_mut(key).and_then(|pool| pool.0.get_mut(&to))
-        {
-            starved.failures += 1;
+        if let Some(starved) = self.pools.get_mut(key).and_then(|pool| pool.0.get_mut(&to)) {
+            match verdict {
+                Verdict::TimedOut { .. } if was_limited => starved.failures += 1,
+                // The pool is working, and is still needed.
+                Verdict::Served(deadline) if is_holding => {
+                    starved.until = now + deadline.since(request.at) * SHED_POOL_TIMEOUTS
+                }
+                _ => {}
+            }
         }
         if is_starved {
             self.join_pool(key, now.since(request.at), now);
