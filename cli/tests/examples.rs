@@ -5,8 +5,8 @@ use crate::common::{self, Ca, Process, World, http, wait_with_context};
 use std::{fs, io::Write, path::Path, process::Command};
 
 struct ExampleCluster {
-    world: World,
     _ca: Ca,
+    world: World,
     invite: String,
 }
 
