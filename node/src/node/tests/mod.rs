@@ -285,16 +285,18 @@ fn seed_retry_resolves_name_again_and_tries_all_addresses() {
 #[test]
 fn clusters_that_share_a_seed_name_merge() {
     let mut world = World::new();
-    for (name, pair) in [(8, [1, 2]), (9, [3, 4])] {
-        world.shared.names.insert(seed_name(name), pair.map(addr).into());
+    for (name, pair) in [("east:7000", [1, 2]), ("all:7000", [3, 4])] {
+        world.shared.names.insert(name.into(), pair.map(addr).into());
         for n in pair {
-            world.start(n, &[name]);
+            // Nobody listens at the first seed, so the member waits for the name.
+            world.start(n, &[9]);
+            world.call(n, |node, now| node.set_seeds(now, vec![name.into()]));
         }
     }
     world.until(|world| (1..=4).all(|n| world.live(n) == 2));
     world.run(LONG);
 
-    world.shared.names.insert(seed_name(9), [1, 2, 3, 4].map(addr).into());
+    world.shared.names.insert("all:7000".into(), [1, 2, 3, 4].map(addr).into());
     world.until(|world| world.all_live(4));
 }
 
