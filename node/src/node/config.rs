@@ -18,7 +18,7 @@ use std::{net::SocketAddr, time::Duration};
 pub struct NodeConfig {
     /// The member's identity.
     pub identity: Identity,
-    /// Addresses to advertise to other members; at most
+    /// Addresses to advertise to other members; at least one, and at most
     /// [`ADDRS_MAX`](ifrit_core::ADDRS_MAX).
     pub addrs: Vec<SocketAddr>,
     /// Application-defined bytes that are visible to all members; at most
@@ -96,6 +96,9 @@ pub enum NodeError {
     /// More than [`SEEDS_MAX`] seeds were given.
     #[error("too many seeds: at most {SEEDS_MAX} are allowed")]
     TooManySeeds,
+    /// [`NodeConfig::addrs`] is empty.
+    #[error("NodeConfig::addrs is empty: set it to the address at which peers reach this host")]
+    NoAddress,
 }
 
 ifrit_core::debug_as_display!(NodeError);

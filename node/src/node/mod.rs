@@ -238,6 +238,9 @@ impl Node {
         if config.seeds.len() > SEEDS_MAX {
             return Err(NodeError::TooManySeeds);
         }
+        if config.addrs.is_empty() {
+            return Err(NodeError::NoAddress);
+        }
 
         let mut app =
             App::new(AppSigner::new(&config.identity), &config.limits, config.gossip_interval);

@@ -586,3 +586,10 @@ fn unreported_ca_request_causes_one_warning() {
         matches!(warnings.collect::<Vec<_>>()[..], [warning] if warning.contains("NodeOutput::Ca"))
     );
 }
+
+#[test]
+fn node_without_an_address_is_refused() {
+    let world = World::new();
+    let config = NodeConfig::new(identity(&world.authority, 1));
+    assert_eq!(Node::new(config, world.origin, world.at()).err(), Some(NodeError::NoAddress));
+}
