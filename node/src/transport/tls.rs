@@ -247,6 +247,7 @@ fn owned(certificate: &[u8]) -> CertificateDer<'static> {
 
 /// Returns a provider with a single cipher suite and key exchange group. All members support both,
 /// and an attacker cannot force a downgrade.
+#[allow(deprecated, reason = "newer rustls warns about key exchanges that are replaced here")]
 pub fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],

@@ -62,6 +62,7 @@ fn fill_random(bytes: &mut [u8]) {
 }
 
 /// Returns a provider with the same cipher suite and verification as in production.
+#[allow(deprecated, reason = "newer rustls warns about key exchanges that are replaced here")]
 pub fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
