@@ -97,7 +97,7 @@ fn recipe_takes_three_hosts_to_production() {
     for host in 0..NAMES.len() {
         hosts.wait_for(host, "ifrit services web --json", |output| {
             let instances = json_lines(output).into_iter().filter(|it| it["health"] == "passing");
-            instances.filter(|it| it["address"].to_string().contains("10.77.0.")).count() == 3
+            instances.filter(|it| it["addr"].to_string().contains("10.77.0.")).count() == 3
         });
         hosts.wait_for(host, "ifrit members", |output| {
             output.contains("3 members: 3 live") && !output.contains("advertise")

@@ -134,7 +134,9 @@ mod tests {
             ProbeTarget { member: identity.id(), key: identity.certificate.key(), addr };
         change(&mut target);
 
-        let mut node = Node::new(NodeConfig::new(identity), clock.origin(), clock.now()).unwrap();
+        let mut config = NodeConfig::new(identity);
+        config.addrs = vec![addr];
+        let mut node = Node::new(config, clock.origin(), clock.now()).unwrap();
         let member = thread::spawn(move || {
             let mut buffer = [0; 2_000];
             while let (len @ 1.., from) = socket.recv_from(&mut buffer).unwrap() {
