@@ -50,7 +50,7 @@ fn r18_revocation_spreads_from_one_agent_to_all() {
     let (dir, addr) = (a.dir.clone(), a.addr.clone());
     drop(a);
     let restarted = world.agent("a", &["--listen", &addr]).started();
-    restarted.wait_for_state(&world, &revoked.id, "revoked");
+    assert_eq!(restarted.query(&world, "members", &["--state", "revoked"])[0]["id"], *revoked.id);
     restarted.wait_for_live(&world, 2);
     assert_eq!(dir, restarted.dir);
     let invite = ca.invite(&world, &[]);
