@@ -134,12 +134,18 @@ impl Node {
 
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
         self.resolve(ProblemKind::CaRefused);
+
+        let was_unreachable = self.ca.is_unreachable();
         if let Some(unreachable) = self.ca.on_probed(&outcome) {
-            // If peers get through and the CA never has, only the CA's path is blocked.
+            // If peers get through and the CA never has, the address is right.
             let is_change =
                 matches!(unreachable, Problem::AddressUnreachable { was_reachable: true, .. });
             if is_change || self.advertised != Advertised::Probed {
                 self.report(unreachable);
+            } else if !was_unreachable {
+                tracing::warn!(
+                    "the CA cannot reach this member, although its peers do: unless its UDP port is open to the CA and to newcomers, they cannot join through it"
+                );
             }
         } else if outcome.is_reachable == Some(true) {
             self.resolve(ProblemKind::AddressUnreachable);

@@ -496,6 +496,11 @@ impl CaSchedule {
         contact.addrs().iter().all(|addr| addr.ip() == ip).then_some(*is_reachable)
     }
 
+    /// Returns `true` if the CA's last probe was not answered.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.probed.as_ref().is_some_and(|probe| !probe.is_reachable)
+    }
+
     /// Records whether the CA can reach this member. Returns the event to report if it cannot.
     pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Problem> {
         let addr = self.addr.clone()?;
