@@ -78,17 +78,25 @@ const WEIGHTS: &[(usize, Theme)] = &[
     (2, late_rebuttals),
 ];
 
+/// Returns the themes in turn, so that a sweep has each in its exact share. A random choice can miss the rare ones.
+fn theme_in_turn(turn: u64) -> Theme {
+    /// A prime above the sum of the weights, so that consecutive turns differ, and all are reached.
+    const STRIDE: u64 = 101;
+
+    let themes = WEIGHTS.iter().flat_map(|(weight, theme)| std::iter::repeat_n(*theme, *weight));
+    let themes = Vec::from_iter(themes);
+    themes[(turn.wrapping_mul(STRIDE) % themes.len() as u64) as usize]
+}
+
 /// Generates a scenario with the given theme, or with one that the seed chooses.
 pub(super) fn scenario(seed: u64, given: Option<Theme>) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x7468_656d_6573));
-    let themes = WEIGHTS.iter().flat_map(|(weight, theme)| std::iter::repeat_n(*theme, *weight));
-    let drawn = rng.pick(&Vec::from_iter(themes));
-    let theme = given.unwrap_or(drawn);
-    let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
+    let theme = given.unwrap_or_else(|| theme_in_turn(seed / 2));
 
     // The default parameters have many rings, which makes a run slow.
-    let is_default = given.is_none() && rng.below(12) == 0;
+    let is_default = rng.below(12) == 0 && given.is_none();
     let spec = if is_default { ClusterSpec::default() } else { crate::world::default_spec() };
+    let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
 
     let mut draft = Draft {
         seed,
