@@ -78,7 +78,8 @@ fn r18_revocation_spreads_from_one_agent_to_all() {
         "--notify",
         restarted.dir(),
     ]);
-    restarted.wait_for_state(&world, &unknown_id, "revoked");
+    let listed = restarted.query(&world, "members", &["--state", "revoked"]);
+    assert!(listed.iter().any(|member| member["id"] == *unknown_id), "{listed:?}");
 }
 
 #[test]
