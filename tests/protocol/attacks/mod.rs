@@ -412,6 +412,7 @@ fn mutated_frames_cause_no_panic_or_growth() {
     }
     frames.extend(victim.sent.values().flatten().map(|(_, bytes)| bytes.clone()));
     let mut rng = RngSeed([9; 32]).rng();
+    #[allow(clippy::disallowed_methods, reason = "the clock only limits the number of cases")]
     let (began, span) = (Instant::now(), fuzz_time());
     let (mut sent, mut accepted) = (0_u64, 0_u64);
     while span.map_or(sent < FUZZ_FRAMES, |span| began.elapsed() < span) {
