@@ -43,7 +43,8 @@ impl RecentAddrs {
     }
 }
 
-/// Whether peers reach the advertised addresses. Peers send probes only there, so one probe proves it, even behind a NAT.
+/// Whether peers reach the advertised addresses. Correct peers send probes only there, so one probe counts as
+/// evidence, even behind a NAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Advertised {
     #[default]

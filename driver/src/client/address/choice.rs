@@ -10,8 +10,8 @@
 //! | otherwise | the guess |
 //!
 //! Peers may be on another interface than the guess, so the addresses that they use are advertised too. Service
-//! lookups return the first address, so they keep the order in which they were first used. No peer can
-//! thus displace an address that another peer uses.
+//! lookups return the first address, so they keep the order in which they were first used. A new address
+//! thus never displaces an earlier one that is still in use.
 
 use ifrit_core::ADDRS_MAX;
 use std::net::IpAddr;

@@ -18,8 +18,8 @@
 //! Flows to many members can also share one bottleneck, such as the sender's uplink. Even one request per flow may
 //! then be too much. A flow is *starved* if a request times out in mid-transfer, and no other has completed meanwhile.
 //! For a while, the starved flows of a topic form a *pool*, to which the rules above apply as to a single flow.
-//! A flow joins only by its own timeout, so a slow or hostile recipient cannot draw others in. A flow that keeps
-//! timing out in the pool has a bottleneck of its own, and is excluded.
+//! A flow joins only by its own timeout. If it keeps timing out in the pool, it is assumed to have a bottleneck of
+//! its own, and is excluded.
 
 use crate::{
     app::api::RequestId,
