@@ -59,6 +59,23 @@ fn r37_draining_and_its_end_are_known_when_the_call_returns() {
 }
 
 #[test]
+fn r37_member_that_is_still_joining_waits_until_its_draining_is_known() {
+    let mut net = Simulation::new(1);
+    net.set_delay(MILLISECOND * 75, MILLISECOND * 75);
+    let members = net.start(8, member);
+    net.run_for(SECOND * 20);
+
+    // After so quick a restart, the peers keep giving the member work.
+    net.run(members[0].stop()).unwrap();
+    let me = net.restart(0);
+    net.run_for(SECOND / 2);
+    assert!(!net.run(me.query(|node| node.view().is_ready())).unwrap());
+
+    net.run(me.set_draining(true)).unwrap();
+    assert!(members[1..].iter().all(|observer| is_draining(&mut net, observer, me.id())));
+}
+
+#[test]
 fn r37_member_that_starts_as_draining_knows_its_future_keys() {
     let (mut net, members) = cluster(1, 3);
     let me = net.start(1, |builder| builder.draining(true).start()).remove(0);

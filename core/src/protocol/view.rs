@@ -306,8 +306,10 @@ impl View<'_> {
     /// note may follow (R24). It is an estimate, because no member acknowledges the note.
     pub fn draining_known_at(&self) -> Option<Mono> {
         let draining = self.0.local.note().draining();
-        let has_peers = self.is_ready() && self.live() > 1;
-        let spread = if has_peers { self.0.membership.gossip_time() / 2 } else { Duration::ZERO };
+
+        // Peers may be giving work to a member that is not ready, and has not seen them yet.
+        let is_alone = self.is_ready() && self.live() <= 1;
+        let spread = if is_alone { Duration::ZERO } else { self.0.membership.gossip_time() / 2 };
 
         let known_at = draining.changed().map_or(Mono(0), |changed| changed + spread);
         (!draining.needs_note()).then_some(known_at)

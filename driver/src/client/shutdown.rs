@@ -44,9 +44,11 @@ impl Client {
     /// member stops draining, so they must then send it what has changed.
     ///
     /// The wait is an estimate, because no member acknowledges the flag. It takes half the gossip time (0.45 s on a
-    /// LAN), and as long again if the member has only just started or changed its tags. `false` withdraws only your own
-    /// reason: a member also drains while it leaves, until it has rejoined after leaving, and while it is
-    /// [lossy](super::Builder::drain_when_lossy).
+    /// LAN), and as long again if the member has only just started or changed its tags. Members to which it has no
+    /// path yet learn of the flag later.
+    ///
+    /// `false` withdraws only your own reason: a member also drains while it leaves, until it has rejoined after
+    /// leaving, and while it is [lossy](super::Builder::drain_when_lossy).
     ///
     /// # Cancel safety
     /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
