@@ -135,6 +135,56 @@ fn uplink_to_many_members_keeps_its_throughput() {
     }
 }
 
+/// Overloads member 0's uplink threefold with uploads to all others. Returns the results of the second half.
+fn overload_uplink(
+    recipients: usize,
+    size: usize,
+    capacity: u32,
+    seconds: u32,
+) -> Vec<Result<Bytes, RequestError>> {
+    let (mut net, members) =
+        cluster(1 + recipients, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
+    net.set_member_bandwidth(0, Some(u64::from(capacity) * size as u64));
+
+    let (body, rate) = (Bytes::from(vec![0; size]), 3 * capacity);
+    let calls = (0..seconds * rate).zip(members[1..].iter().cycle()).map(async |(number, to)| {
+        sleep(SECOND * number / rate).await;
+        members[0].request(to.id(), body.clone()).timeout(TIMEOUT).await
+    });
+    net.run(join_all(calls)).split_off((seconds * rate / 2) as usize)
+}
+
+#[test]
+fn occasional_timeouts_exclude_no_flow_from_a_shared_limit() {
+    // Headers and probes take a tenth of so narrow an uplink.
+    assert_graceful(&overload_uplink(12, 16 * 1024, 4, 240), 4 * 120 * 9 / 10);
+}
+
+#[test]
+fn small_uploads_to_many_members_keep_their_throughput() {
+    assert_graceful(&overload_uplink(24, 8000, 8, 60), 8 * 30 * 9 / 10);
+}
+
+#[test]
+fn packet_loss_is_not_taken_for_a_shared_bottleneck() {
+    let (mut net, members) = cluster(5, 40, || {
+        Handlers::new().on_request(|_, body| async move { Ok(vec![0; 4000 - body.len()]) })
+    });
+    net.set_loss(0.05);
+
+    // Each flow has one request at a time, and a timeout of three round trips.
+    for size in [0, 4000] {
+        let calls = (0..600).zip(members[1..].iter().cycle()).map(async |(number, to)| {
+            sleep(MILLISECOND * 33 * number).await;
+            members[0].request(to.id(), vec![0; size]).timeout(MILLISECOND * 120).await
+        });
+
+        let results = net.run(join_all(calls));
+        assert!(results.contains(&Err(RequestError::Timeout)));
+        assert!(!results.contains(&Err(RequestError::Busy)));
+    }
+}
+
 #[test]
 fn members_on_narrow_links_shed_no_requests_to_others() {
     const SIZE: usize = 64 * 1024;

@@ -43,6 +43,11 @@ pub(crate) const SHED_LIMIT_TIMEOUTS: u32 = 2;
 pub(crate) const SHED_POOL_TIMEOUTS: u32 = 32;
 /// Number of timeouts after which a flow is excluded from a shared limit. The first can occur while the link still drains.
 pub(crate) const SHED_POOL_FAILURES: u32 = 3;
+/// Number of responses that make up for one such timeout. A shared limit that grows causes a timeout now and then.
+pub(crate) const SHED_POOL_PENALTY: u32 = 3;
+/// A transfer counts as stalled only if its timeout is at least this many round trips, each with a delayed
+/// acknowledgement. Three consecutive losses take seven, because the probe timeout doubles (RFC 9002).
+pub(crate) const SHED_STALL_ROUND_TRIPS: u32 = 8;
 /// Time for which a flow must shed requests before that is reported as a problem.
 pub(crate) const SHED_PROBLEM_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
@@ -247,7 +252,9 @@ pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) const WINDOW_FLOOR: u64 = 16 * 1024;
 /// Bytes by which packets with an overdue acknowledgement may exceed the congestion window. Two packets allow for
 /// one that is still in flight, and keep the link responsive to congestion.
-pub(crate) const ACK_RESERVE: u64 = 2 * 1200;
+pub(crate) const ACK_RESERVE: u64 = 2 * MTU as u64;
+/// Size of a full QUIC packet: the largest that every path must carry (RFC 9000).
+pub(crate) const MTU: u16 = 1200;
 /// Number of received packets after which an acknowledgement is overdue (RFC 9000, section 13.2.2).
 pub(crate) const ACK_THRESHOLD: u8 = 2;
 /// QUIC receive window of each stream; all streams of a link use the same value. It is 25 % larger

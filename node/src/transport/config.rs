@@ -114,7 +114,7 @@ fn transport() -> TransportConfig {
         // This is the RFC's default. With 100 ms, a burst of handshakes causes spurious probes and
         // delays of 5 s.
         .initial_rtt(Duration::from_millis(333))
-        .initial_mtu(1200)
+        .initial_mtu(MTU)
         // Disabling MTU discovery saves 11.8 kB per link.
         .mtu_discovery_config(None)
         .congestion_controller_factory(Arc::new(BypassFactory::default()))

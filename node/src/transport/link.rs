@@ -310,6 +310,10 @@ impl Link {
         last_acked(&self.conn).is_some_and(|sent| sent >= since)
     }
 
+    pub(super) fn min_round_trip(&self) -> Duration {
+        self.conn.min_rtt()
+    }
+
     /// Returns the earlier of quinn's deadline and the link's own.
     pub(super) fn next_deadline(&mut self) -> Option<Instant> {
         let own = self.stage_deadline();

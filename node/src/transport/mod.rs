@@ -473,6 +473,11 @@ impl Transport {
             .is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
     }
 
+    /// Returns the shortest round trip that the link to a member has seen.
+    pub(crate) fn min_round_trip(&self, member: &MemberId) -> Option<Duration> {
+        self.active_link(member).map(Link::min_round_trip)
+    }
+
     /// Returns `true` if a member has completed a handshake with this local address, which therefore is not a
     /// broadcast or multicast address.
     pub(crate) fn has_link_at(&self, local: IpAddr) -> bool {

@@ -205,11 +205,17 @@ impl OutgoingRequest {
         if self.is_pooled { key.pool() } else { key }
     }
 
-    /// Returns `true` if a large body or a response is on its way.
+    /// Returns `true` if a body or a response of several packets is on its way.
     fn is_in_transfer(&self, io: &mut Io<'_>) -> bool {
-        let is_upload = self.size() == Size::Large && !self.waits;
+        let is_upload = self.body.len() > usize::from(MTU) && !self.waits;
         let is_sending = |stream| io.transport.stream(stream).is_sending();
         !self.response.is_empty() || (is_upload && self.stream.is_some_and(is_sending))
+    }
+
+    /// Returns `true` if the timeout leaves time to repair several losses in a row.
+    fn outlasts_loss(&self, to: &MemberId, io: &Io<'_>) -> bool {
+        let round_trip = io.transport.min_round_trip(to);
+        round_trip.is_some_and(|it| self.timeout >= (it + ACK_DELAY) * SHED_STALL_ROUND_TRIPS)
     }
 
     /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have run its handler.
@@ -243,11 +249,12 @@ impl OutgoingRequest {
 
         match result {
             Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => {
-                Verdict::TimedOut { is_in_transfer: false }
+                Verdict::TimedOut { is_stalled: false }
             }
             Ok(_) | Err(RequestError::Remote(_)) => Verdict::Served(self.deadline),
             Err(RequestError::Timeout | RequestError::NotSent) if is_link_working() => {
-                Verdict::TimedOut { is_in_transfer: self.is_in_transfer(io) }
+                let is_stalled = self.is_in_transfer(io) && self.outlasts_loss(&to, io);
+                Verdict::TimedOut { is_stalled }
             }
             Err(_) => Verdict::Nothing,
         }

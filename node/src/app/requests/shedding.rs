@@ -17,6 +17,7 @@
 //!
 //! Flows to many members can also share one bottleneck, such as the sender's uplink. Even one request per flow may
 //! then be too much. A flow is *starved* if a request times out in mid-transfer, and no other has completed meanwhile.
+//! A timeout of only a few round trips does not count, because a lost packet is enough to cause it.
 //! For a while, the starved flows of a topic form a *pool*, to which the rules above apply as to a single flow.
 //! A flow joins only by its own timeout. If it keeps timing out in the pool, it is assumed to have a bottleneck of
 //! its own, and is excluded.
@@ -24,8 +25,8 @@
 use crate::{
     app::api::RequestId,
     limits::{
-        SHED_LIMIT_TIMEOUTS, SHED_POOL_FAILURES, SHED_POOL_TIMEOUTS, SHED_PROBLEM_DELAY,
-        SHED_QUEUE_SHARE, SHED_SPARE_TIME_SHARE,
+        SHED_LIMIT_TIMEOUTS, SHED_POOL_FAILURES, SHED_POOL_PENALTY, SHED_POOL_TIMEOUTS,
+        SHED_PROBLEM_DELAY, SHED_QUEUE_SHARE, SHED_SPARE_TIME_SHARE,
     },
     types::{
         flow::{Flow, Size},
@@ -71,8 +72,14 @@ struct Pool(BTreeMap<MemberId, Starved>);
 #[derive(Debug)]
 struct Starved {
     until: Mono,
-    /// Number of requests that have timed out despite the pool's limit.
-    failures: u32,
+    /// Rises with each request that times out despite the pool's limit, and falls with each response.
+    penalty: u32,
+}
+
+impl Starved {
+    fn is_excluded(&self) -> bool {
+        self.penalty > (SHED_POOL_FAILURES - 1) * SHED_POOL_PENALTY
+    }
 }
 
 impl Pool {
@@ -81,7 +88,7 @@ impl Pool {
     }
 
     fn contains(&self, to: &MemberId) -> bool {
-        self.0.get(to).is_some_and(|flow| flow.failures < SHED_POOL_FAILURES)
+        self.0.get(to).is_some_and(|flow| !flow.is_excluded())
     }
 }
 
@@ -132,8 +139,8 @@ pub(super) enum Verdict {
     Served(Mono),
     /// The request has timed out, although the link was working.
     TimedOut {
-        /// Whether the request or its response was still being transferred.
-        is_in_transfer: bool,
+        /// Whether the request or its response was still being transferred, for longer than packet loss explains.
+        is_stalled: bool,
     },
     Nothing,
 }
@@ -239,7 +246,7 @@ impl Shedder {
         let Some(to) = key.to else { return };
         let until = now + timeout * SHED_POOL_TIMEOUTS;
         let pool = self.pools.entry(key.pool()).or_default();
-        pool.0.entry(to).or_insert(Starved { until, failures: 0 });
+        pool.0.entry(to).or_insert(Starved { until, penalty: 0 });
         if !self.is_pooled(key) {
             return;
         }
@@ -304,7 +311,7 @@ impl Shedder {
         let Some(flow) = self.flows.get_mut(key) else { return };
         flow.in_flight -= request.cost;
 
-        let is_starved = matches!(verdict, Verdict::TimedOut { is_in_transfer: true })
+        let is_starved = matches!(verdict, Verdict::TimedOut { is_stalled: true })
             && flow.served == request.served;
         let is_holding = !flow.held.is_empty();
         let was_limited = flow.limit.as_ref().is_some_and(|limit| limit.lowered <= request.at);
@@ -318,12 +325,18 @@ impl Shedder {
             self.flows.remove(key);
         }
 
-        if let Some(starved) = self.pools.get_mut(key).and_then(|pool| pool.0.get_mut(&to)) {
+        if let Some(starved) = self.pools.get_mut(key).and_then(|pool| pool.0.get_mut(&to))
+            && !starved.is_excluded()
+        {
             match verdict {
-                Verdict::TimedOut { .. } if was_limited => starved.failures += 1,
-                // The pool is working, and is still needed.
-                Verdict::Served(deadline) if is_holding => {
-                    starved.until = now + deadline.since(request.at) * SHED_POOL_TIMEOUTS
+                Verdict::TimedOut { .. } if was_limited => starved.penalty += SHED_POOL_PENALTY,
+                Verdict::Served(deadline) => {
+                    starved.penalty = starved.penalty.saturating_sub(1);
+
+                    // The pool is working, and is still needed.
+                    if is_holding {
+                        starved.until = now + deadline.since(request.at) * SHED_POOL_TIMEOUTS;
+                    }
                 }
                 _ => {}
             }
