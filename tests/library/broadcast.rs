@@ -1,9 +1,17 @@
 //! Broadcasts between QUIC nodes in virtual time, under loss, a partition and a restart.
 
 use ifrit_core::{MemberId, view::State};
+use ifrit_driver::{Builder, Client, Handlers};
 use ifrit_node::{Broadcast, NodeEvent};
-use ifrit_sim::{Setup, World};
-use std::{collections::BTreeMap, time::Duration};
+use ifrit_sim::{Setup, World, app::Simulation};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -168,4 +176,68 @@ fn author_resumes_and_receiver_catches_up_after_restart() {
         generations.len() == 2 && generations[0] == first && generations[1] > first,
         "{generations:?}"
     );
+}
+
+const TOPICS: [&str; 3] = ["", "second", "third"];
+
+/// The broadcasts that all members together have received, and those that they were told they had missed.
+#[derive(Default)]
+struct Tally {
+    received: AtomicU64,
+    missed: AtomicU64,
+}
+
+fn start_counting(net: &mut Simulation, count: usize, tally: &Arc<Tally>) -> Vec<Client> {
+    let tally = Arc::clone(tally);
+    net.start(count, move |builder| {
+        let tally = Arc::clone(&tally);
+        let count = move |_, broadcast| {
+            match broadcast {
+                Broadcast::Missed { from, to, .. } => tally.missed.fetch_add(to - from, Relaxed),
+                _ => tally.received.fetch_add(1, Relaxed),
+            };
+            async {}
+        };
+
+        let handlers = TOPICS.map(|topic| Handlers::for_topic(topic).on_broadcast(count.clone()));
+        handlers.into_iter().fold(builder, Builder::handlers).start()
+    })
+}
+
+#[test]
+fn author_on_a_narrow_uplink_waits_for_its_neighbours() {
+    const COUNT: u64 = 100;
+
+    let (mut net, tally) = (Simulation::new(1), Arc::default());
+    let members = start_counting(&mut net, 3, &tally);
+    net.run_for(SECOND * 5);
+    net.set_member_bandwidth(0, Some(125_000));
+
+    // This is more than a member stores for one author.
+    for topic in TOPICS.into_iter().cycle().take(COUNT as usize) {
+        net.run(members[0].topic(topic).unwrap().broadcast(vec![0; 64_000])).unwrap();
+    }
+    net.run(members[0].leave().drain_timeout(SECOND * 120)).unwrap();
+    net.run_for(SECOND);
+
+    assert_eq!([&tally.received, &tally.missed].map(|it| it.load(Relaxed)), [2 * COUNT, 0]);
+}
+
+#[test]
+fn members_that_start_together_do_not_take_history_for_a_gap() {
+    let (mut net, tally) = (Simulation::new(1), Arc::default());
+    let authors = start_counting(&mut net, 4, &tally);
+    let broadcast = |net: &mut Simulation| {
+        net.run_for(SECOND * 5);
+        for author in &authors {
+            net.run(author.broadcast("hello")).unwrap();
+        }
+        net.run_for(SECOND * 5);
+    };
+
+    broadcast(&mut net);
+    let _newcomers = start_counting(&mut net, 12, &tally);
+    broadcast(&mut net);
+
+    assert_eq!([&tally.received, &tally.missed].map(|it| it.load(Relaxed)), [4 * 3 + 4 * 15, 0]);
 }

@@ -586,8 +586,12 @@ impl Client {
     ///
     /// # Rate limit
     /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It also waits if
-    /// this member would send faster than its fastest neighbour receives. A member whose links cannot keep up gets
-    /// [`Broadcast::Missed`], and does not delay other members.
+    /// this member would send faster than its fastest neighbour receives, unless no neighbour has taken anything for
+    /// the detection bound (23 s by default). A member whose links cannot keep up gets [`Broadcast::Missed`], and does
+    /// not delay other members.
+    ///
+    /// The author uploads each broadcast to several neighbours, so its uplink needs several times the rate
+    /// of its broadcasts.
     ///
     /// # Restarts and crashes
     /// A member that is stopping or stopped fetches broadcasts after its restart, from the members that still store

@@ -32,10 +32,12 @@ use std::{
 /// The local member's broadcasts to one topic.
 #[derive(Debug, Default)]
 pub(super) struct Published {
-    /// The end of the range that has been sent to any neighbour, and when it was sent.
-    pub(super) uploaded: (u64, Mono),
+    /// The end of the range that has been sent to any neighbour.
+    pub(super) uploaded: u64,
     /// Size of the broadcasts beyond that range.
     pub(super) unsent_bytes: usize,
+    /// Time at which those broadcasts stop holding back new ones, unless one of them is sent first.
+    pub(super) stalls_at: Mono,
     /// The position up to which broadcasts have been handed over, and when it last advanced. A
     /// broadcast is handed over once some neighbour has confirmed it, or if there was no other
     /// member.
@@ -48,8 +50,7 @@ pub(super) struct Published {
 impl Published {
     /// Returns `true` if the broadcast lies beyond the range that has been sent to any neighbour.
     pub(super) fn is_unsent(&self, sequence: u64) -> bool {
-        let (uploaded_end, _) = self.uploaded;
-        sequence >= uploaded_end
+        sequence >= self.uploaded
     }
 
     /// Returns the number of unconfirmed broadcasts, given the range that each of the quorum's

@@ -95,6 +95,8 @@ pub(super) struct Fetch {
     pub(super) buffered: BTreeMap<u64, (Stamp, BroadcastMessage)>,
     /// Time at which a gap became the only obstacle to delivering the buffered broadcasts.
     pub(super) blocked_since: Option<Mono>,
+    /// Whether all neighbours have been asked about a gap at the start of the series.
+    pub(super) has_asked_all: bool,
     /// Time at which to resume if no new input arrives.
     pub(super) timer: Option<Mono>,
 }
@@ -108,9 +110,14 @@ impl Fetch {
     /// Returns `true` if the broadcasts before `first` count as history rather than as missed:
     /// the author says so, or a neighbour does and no neighbour offers any of them.
     pub(super) fn is_history_before(&self, author: &MemberId, first: u64) -> bool {
-        let is_undisputed = self.offers.values().all(|offer| offer.range.start >= first)
+        let is_undisputed = !self.is_offered_before(first)
             && self.offers.values().any(|offer| offer.is_start && offer.range.start == first);
         is_undisputed || self.is_start_by(author, first)
+    }
+
+    /// Returns `true` if a neighbour offers a broadcast before `first`.
+    pub(super) fn is_offered_before(&self, first: u64) -> bool {
+        self.offers.values().any(|offer| offer.range.start < first)
     }
 
     /// Returns the start and the deadline of the lowest request that has not failed.

@@ -45,6 +45,7 @@
 //! missing broadcasts:
 //!
 //! - Normally, it waits for one gossip time.
+//! - For a gap at the start of a series, it then asks all neighbours, and waits once more.
 //! - If a trusted neighbour still offers the missing broadcasts, it waits for four gossip times.
 //! - After a restart, it waits for up to ten gossip times, so that more links can come up. Its
 //!   first neighbours may have restarted too, in which case they store no older broadcasts.
@@ -107,7 +108,7 @@ use ifrit_core::{
     MemberId, Mono, Now, Wall,
     crypto::{Signature, Signed},
     internals::{RateLimit, TokenBucket},
-    params::ClusterParams,
+    params::{ClusterParams, Params},
     records::{BroadcastMessage, BroadcastMessageError, SeriesId},
 };
 use std::{
@@ -196,6 +197,9 @@ pub(crate) struct BroadcastState {
     cluster: ClusterParams,
     me: MemberId,
     gossip_time: Duration,
+    /// Time without an upload after which an author stops waiting for its neighbours. It is the detection bound,
+    /// because the send buffers of a narrow link take many seconds to drain.
+    stall_timeout: Duration,
     published: BTreeMap<SeriesId, Published>,
     /// Time at which the member first started with its current directory.
     first_start: Wall,
@@ -228,6 +232,7 @@ impl BroadcastState {
             cluster,
             me,
             gossip_time: cluster.gossip_time(),
+            stall_timeout: Params::derive(&cluster).detection,
             published: BTreeMap::new(),
             first_start: Wall::UNIX_EPOCH,
             restored_at: Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH },
@@ -278,13 +283,17 @@ impl BroadcastState {
             return Err(BroadcastError::Busy { wait: quota.ready_at(1, AUTHOR_LIMIT).since(now) });
         }
 
-        // Keep pace with the fastest neighbour while it makes progress.
-        let published = self.published.entry(series_id).or_default();
-        let (_, uploaded_at) = published.uploaded;
-        if published.unsent_bytes as u64 > BROADCAST_BURST
-            && now.since(uploaded_at) < self.gossip_time
-        {
+        // Keep pace with the fastest neighbour. All topics count, because they share the author's storage.
+        let has_neighbours = !self.peers.is_empty();
+        let moving = self.published.values().filter(|published| now < published.stalls_at);
+        let unsent_bytes: usize = moving.map(|published| published.unsent_bytes).sum();
+        if has_neighbours && unsent_bytes as u64 > BROADCAST_BURST {
             return Err(BroadcastError::Busy { wait: self.gossip_time / 64 });
+        }
+
+        let published = self.published.entry(series_id).or_default();
+        if has_neighbours && published.unsent_bytes == 0 {
+            published.stalls_at = now + self.stall_timeout;
         }
 
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
@@ -404,13 +413,7 @@ impl BroadcastState {
             }
             BroadcastFrame::Tips(mut tips) => {
                 tips.retain(|tip| self.store.series_of(tip).is_none());
-                peer.unknown.extend(tips);
-
-                // On overflow, fall back to requesting all announcements.
-                if peer.unknown.len() > frame::TIPS_MAX {
-                    peer.unknown.truncate(frame::TIPS_MAX);
-                    peer.needs_resync = true;
-                }
+                peer.ask_about(tips);
                 self.active.insert(from);
             }
             BroadcastFrame::Range { series_id, first, next, tip, is_start } => {
@@ -527,7 +530,8 @@ impl BroadcastState {
                 let is_last = self.store.next(series_id) == Some(sequence + 1);
                 published.unsent_bytes =
                     if is_last { 0 } else { published.unsent_bytes - size(message) };
-                published.uploaded = (sequence + 1, now);
+                published.uploaded = sequence + 1;
+                published.stalls_at = now + self.stall_timeout;
                 peer.to_confirm.insert(series_id);
             }
 

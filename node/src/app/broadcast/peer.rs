@@ -91,6 +91,17 @@ pub(super) struct PeerState {
 }
 
 impl PeerState {
+    /// Asks the peer to announce the series of these tips.
+    pub(super) fn ask_about(&mut self, tips: impl IntoIterator<Item = Tip>) {
+        self.unknown.extend(tips);
+
+        // On overflow, fall back to requesting all announcements.
+        if self.unknown.len() > TIPS_MAX {
+            self.unknown.truncate(TIPS_MAX);
+            self.needs_resync = true;
+        }
+    }
+
     pub(super) fn queue_pull(&mut self, series_id: SeriesId, range: Range<u64>) {
         self.pulls.insert(series_id, range);
     }

@@ -18,8 +18,9 @@
 use super::{
     AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator,
     fetch::{Fetch, Transfer},
+    frame::Tip,
     peer::PeerState,
-    store::{Stamp, size},
+    store::{Stamp, size, tip},
 };
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::SeriesId};
@@ -95,8 +96,18 @@ impl BroadcastState {
                 return Some(resume_at.min(deadline));
             };
 
-            // The wait for the gap before `first` has ended, so skip it.
+            // Neighbours that have started at about the same time cannot tell whether a gap is history. By now,
+            // the others have the later broadcast too, so ask them, and wait once more.
             let is_history = next == 0 && fetch.is_history_before(&series_id.author, first);
+            let is_unknown = next == 0 && !is_history && !fetch.is_offered_before(first);
+            if is_unknown && !fetch.has_asked_all {
+                self.request_offers(tip(message));
+                fetch.has_asked_all = true;
+                fetch.blocked_since = None;
+                continue;
+            }
+
+            // The wait for the gap before `first` has ended, so skip it.
             if !is_history {
                 self.events.push_back(BroadcastEvent::missed(message, next..first));
             }
@@ -189,6 +200,14 @@ impl BroadcastState {
         let is_settled = fetch.offers.contains_key(&series_id.author)
             || (next == 0 && fetch.offers.values().all(|offer| offer.is_start));
         if is_settled { deadline } else { deadline.max(self.gaps_until) }
+    }
+
+    /// Asks every neighbour for its offer of the series that contains `tip`.
+    fn request_offers(&mut self, tip: Tip) {
+        for (id, peer) in &mut self.peers {
+            peer.ask_about([tip]);
+            self.active.insert(*id);
+        }
     }
 
     /// Requests the lowest broadcasts on offer, unless a request for them is not overdue yet.

@@ -180,7 +180,7 @@ fn flooding_author_is_throttled_without_delaying_others() {
             let end = net.ends.get_mut(&0).expect("member should exist");
             *end.state.store.quota(net.now, id(0)) = TokenBucket::default();
             for published in end.state.published.values_mut() {
-                (published.uploaded.0, published.unsent_bytes) = (u64::MAX, 0);
+                (published.uploaded, published.unsent_bytes) = (u64::MAX, 0);
             }
             net.publish(0, &large);
             published += 1;
