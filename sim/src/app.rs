@@ -568,6 +568,13 @@ impl SimulationBuilder {
         self
     }
 
+    /// Sets the lease, as `ifrit ca init --lease` does. A certificate's [lifetime](CaSetup::lifetime) must be at least
+    /// a quarter of the lease, or 40 minutes if that is less.
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.setup.spec.lease = Some(lease);
+        self
+    }
+
     /// Runs the real CA. See [`Simulation::with_ca`].
     pub fn ca(mut self, ca: CaSetup) -> Self {
         self.setup.ca = Some(ca);
@@ -577,7 +584,7 @@ impl SimulationBuilder {
     /// Creates the simulation, which has no members yet.
     ///
     /// # Panics
-    /// Panics if the CA rejects the lifetime or a role.
+    /// Panics if the lease is shorter than 16 s, or if the CA rejects the lifetime or a role.
     pub fn build(self) -> Simulation {
         let Self { setup } = self;
         let seed = setup.seed;
