@@ -1,10 +1,11 @@
 //! The programs that the soak test runs on its hosts, as subcommands of its own executable.
 
-use crate::common::dns;
+use crate::{
+    accuser::{self, links},
+    common::dns,
+};
 use domain::base::{Rtype, iana::Rcode};
-use ifrit_core::{MemberId, records::AccusationFields};
 use ifrit_driver::store::load_identity;
-use ifrit_node::{Node, pki::Identity};
 use ifrit_tokio::{Client, Context, Handlers, builder};
 use std::{
     net::SocketAddr,
@@ -89,32 +90,6 @@ impl Member {
 
     async fn attack(&self) -> ! {
         let client = self.start(Handlers::new()).await;
-        let Identity { root, mut signer, .. } = load_identity(&self.dir).expect("identity loads");
-        loop {
-            let links = links(&client).await;
-            for fields in client.query(accusations).await.expect("member is running") {
-                let accusation = fields.sign(&root.params, &mut signer);
-                for to in links.iter().filter(|to| **to != accusation.accused) {
-                    client.send_raw(*to, accusation.frame()).await.expect("member is running");
-                }
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+        accuser::attack(client, load_identity(&self.dir).expect("identity loads")).await
     }
-}
-
-async fn links(client: &Client) -> Vec<MemberId> {
-    let links = |node: &Node| node.view().links().copied().collect();
-    client.query(links).await.expect("member is running")
-}
-
-/// Returns one accusation against each member that `node` monitors.
-fn accusations(node: &Node) -> Vec<AccusationFields> {
-    let view = node.view();
-    let accuse = |accused| {
-        let why = view.explain(&accused)?;
-        let (ring, accuser) = why.monitors.into_iter().find(|(_, it)| *it == view.me())?;
-        Some(AccusationFields { accused, epoch: why.suspicion.member.epoch, ring, accuser })
-    };
-    view.neighbours().copied().filter_map(accuse).collect()
 }

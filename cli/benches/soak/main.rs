@@ -13,6 +13,8 @@
 //!
 //! `--environment` instead injects faults of the [`environment`], and `--alerts` tests the [`alerts`].
 
+#[path = "../accuser/mod.rs"]
+mod accuser;
 mod alerts;
 mod cgroup;
 mod child;
