@@ -11,21 +11,25 @@
 //! input, a member hands its entries over and leaves, so a rolling restart loses none. The entries of a
 //! member that crashes are lost; use `owners(key, 2)` for replication.
 
+use futures_util::StreamExt;
 use ifrit_driver::Builder;
 use ifrit_tokio::{
     Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot, error::RequestError,
 };
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader, stdin},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
-type Error = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum number of entries. A limit is needed because the data comes from untrusted peers.
 const ENTRIES_MAX: usize = 100_000;
@@ -34,8 +38,12 @@ const BATCH_BYTES: usize = 64 * 1024;
 /// Delay before a request or a move is repeated. Members disagree about owners only while a change spreads.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const ATTEMPTS: usize = 50;
+/// Time for which a read waits for other members' entries. It must be shorter than the read's own timeout of 10 s.
+const PEEK_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time that entries may take to reach their new owners after a change of membership.
+pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
 
-const NOT_FOUND: u32 = 404;
+pub(crate) const NOT_FOUND: u32 = 404;
 const WRONG_OWNER: u32 = 421;
 
 #[tokio::main]
@@ -44,6 +52,7 @@ async fn main() -> Result<(), Error> {
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
     let cache = Cache::start(ifrit_tokio::builder().data_dir(dir).invite(invite)).await?;
+    cache.me.joined().await?;
     println!("{} is ready", cache.me.id());
 
     let mut lines = BufReader::new(stdin()).lines();
@@ -54,18 +63,18 @@ async fn main() -> Result<(), Error> {
         }
     }
 
-    timeout(Duration::from_secs(60), cache.leave()).await.map_err(|_| "the hand-over timed out")?
+    timeout(HAND_OVER_TIMEOUT, cache.leave()).await.map_err(|_| "the hand-over timed out")?
 }
 
 /// One member of the cache.
 #[derive(Clone, Debug)]
-struct Cache {
-    me: Client,
-    shard: Shard,
+pub(crate) struct Cache {
+    pub(crate) me: Client,
+    pub(crate) shard: Shard,
 }
 
 impl Cache {
-    async fn start<R: Runtime>(builder: Builder<R>) -> Result<Self, Error> {
+    pub(crate) async fn start<R: Runtime>(builder: Builder<R>) -> Result<Self, Error> {
         let shard = Shard::default();
         let [commands, moves, peeks] = [(); 3].map(|()| shard.clone());
         let me = builder
@@ -82,7 +91,6 @@ impl Cache {
             )
             .start()
             .await?;
-        me.joined().await?;
 
         let cache = Self { me, shard };
         tokio::spawn(cache.clone().keep_balanced());
@@ -90,7 +98,7 @@ impl Cache {
     }
 
     /// Sends `KEY=VALUE` or `KEY` to the key's owner, which may be this member.
-    async fn request(&self, command: &str) -> Result<String, Error> {
+    pub(crate) async fn request(&self, command: &str) -> Result<String, Error> {
         for _ in 0..ATTEMPTS {
             let owner = self.me.owner(key_of(command)).await?.ok_or("this member is not ready")?;
             match self.me.request(owner.id, command.to_owned()).await {
@@ -109,7 +117,7 @@ impl Cache {
     }
 
     /// Gives up all keys, waits until their entries have moved, and leaves.
-    async fn leave(&self) -> Result<(), Error> {
+    pub(crate) async fn leave(&self) -> Result<(), Error> {
         self.me.set_draining(true).await?;
 
         while !self.shard.entries().is_empty() {
@@ -127,8 +135,17 @@ impl Cache {
     async fn keep_balanced(self) -> Result<(), Error> {
         let mut watch = self.me.watch().await?;
         let mut latest = watch.next().await;
+        let (mut owners, mut changed_at) = (Vec::new(), Instant::now());
 
         while let Some(snapshot) = &latest {
+            let current = Vec::from_iter(snapshot.owners("", usize::MAX).iter().map(|it| it.id));
+            if current != owners {
+                (owners, changed_at) = (current, Instant::now());
+            }
+            self.shard
+                .is_settled
+                .store(changed_at.elapsed() > HAND_OVER_TIMEOUT, Ordering::Relaxed);
+
             // Entries can also arrive just after a change, so look again from time to time.
             let has_moved = self.rebalance(snapshot).await?;
             let delay = if has_moved { Duration::ZERO } else { RETRY_DELAY * 5 };
@@ -171,7 +188,7 @@ fn key_of(text: &str) -> &str {
 
 /// Of two entries for one key, the greater one wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Entry {
+pub(crate) struct Entry {
     /// The time of the write in milliseconds, by its owner's clock.
     version: u64,
     value: String,
@@ -191,7 +208,11 @@ impl Entry {
 
 /// The entries that this member stores. Clones share them.
 #[derive(Clone, Debug, Default)]
-struct Shard(Arc<Mutex<BTreeMap<String, Entry>>>);
+pub(crate) struct Shard {
+    entries: Arc<Mutex<BTreeMap<String, Entry>>>,
+    /// Whether all entries have had time to move since the last change of membership.
+    is_settled: Arc<AtomicBool>,
+}
 
 impl Shard {
     /// Handles a write (`KEY=VALUE`) or a read (`KEY`).
@@ -219,15 +240,15 @@ impl Shard {
     async fn read(&self, me: &Client, key: &str) -> Result<String, Failure> {
         let mut found = self.entries().get(key).cloned();
         if found.is_none() {
-            // The previous owner is either draining, or the next in line.
-            let members = me.members().await?.into_iter();
-            let draining = members.filter(|member| member.is_draining && member.state.is_live());
-            for holder in draining.chain(me.owners(key, 2).await?.into_iter().skip(1)) {
-                let Ok(reply) = me.topic("peek")?.request(holder.id, key.to_owned()).await else {
-                    continue;
-                };
-                let entry = std::str::from_utf8(&reply)?.split('\n').find_map(Entry::decode);
-                found = found.max(entry.map(|(_, entry)| entry));
+            let holders = self.possible_holders(me, key).await?;
+            let mut replies =
+                me.topic("peek")?.request_each(holders, key.to_owned()).timeout(PEEK_TIMEOUT);
+
+            while let Some((_, reply)) = replies.next().await {
+                // An entry on an unreachable member counts as a miss.
+                let Ok(reply) = reply else { continue };
+                let text = String::from_utf8_lossy(&reply);
+                found = found.max(text.split('\n').find_map(Entry::decode).map(|(_, entry)| entry));
             }
         }
 
@@ -238,6 +259,19 @@ impl Shard {
             None if me.owns(key).await? => Err(Failure::new(NOT_FOUND, "not in the cache")),
             None => Err(Failure::new(WRONG_OWNER, "another member owns this key: retry")),
         }
+    }
+
+    /// Returns the members that may still have the entry of a key. If several members have joined at once, or a
+    /// partition has healed, that can be any of them.
+    async fn possible_holders(&self, me: &Client, key: &str) -> Result<Vec<MemberId>, Failure> {
+        let mut members = me.members().await?;
+        members.retain(|member| member.state.is_live() && member.id != me.id());
+
+        if self.is_settled.load(Ordering::Relaxed) {
+            let next_in_line = me.owners(key, 2).await?.pop().map(|member| member.id);
+            members.retain(|member| member.is_draining || Some(member.id) == next_in_line);
+        }
+        Ok(members.iter().map(|member| member.id).collect())
     }
 
     async fn on_peek(self, key: Bytes) -> Result<String, Failure> {
@@ -283,8 +317,8 @@ impl Shard {
         }
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -298,6 +332,7 @@ mod tests {
 
     async fn cache(builder: Builder<Virtual>) -> Result<(Client, Cache), Error> {
         let cache = Cache::start(builder).await?;
+        cache.me.joined().await?;
         Ok((cache.me.clone(), cache))
     }
 
@@ -353,6 +388,25 @@ mod tests {
         for (reply, value) in replies.iter().zip(expected.lock().unwrap().iter()) {
             assert!(reply.starts_with(value), "{reply}");
         }
+    }
+
+    #[test]
+    fn cache_finds_its_entries_during_a_scale_out() {
+        let mut net = Simulation::new(1);
+        let (_, first) = net.start_with(1, &Default::default(), cache).remove(0);
+        for key in 0..100 {
+            net.run(first.request(&format!("{key}={key:01000}"))).unwrap();
+        }
+
+        // The narrow uplink keeps the entries from moving at once.
+        net.run_for(HAND_OVER_TIMEOUT * 2);
+        net.set_member_bandwidth(0, Some(50_000));
+        let newcomers = net.start_with(4, &Default::default(), cache);
+
+        let (_, newcomer) = &newcomers[0];
+        net.run(join_all(
+            (0..100).map(async |key| newcomer.request(&key.to_string()).await.unwrap()),
+        ));
     }
 
     #[test]
