@@ -131,7 +131,8 @@ impl Lab {
         lab
     }
 
-    fn hub(&self) -> String {
+    /// Returns the name of the hub's namespace.
+    pub(crate) fn hub(&self) -> String {
         format!("{}hub", self.prefix)
     }
 

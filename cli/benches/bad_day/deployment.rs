@@ -1,0 +1,54 @@
+//! The deployment in which the day takes place, whether real or simulated.
+
+use crate::member::{Input, Output};
+use std::{ops::Range, time::Duration};
+
+pub(crate) const MEMBERS: usize = 12;
+/// Members per site.
+pub(crate) const SITE: usize = 4;
+/// The site that is added by the scale-out, and later cut off by the partition.
+pub(crate) const THIRD_SITE: Range<usize> = 2 * SITE..MEMBERS;
+
+/// Round trip between two sites.
+pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(40);
+/// Each host's uplink, in bytes per second. It is narrow so that two cores can overload twelve hosts.
+pub(crate) const UPLINK: u64 = 125_000;
+
+/// Members renew their certificates every 60 to 80 s.
+pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(120);
+/// The longest lease that permits [`CERTIFICATE_LIFETIME`].
+pub(crate) const LEASE: Duration = Duration::from_secs(480);
+
+/// What separates the third site from the rest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Barrier {
+    None,
+    /// Only the CA can be reached.
+    Firewall,
+    Partition,
+}
+
+/// The hosts, their network and the CA. Members are numbered from 0.
+pub(crate) trait Deployment {
+    /// Returns the time since the deployment was created.
+    fn now(&self) -> Duration;
+
+    /// Starts a member, which enrols on its first start. Does not wait until it has joined.
+    fn start(&mut self, member: usize);
+
+    /// Ends a member's process, if it is still running, without notifying its peers.
+    fn kill(&mut self, member: usize);
+
+    fn set_barrier(&mut self, barrier: Barrier);
+
+    /// Drops this fraction of the packets that a member sends or receives.
+    fn set_loss(&mut self, member: usize, rate: f64);
+
+    fn set_ca_running(&mut self, is_running: bool);
+
+    /// Sends an input on a channel that no fault affects.
+    fn send(&mut self, member: usize, input: Input);
+
+    /// Waits for the next output of any member. Returns `None` at the `deadline`.
+    fn receive(&mut self, deadline: Duration) -> Option<(usize, Output)>;
+}

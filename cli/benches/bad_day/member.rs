@@ -1,0 +1,118 @@
+//! The program of each member: the tutorial's cache, with an interface for the outside client.
+
+use crate::{
+    accuser,
+    cache::{Cache, Error, HAND_OVER_TIMEOUT, NOT_FOUND},
+};
+use ifrit_node::pki::Identity;
+use ifrit_tokio::{Client, Event, MemberId, error::RequestError};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::mpsc::Receiver, time::timeout};
+
+/// Capacity of the queues to and from a member. It exceeds the number of calls that can be pending.
+pub(crate) const QUEUE: usize = 1 << 16;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Input {
+    /// A command for the cache: `KEY=VALUE` or `KEY`.
+    Call { number: usize, command: String },
+    /// Starts or stops accusing peers falsely.
+    Lie(bool),
+    /// Leaves the cluster, with or without handing the entries over.
+    Leave { hands_over: bool },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Output {
+    /// The answer to a load balancer's health check, after each change.
+    Health {
+        id: MemberId,
+        is_serving: bool,
+    },
+    Response {
+        number: usize,
+        response: Response,
+    },
+    Event(Box<Event>),
+    Left(Result<(), String>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Response {
+    Ok(String),
+    NotFound,
+    /// The call was shed.
+    Busy,
+    Failed(String),
+}
+
+impl From<Result<String, Error>> for Response {
+    fn from(result: Result<String, Error>) -> Self {
+        let error = match result {
+            Ok(reply) => return Self::Ok(reply),
+            Err(error) => error,
+        };
+
+        match error.downcast_ref() {
+            Some(RequestError::Remote(failure)) if failure.code == NOT_FOUND => Self::NotFound,
+            Some(RequestError::Busy) => Self::Busy,
+            _ => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+/// Serves the client until it asks the member to leave. `identity` loads the key with which a liar signs.
+pub(crate) async fn serve(
+    cache: Cache,
+    mut inputs: Receiver<Input>,
+    output: impl Fn(Output) + Clone + Send + Sync + 'static,
+    identity: impl Fn() -> Identity,
+) {
+    tokio::spawn(report_health(cache.me.clone(), output.clone()));
+    tokio::spawn(report_events(cache.me.clone(), output.clone()));
+
+    let mut attack = None;
+    while let Some(input) = inputs.recv().await {
+        match input {
+            Input::Call { number, command } => {
+                let (cache, output) = (cache.clone(), output.clone());
+                tokio::spawn(async move {
+                    let response = cache.request(&command).await.into();
+                    output(Output::Response { number, response });
+                });
+            }
+            Input::Lie(true) => {
+                attack = Some(tokio::spawn(accuser::attack(cache.me.clone(), identity())));
+            }
+            Input::Lie(false) => attack.take().expect("the member is lying").abort(),
+            Input::Leave { hands_over } => {
+                if !hands_over {
+                    cache.shard.entries().clear();
+                }
+
+                let left = timeout(HAND_OVER_TIMEOUT, cache.leave()).await;
+                let left = left.unwrap_or_else(|_| Err("the hand-over timed out".into()));
+                return output(Output::Left(left.map_err(|error| error.to_string())));
+            }
+        }
+    }
+}
+
+async fn report_health(me: Client, output: impl Fn(Output)) {
+    let mut watch = me.watch().await.expect("the member is running");
+    let mut reported = None;
+
+    while let Some(snapshot) = watch.next().await {
+        let is_serving = snapshot.is_ready && !snapshot.me.is_draining;
+        if reported.replace(is_serving) != Some(is_serving) {
+            output(Output::Health { id: me.id(), is_serving });
+        }
+    }
+}
+
+async fn report_events(me: Client, output: impl Fn(Output)) {
+    let mut events = me.events();
+    while let Some(event) = events.next().await {
+        output(Output::Event(Box::new(event)));
+    }
+}

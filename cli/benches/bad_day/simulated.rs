@@ -1,0 +1,125 @@
+//! The deployment in the simulator, which has no sites: all members are one [`ROUND_TRIP`] apart.
+
+use crate::{
+    cache::{Cache, Error},
+    deployment::{
+        Barrier, CERTIFICATE_LIFETIME, Deployment, LEASE, MEMBERS, ROUND_TRIP, THIRD_SITE, UPLINK,
+    },
+    member::{self, Input, Output, QUEUE},
+};
+use ifrit_core::certificate::Grant;
+use ifrit_driver::{
+    Builder, Runtime,
+    store::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_identity},
+};
+use ifrit_node::pki::Identity;
+use ifrit_sim::app::{CaSetup, Simulation, Virtual};
+use std::{cell::Cell, collections::BTreeMap, fs, path::Path, time::Duration};
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+
+/// The data directory on each member's simulated disk.
+const DATA_DIR: &str = "/cache";
+
+pub(crate) struct Simulated {
+    net: Simulation,
+    /// Has an entry for each member that has ever started.
+    inputs: BTreeMap<usize, Sender<Input>>,
+    output: Sender<(usize, Output)>,
+    outputs: Receiver<(usize, Output)>,
+}
+
+impl Simulated {
+    pub(crate) fn new(seed: u64) -> Self {
+        let ca = CaSetup { lifetime: Some(CERTIFICATE_LIFETIME), ..CaSetup::default() };
+        let mut net = Simulation::builder(seed).lease(LEASE).ca(ca).build();
+
+        net.set_delay(ROUND_TRIP / 2, ROUND_TRIP / 2);
+        for member in 0..MEMBERS {
+            net.set_member_bandwidth(member, Some(UPLINK));
+        }
+
+        let (output, outputs) = channel(QUEUE);
+        Self { net, inputs: BTreeMap::new(), output, outputs }
+    }
+}
+
+impl Deployment for Simulated {
+    fn now(&self) -> Duration {
+        self.net.now()
+    }
+
+    fn start(&mut self, member: usize) {
+        let (input, inputs) = channel(QUEUE);
+        let inputs = Cell::new(Some(inputs));
+        let output = self.output.clone();
+
+        let program = move |builder: Builder<Virtual>| {
+            let inputs = inputs.take().expect("each start has a program of its own");
+            let output = output.clone();
+            let output = move |it| assert!(output.try_send((member, it)).is_ok(), "queue is full");
+
+            async move {
+                let runtime = builder.runtime();
+                let cache = Cache::start(builder.data_dir(DATA_DIR)).await?;
+                let me = cache.me.clone();
+
+                tokio::spawn(member::serve(cache, inputs, output, move || identity(&runtime)));
+                Ok::<_, Error>((me, ()))
+            }
+        };
+
+        match self.inputs.insert(member, input) {
+            Some(_) => drop(self.net.restart_with(member, program)),
+            None => drop(self.net.start_with(1, &Grant::default(), program)),
+        }
+    }
+
+    fn kill(&mut self, member: usize) {
+        self.net.crash(member);
+    }
+
+    fn set_barrier(&mut self, barrier: Barrier) {
+        let inside = Vec::from_iter(THIRD_SITE);
+        let outside = Vec::from_iter(0..THIRD_SITE.start);
+
+        match barrier {
+            Barrier::None => self.net.heal(),
+            Barrier::Firewall => {
+                inside.iter().for_each(|member| self.net.mute(*member, &outside));
+                outside.iter().for_each(|member| self.net.mute(*member, &inside));
+            }
+            Barrier::Partition => self.net.cut(&inside),
+        }
+    }
+
+    fn set_loss(&mut self, member: usize, rate: f64) {
+        self.net.set_member_loss(member, rate);
+    }
+
+    fn set_ca_running(&mut self, is_running: bool) {
+        match is_running {
+            true => self.net.ca().start().expect("the CA starts"),
+            false => self.net.ca().crash(),
+        }
+    }
+
+    fn send(&mut self, member: usize, input: Input) {
+        assert!(self.inputs[&member].try_send(input).is_ok(), "member {member} takes no input");
+    }
+
+    fn receive(&mut self, deadline: Duration) -> Option<(usize, Output)> {
+        while self.outputs.is_empty() && self.now() < deadline {
+            self.net.run_for(Duration::from_millis(1));
+        }
+        self.outputs.try_recv().ok()
+    }
+}
+
+/// Loads a member's identity from its simulated disk, by way of a copy on the real one.
+fn identity(runtime: &Virtual) -> Identity {
+    for file in [ROOT_FILE, CERTIFICATE_FILE, KEY_FILE] {
+        let bytes = runtime.host().read(&Path::new(DATA_DIR).join(file)).expect("the file exists");
+        fs::write(runtime.dir().join(file), bytes).expect("the directory is writable");
+    }
+    load_identity(runtime.dir()).expect("the identity is valid")
+}
