@@ -56,6 +56,8 @@ struct ProcessCluster {
     alive: Vec<usize>,
     /// Peers in each member's view.
     views: Vec<BTreeSet<usize>>,
+    /// Peers to which each member gives no work, even if they are in its view. Only Ifrit has this state.
+    draining: Vec<BTreeSet<usize>>,
     values: Vec<Value>,
     lines: Receiver<(usize, Instant, String)>,
     sender: Sender<(usize, Instant, String)>,
@@ -111,6 +113,7 @@ impl ProcessCluster {
             extension,
             processes,
             alive,
+            draining: views.clone(),
             views,
             values: Vec::new(),
             lines,
@@ -196,11 +199,14 @@ impl ProcessCluster {
     }
 
     fn handle_line(&mut self, member: usize, at: Instant, line: &str) {
-        let view = &mut self.views[member];
+        let (view, draining) = (&mut self.views[member], &mut self.draining[member]);
         let number = |word: &str| word.parse::<usize>().ok();
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["sees", ref others @ ..] => {
                 *view = others.iter().filter_map(|other| number(other)).collect()
+            }
+            ["draining", ref others @ ..] => {
+                *draining = others.iter().filter_map(|other| number(other)).collect()
             }
             ["has", value] => {
                 if let Some(value) = number(value).and_then(|value| self.values.get_mut(value))
@@ -220,6 +226,8 @@ impl ProcessCluster {
                     match (number(phrase[0].trim_matches('"')), &phrase[2..]) {
                         (Some(other), ["is", "up"]) => _ = view.insert(other),
                         (Some(other), ["is", "down:"]) => _ = view.remove(&other),
+                        (Some(other), ["is", "draining"]) => _ = draining.insert(other),
+                        (Some(other), ["has", "changed"]) => _ = draining.remove(&other),
                         _ => {}
                     }
                 }
@@ -261,9 +269,19 @@ impl ProcessCluster {
 
     /// Returns the share of the other running members that consider `member` live, from 0 to 1.
     fn live_share(&self, member: usize) -> f64 {
+        self.share_of_others(member, |other| self.views[other].contains(&member))
+    }
+
+    /// Returns the share of the other running members that would give `member` work, from 0 to 1.
+    fn work_share(&self, member: usize) -> f64 {
+        self.share_of_others(member, |other| {
+            self.views[other].contains(&member) && !self.draining[other].contains(&member)
+        })
+    }
+
+    fn share_of_others(&self, member: usize, counts: impl Fn(usize) -> bool) -> f64 {
         let others = self.alive.iter().filter(|other| **other != member);
-        let live = others.clone().filter(|other| self.views[**other].contains(&member));
-        live.count() as f64 / others.count() as f64
+        others.clone().filter(|other| counts(**other)).count() as f64 / others.count() as f64
     }
 
     /// Returns the processes of a member. Ifrit's agent is the child of a supervisor.
@@ -435,7 +453,8 @@ impl ProcessCluster {
         Ok(true)
     }
 
-    /// Drops most packets that one member sends from its port, and measures how many peers keep that member.
+    /// Drops most packets that one member sends from its port, and measures how many peers list that member,
+    /// and how many give it work.
     fn loss(&mut self) -> Result<()> {
         let victim = self.count / 2;
         let rules = format!(
@@ -451,12 +470,14 @@ impl ProcessCluster {
         let mut shares = Vec::new();
         while began.elapsed() < SPAN * 2 {
             self.run_for(Duration::from_millis(100));
-            shares.push(self.live_share(victim) * 100.0);
+            shares.push([self.live_share(victim), self.work_share(victim)]);
         }
 
-        let mean = shares.iter().sum::<f64>() / shares.len() as f64;
-        let label = format!("member with {LOSS_PERCENT} % loss: still live, % of views");
-        self.report(&label, format!("{mean:.0}"));
+        for (index, what) in ["listed as live", "gets work"].into_iter().enumerate() {
+            let mean = shares.iter().map(|share| share[index]).sum::<f64>() / shares.len() as f64;
+            let label = format!("member with {LOSS_PERCENT} % loss: {what}, % of views");
+            self.report(&label, format!("{:.0}", mean * 100.0));
+        }
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
 use ifrit_tokio::{
-    Client, MemberId, builder,
+    Client, Member, MemberId, builder,
     identity::Identity,
     low_level::{
         ifrit_node::{
@@ -81,7 +81,8 @@ pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
         select! {
             live = members.next() => {
                 let live = live.context("the member has stopped")?;
-                report_view(live.members.values().filter_map(|member| member.declared_name.as_ref()));
+                report_view(names(live.members.values().chain(live.draining.values())));
+                println!("draining {}", Vec::from_iter(names(live.draining.values())).join(" "));
             }
             Some(change) = values.next() => {
                 if let ValueChange::Set(new) = change {
@@ -94,6 +95,10 @@ pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
             }
         }
     }
+}
+
+fn names<'a>(members: impl Iterator<Item = &'a Member>) -> impl Iterator<Item = &'a str> {
+    members.filter_map(|member| member.declared_name.as_deref())
 }
 
 async fn lie(client: &Client, dir: &Path) -> Result<()> {

@@ -68,7 +68,7 @@ struct Results {
 
 impl Results {
     fn run_all(&mut self, count: &str) -> Result<()> {
-        self.run("default timeouts", count, [0.0; _])?;
+        self.run_timeouts("default timeouts", count, [0.0; _])?;
 
         // Serf's agent has no setting for its timeout, so the others are adjusted to survive the same pause as serf.
         let target = self.longest_pause(serf::ENCRYPTED)?;
@@ -78,21 +78,42 @@ impl Results {
                 *extension = target - self.longest_pause(kind)?;
             }
         }
-        self.run("matched timeouts", count, extensions)?;
+        self.run_timeouts("matched timeouts", count, extensions)?;
 
-        self.run("loss", count, [0.0; _])?;
-        self.run("costs", count, [0.0; _])
+        let all = CONTENDERS.map(|kind| (kind, 0.0));
+        self.run("loss", count, &all)?;
+        self.run("costs", count, &all)
     }
 
-    /// Runs an experiment on a new cluster of each contender, whose timeout is extended by the given seconds.
-    fn run(
+    /// Measures the timeouts, each extended by the given seconds.
+    ///
+    /// Each of Ifrit's clusters has the machine to itself. Beside 160 other members, its members may wait for a CPU,
+    /// and then stretch their timeouts (R25).
+    fn run_timeouts(
         &mut self,
         experiment: &str,
         count: &str,
         extensions: [f64; CONTENDERS.len()],
     ) -> Result<()> {
+        let contenders = CONTENDERS.into_iter().zip(extensions);
+        let (ours, others): (Vec<_>, Vec<_>) =
+            contenders.partition(|(kind, _)| kind.starts_with("ifrit"));
+
+        for contender in ours {
+            self.run(experiment, count, &[contender])?;
+        }
+        self.run(experiment, count, &others)
+    }
+
+    /// Runs an experiment on concurrent new clusters, each with its contender and the extension of its timeout.
+    fn run(
+        &mut self,
+        experiment: &str,
+        count: &str,
+        contenders: &[(&'static str, f64)],
+    ) -> Result<()> {
         let mut clusters = Vec::new();
-        for (kind, extension) in CONTENDERS.into_iter().zip(extensions) {
+        for &(kind, extension) in contenders {
             let mut cluster = command(&OWN_LOOPBACK);
             cluster.arg(env::current_exe()?);
             cluster.args(["cluster", experiment, kind, count, &extension.to_string()]);
