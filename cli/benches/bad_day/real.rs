@@ -64,7 +64,6 @@ impl Deployment for Real {
         self.created.elapsed()
     }
 
-    #[expect(clippy::zombie_processes, reason = "`kill` waits for the process")]
     fn start(&mut self, member: usize) {
         let name = format!("cache-{member}");
         let mut command = Command::new(env::current_exe().expect("the executable exists"));
