@@ -160,7 +160,8 @@ impl<D: Deployment> Client<D> {
 
     fn handle(&mut self, member: usize, output: Output) {
         match output {
-            Output::Health { id, is_serving } => {
+            Output::Health { id, is_serving, detection_bound } => {
+                self.history.detection_bound = detection_bound;
                 self.history.ids.insert(member, id);
                 match is_serving {
                     true => self.serving.insert(member),

@@ -150,7 +150,7 @@ impl<D: Deployment> Day<D> {
 
     fn partition(&mut self) {
         self.client.deployment.set_barrier(Barrier::Partition);
-        self.client.run_for(Duration::from_secs(25));
+        self.client.run_for(self.client.history.detection_bound + CALM);
         self.client.deployment.set_barrier(Barrier::None);
     }
 

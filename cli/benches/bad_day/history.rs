@@ -13,6 +13,8 @@ pub(crate) struct History {
     pub(crate) events: Vec<(Duration, usize, Event)>,
     pub(crate) phases: Vec<Phase>,
     pub(crate) ids: BTreeMap<usize, MemberId>,
+    /// The longest time that this cluster may take to report an unreachable member down.
+    pub(crate) detection_bound: Duration,
     /// Each step of the day that did not go as the documents say.
     pub(crate) mishaps: Vec<String>,
 }

@@ -98,7 +98,9 @@ fn explains(phase: &Phase, call: &Call, history: &History) -> bool {
         (_, Kind::LossyHost(_)) => {
             needs_faulty_path(call) && call.period.start < period.start + SELF_DRAIN
         }
-        (_, _) => needs_faulty_path(call) && call.period.start < period.start + RECOVERY,
+        (_, _) => {
+            needs_faulty_path(call) && call.period.start < period.start + history.detection_bound
+        }
     }
 }
 

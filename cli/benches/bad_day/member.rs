@@ -4,9 +4,11 @@ use crate::{
     accuser,
     cache::{Cache, Error, HAND_OVER_TIMEOUT, NOT_FOUND},
 };
+use ifrit_core::params::Params;
 use ifrit_node::pki::Identity;
 use ifrit_tokio::{Client, Event, MemberId, error::RequestError};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tokio::{sync::mpsc::Receiver, time::timeout};
 
 /// Capacity of the queues to and from a member. It exceeds the number of calls that can be pending.
@@ -28,6 +30,7 @@ pub(crate) enum Output {
     Health {
         id: MemberId,
         is_serving: bool,
+        detection_bound: Duration,
     },
     Response {
         number: usize,
@@ -100,12 +103,13 @@ pub(crate) async fn serve(
 
 async fn report_health(me: Client, output: impl Fn(Output)) {
     let mut watch = me.watch().await.expect("the member is running");
+    let detection_bound = Params::derive(me.cluster()).detection;
     let mut reported = None;
 
     while let Some(snapshot) = watch.next().await {
         let is_serving = snapshot.is_ready && !snapshot.me.is_draining;
         if reported.replace(is_serving) != Some(is_serving) {
-            output(Output::Health { id: me.id(), is_serving });
+            output(Output::Health { id: me.id(), is_serving, detection_bound });
         }
     }
 }
