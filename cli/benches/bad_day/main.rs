@@ -42,7 +42,7 @@ use history::{History, Outcome};
 use real::Real;
 use simulated::Simulated;
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -148,6 +148,13 @@ fn replay(out: &Path) -> Result<()> {
     command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     command.args(["run", "--quiet", "--bin", "ifrit-sim", "--", "report", "--out"]);
     command.arg(out.join("replay.html"));
+
+    // The build script of `ring` watches these variables, so Cargo would rebuild most of the workspace.
+    for (name, _) in env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(name);
+        }
+    }
 
     let mut recordings = Vec::new();
     for entry in fs::read_dir(out)? {
