@@ -23,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The expected size from which the simulator, too, derives the cluster parameters.
+/// The cluster's expected size, as in the simulator.
 const EXPECTED_MEMBERS: &str = "16";
 
 pub(crate) struct Real {
