@@ -177,7 +177,9 @@ impl<D: Deployment> Client<D> {
             Output::Left(result) => {
                 self.left.insert(member);
                 if let Err(error) = result {
-                    self.history.mishaps.push(format!("member {member} failed to leave: {error}"));
+                    self.history
+                        .failed_steps
+                        .push(format!("member {member} failed to leave: {error}"));
                 }
             }
         }

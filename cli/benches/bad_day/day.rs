@@ -60,10 +60,10 @@ impl<D: Deployment> Day<D> {
         self.client.run_for(CALM);
     }
 
-    /// Waits for a condition, and records a mishap unless it holds within `limit`.
+    /// Waits for a condition, and records a failed step unless it holds within `limit`.
     fn expect(&mut self, what: &str, limit: Duration, is_done: impl Fn(&Client<D>) -> bool) {
         if !self.client.run_until(limit, is_done) {
-            self.client.history.mishaps.push(format!("expected within {limit:?}: {what}"));
+            self.client.history.failed_steps.push(format!("expected within {limit:?}: {what}"));
         }
     }
 
@@ -85,7 +85,7 @@ impl<D: Deployment> Day<D> {
 
         let any_serves = |client: &Client<D>| THIRD_SITE.clone().any(|it| client.is_serving(it));
         if self.client.run_until(Duration::from_secs(30), any_serves) {
-            self.client.history.mishaps.push("a newcomer is ready behind the firewall".into());
+            self.client.history.failed_steps.push("a newcomer is ready behind the firewall".into());
         }
 
         self.client.deployment.set_barrier(Barrier::None);
@@ -120,7 +120,7 @@ impl<D: Deployment> Day<D> {
 
     fn overload(&mut self) {
         if !self.client.is_serving(LOSSY) {
-            self.client.history.mishaps.push("the lossy host has not resumed serving".into());
+            self.client.history.failed_steps.push("the lossy host has not resumed serving".into());
         }
 
         self.client.set_load(2 * CAPACITY);

@@ -16,7 +16,7 @@ pub(crate) struct History {
     /// The longest time that this cluster may take to report an unreachable member down.
     pub(crate) detection_bound: Duration,
     /// Each step of the day that did not go as the documents say.
-    pub(crate) mishaps: Vec<String>,
+    pub(crate) failed_steps: Vec<String>,
 }
 
 impl History {

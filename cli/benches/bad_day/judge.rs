@@ -20,7 +20,7 @@ pub(crate) const LASTING_OVERLOAD: Duration = Duration::from_secs(20);
 
 /// Returns each broken promise.
 pub(crate) fn judge(history: &History) -> Vec<String> {
-    let mut violations = history.mishaps.clone();
+    let mut violations = history.failed_steps.clone();
     violations.extend(unexplained(history).map(|call| format!("no fault explains {call:?}")));
 
     for (at, observer, event) in &history.events {
