@@ -241,3 +241,23 @@ fn members_that_start_together_do_not_take_history_for_a_gap() {
 
     assert_eq!([&tally.received, &tally.missed].map(|it| it.load(Relaxed)), [4 * 3 + 4 * 15, 0]);
 }
+
+#[test]
+fn backlog_on_one_topic_does_not_block_a_small_broadcast_on_another() {
+    let mut net = Simulation::new(1);
+    let members = start_counting(&mut net, 3, &Arc::default());
+    net.run_for(SECOND * 5);
+    net.set_member_bandwidth(0, Some(125_000));
+
+    let author = members[0].clone();
+    let bulk = async move { while author.broadcast(vec![0; 64_000]).await.is_ok() {} };
+    net.run(async { drop(tokio::spawn(bulk)) });
+    net.run_for(SECOND * 10);
+
+    for _ in 0..10 {
+        let began = net.now();
+        net.run(members[0].topic("second").unwrap().broadcast("small")).unwrap();
+        assert!(net.now() - began < SECOND / 10, "waited for {:?}", net.now() - began);
+        net.run_for(SECOND);
+    }
+}

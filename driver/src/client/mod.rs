@@ -586,9 +586,9 @@ impl Client {
     ///
     /// # Rate limit
     /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It also waits if
-    /// this member would send faster than its fastest neighbour receives. Both limits cover all topics together, so
-    /// a backlog on one topic makes the others wait too. Each broadcast is uploaded to several neighbours, so the
-    /// uplink needs several times the rate of the broadcasts.
+    /// this member would send faster than its fastest neighbour receives. Both limits cover all topics together, but
+    /// each topic may queue 16 KiB despite the backlog of others. Each broadcast is uploaded to several neighbours,
+    /// so the uplink needs several times the rate of the broadcasts.
     ///
     /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not delay other members. If no neighbour
     /// fetches a backlog for the detection bound (23 s by default), the call stops waiting for it.

@@ -318,13 +318,16 @@ impl PendingBroadcasts {
         }
         self.due = None;
 
-        while let Some((id, queued)) = self.take_next() {
+        // A topic that has to wait keeps its turn, but others may still fit.
+        let mut waiting = 0;
+        while let Some((id, queued)) = self.take_nth(waiting) {
             if !queued.done.is_canceled() {
                 let result = node.broadcast_on_topic(now, &queued.topic, &queued.body);
                 if let Err(BroadcastError::Busy { wait }) = result {
                     self.due = Some(now.mono + wait);
                     self.queued.insert(id, queued);
-                    return;
+                    waiting += 1;
+                    continue;
                 }
                 _ = queued.done.send(result);
             }
@@ -334,8 +337,8 @@ impl PendingBroadcasts {
         }
     }
 
-    fn take_next(&mut self) -> Option<(u64, QueuedBroadcast)> {
-        let (_, id) = self.order.heads().next()?;
+    fn take_nth(&mut self, n: usize) -> Option<(u64, QueuedBroadcast)> {
+        let (_, id) = self.order.heads().nth(n)?;
         self.queued.remove_entry(&id)
     }
 }

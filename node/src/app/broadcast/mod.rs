@@ -123,6 +123,10 @@ const AUTHOR_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_BURST, BROADCAST
 const UPLOAD_LIMIT: RateLimit =
     RateLimit::per_second(BROADCAST_UPLOAD_BURST, BROADCAST_UPLOAD_RATE);
 
+/// Unsent bytes that each topic may have despite the backlog of others. All reserves together fit into an author's
+/// storage beside that backlog.
+const TOPIC_RESERVE: usize = BROADCAST_BURST as usize / 2 / BROADCAST_TOPICS_MAX;
+
 /// Interval between sweeps for expired broadcasts.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -287,11 +291,13 @@ impl BroadcastState {
         let has_neighbours = !self.peers.is_empty();
         let moving = self.published.values().filter(|published| now < published.stalls_at);
         let unsent_bytes: usize = moving.map(|published| published.unsent_bytes).sum();
-        if has_neighbours && unsent_bytes as u64 > BROADCAST_BURST {
+
+        let published = self.published.entry(series_id).or_default();
+        let is_reserved = published.unsent_bytes + bytes.len() <= TOPIC_RESERVE;
+        if has_neighbours && unsent_bytes as u64 > BROADCAST_BURST && !is_reserved {
             return Err(BroadcastError::Busy { wait: self.gossip_time / 64 });
         }
 
-        let published = self.published.entry(series_id).or_default();
         if has_neighbours && published.unsent_bytes == 0 {
             published.stalls_at = now + self.stall_timeout;
         }
