@@ -45,7 +45,7 @@
 //! missing broadcasts:
 //!
 //! - Normally, it waits for one gossip time.
-//! - For a gap at the start of a series, it then asks all neighbours, and waits once more.
+//! - If the gap may be history, it then asks all neighbours, and waits once more.
 //! - If a trusted neighbour still offers the missing broadcasts, it waits for four gossip times.
 //! - After a restart, it waits for up to ten gossip times, so that more links can come up. Its
 //!   first neighbours may have restarted too, in which case they store no older broadcasts.

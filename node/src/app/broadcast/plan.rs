@@ -97,10 +97,11 @@ impl BroadcastState {
             };
 
             // Neighbours that have started at about the same time cannot tell whether a gap is history. By now,
-            // the others have the later broadcast too, so ask them, and wait once more.
+            // the others have the later broadcast too, so ask them, and wait once more. A later generation than the
+            // first known one has no history, so an author cannot cause questions by starting ever more series.
             let is_history = next == 0 && fetch.is_history_before(&series_id.author, first);
             let is_unknown = next == 0 && !is_history && !fetch.is_offered_before(first);
-            if is_unknown && !fetch.has_asked_all {
+            if is_unknown && !self.store.has_earlier_generation(series_id) && !fetch.has_asked_all {
                 self.request_offers(tip(message));
                 fetch.has_asked_all = true;
                 fetch.blocked_since = None;

@@ -157,6 +157,13 @@ impl MessageStore {
         (topics < BROADCAST_TOPICS_MAX).then_some(0)
     }
 
+    /// Returns `true` if an earlier generation of the series' author is known.
+    pub(super) fn has_earlier_generation(&self, series_id: SeriesId) -> bool {
+        let Some(author) = self.authors.get(&series_id.author) else { return false };
+        let oldest = author.series.keys().next();
+        author.floor > 0 || oldest.is_some_and(|oldest| oldest.generation < series_id.generation)
+    }
+
     /// Returns a series' range of stored sequence numbers and its tip.
     pub(super) fn range(&self, series_id: SeriesId) -> (Range<u64>, Tip) {
         let Some(series) = self.series(series_id) else { return (0..0, Tip::default()) };

@@ -494,3 +494,45 @@ fn waiting_in_the_buffer_does_not_make_a_broadcast_younger() {
     net.run(LONG);
     assert_eq!((net.bodies(8, 0).len(), net.received(9, 0)), (1, Vec::new()));
 }
+
+#[test]
+fn author_cannot_keep_a_member_asking_about_gaps() {
+    let mut state = with_neighbours(1..3);
+    let known = Known(u8::MAX);
+    let mut now = Mono::from_nanos(MS);
+    let mut questions = 0;
+
+    for round in 0..10 {
+        // Member 1 starts as many series as it can, each without its first broadcast.
+        for generation in (1..=BROADCAST_GENERATIONS_MAX as u64).map(|n| 100 * round + n) {
+            for topic in (0..BROADCAST_TOPICS_MAX).map(|n| n.to_string()) {
+                let topic_hash = SeriesId::topic_hash(&topic);
+                let series_id = SeriesId { author: id(1), generation, topic: topic_hash };
+                let content = (topic.as_str(), &b"second"[..]);
+                let signer = |body: &[u8]| sign(id(1), body);
+                let message = BroadcastMessage::new(
+                    &cluster(),
+                    series_id,
+                    1,
+                    Wall::UNIX_EPOCH,
+                    content,
+                    signer,
+                );
+
+                state.receive(now, id(1), range(series_id, 1..2), &known);
+                state.receive(now, id(1), body(&message), &known);
+            }
+        }
+
+        now = now + state.gossip_time;
+        state.wake(now, &known);
+        while let Some(frame) = state.next_pull(now, &id(2)) {
+            let BroadcastFrame::Unknown(tips) = frame else {
+                panic!("member 2 was sent {frame:?}")
+            };
+            questions += tips.len();
+        }
+    }
+
+    assert_eq!(questions, BROADCAST_TOPICS_MAX);
+}
