@@ -166,6 +166,31 @@ fn small_uploads_to_many_members_keep_their_throughput() {
 }
 
 #[test]
+fn recipient_that_ignores_some_requests_does_not_keep_a_shared_limit_low() {
+    const SIZE: usize = 64 * 1024;
+
+    // The recipient of the marked bodies sends three responses for each timeout, which make up for its penalty.
+    let (mut net, members) = cluster(7, 20, || {
+        let calls = Arc::new(AtomicUsize::new(0));
+        Handlers::new().on_request(move |_, body| {
+            let hangs = body[0] == 1 && calls.fetch_add(1, Ordering::Relaxed) % 4 == 3;
+            async move { if hangs { pending().await } else { Ok("") } }
+        })
+    });
+    let (me, healthy, faulty) = (&members[0], &members[2..], &members[1..2]);
+    let (plain, marked) = (Bytes::from(vec![0; SIZE]), Bytes::from(vec![1; SIZE]));
+    let load = || join(offer_to_all(me, healthy, &plain, 10), offer_to_all(me, faulty, &marked, 2));
+
+    net.set_member_bandwidth(0, Some(4 * SIZE as u64));
+    let (to_healthy, to_faulty) = net.run(load());
+    assert_graceful(&[to_healthy, to_faulty].concat(), 4 * 60);
+
+    net.set_member_bandwidth(0, None);
+    let (to_healthy, _) = net.run(load());
+    assert!(to_healthy.iter().all(Result::is_ok));
+}
+
+#[test]
 fn packet_loss_is_not_taken_for_a_shared_bottleneck() {
     let (mut net, members) = cluster(5, 40, || {
         Handlers::new().on_request(|_, body| async move { Ok(vec![0; 4000 - body.len()]) })
