@@ -1,5 +1,6 @@
 //! Broadcasts between QUIC nodes in virtual time, under loss, a partition and a restart.
 
+use futures_util::future::try_join_all;
 use ifrit_core::{MemberId, view::State};
 use ifrit_driver::{Builder, Client, Handlers};
 use ifrit_node::{Broadcast, NodeEvent};
@@ -178,7 +179,7 @@ fn author_resumes_and_receiver_catches_up_after_restart() {
     );
 }
 
-const TOPICS: [&str; 3] = ["", "second", "third"];
+const TOPICS: [&str; 8] = ["", "a", "b", "c", "d", "e", "f", "g"];
 
 /// The broadcasts that all members together have received, and those that they were told they had missed.
 #[derive(Default)]
@@ -214,8 +215,8 @@ fn author_on_a_narrow_uplink_waits_for_its_neighbours() {
     net.set_member_bandwidth(0, Some(125_000));
 
     // This is more than a member stores for one author.
-    for topic in TOPICS.into_iter().cycle().take(COUNT as usize) {
-        net.run(members[0].topic(topic).unwrap().broadcast(vec![0; 64_000])).unwrap();
+    for topic in TOPICS[..3].iter().cycle().take(COUNT as usize) {
+        net.run(members[0].topic(*topic).unwrap().broadcast(vec![0; 64_000])).unwrap();
     }
     net.run(members[0].leave().drain_timeout(SECOND * 120)).unwrap();
     net.run_for(SECOND);
@@ -260,4 +261,36 @@ fn backlog_on_one_topic_does_not_block_a_small_broadcast_on_another() {
         assert!(net.now() - began < SECOND / 10, "waited for {:?}", net.now() - began);
         net.run_for(SECOND);
     }
+}
+
+/// Fills every member's storage for the first member with delivered broadcasts, on seven topics. Then lets that member
+/// send `count` broadcasts at once on another topic, and checks that all members receive them.
+fn check_burst_beside_old_topics(size: usize, count: u64, degrade: impl FnOnce(&mut Simulation)) {
+    let (mut net, tally) = (Simulation::new(1), Arc::default());
+    let members = start_counting(&mut net, size, &tally);
+    let send =
+        async |topic: &str| members[0].topic(topic).unwrap().broadcast(vec![0; 64_000]).await;
+    net.run_for(SECOND * 5);
+
+    for topic in TOPICS[1..].iter().cycle().take(70) {
+        net.run(send(topic)).unwrap();
+    }
+    net.run_for(SECOND * 10);
+
+    degrade(&mut net);
+    net.run(try_join_all((0..count).map(|_| send(TOPICS[0])))).unwrap();
+    net.run_for(SECOND * 90);
+
+    let expected = (70 + count) * (size as u64 - 1);
+    assert_eq!([&tally.received, &tally.missed].map(|it| it.load(Relaxed)), [expected, 0]);
+}
+
+#[test]
+fn old_topics_do_not_displace_unsent_broadcasts() {
+    check_burst_beside_old_topics(3, 60, |net| net.set_member_bandwidth(0, Some(125_000)));
+}
+
+#[test]
+fn old_topics_do_not_displace_a_burst_before_it_is_forwarded() {
+    check_burst_beside_old_topics(12, 30, |net| net.set_delay(SECOND / 20, SECOND / 20));
 }

@@ -53,6 +53,12 @@ impl Published {
         sequence >= self.uploaded
     }
 
+    /// Returns `true` if some neighbour has confirmed the broadcast, or if there was no other member.
+    pub(super) fn is_handed_over(&self, sequence: u64) -> bool {
+        let (handed_over_end, _) = self.handed_over;
+        sequence < handed_over_end
+    }
+
     /// Returns the number of unconfirmed broadcasts, given the range that each of the quorum's
     /// neighbours has confirmed. A neighbour needs no broadcasts before the start of its range.
     fn unconfirmed(&self, stored: Range<u64>, confirmed: &[Range<u64>], quorum: &Quorum) -> usize {

@@ -310,7 +310,7 @@ impl BroadcastState {
         // Opening the series may end an earlier generation of the local member, but no broadcasts
         // are lost.
         self.open(now, series_id);
-        self.store.append(now, Stamp::at(now), message);
+        self.append(now, Stamp::at(now), message);
         self.announce(series_id, &Fetch::default(), validator);
         Ok(sequence)
     }
@@ -839,6 +839,17 @@ impl BroadcastState {
                 peer.queue_tip(series_id);
             }
         }
+    }
+
+    /// Stores the next broadcast of a series, and evicts older broadcasts to make room.
+    fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
+        let author = message.series_id().author;
+        self.store.append(now, sent, message);
+
+        self.store.evict(author, |series_id, sequence| {
+            let moving = self.published.get(&series_id).filter(|it| now < it.stalls_at);
+            moving.is_some_and(|published| !published.is_handed_over(sequence))
+        });
     }
 
     /// Starts tracking a series. If this evicts an older generation of the author, reports that

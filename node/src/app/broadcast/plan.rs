@@ -133,7 +133,7 @@ impl BroadcastState {
         while let Some((sent, message)) = fetch.buffered.remove(&next) {
             self.buffered_bytes -= size(&message);
             self.events.push_back(BroadcastEvent::Delivered(message.clone()));
-            self.store.append(now, sent, message);
+            self.append(now, sent, message);
             next += 1;
         }
 

@@ -43,6 +43,8 @@ pub(super) struct Stored {
     pub(super) message: BroadcastMessage,
     /// The tip is cached, because a small frame from a peer must not make this member hash 64 KiB.
     pub(super) tip: Tip,
+    /// [`Author::appended`] just after it was stored.
+    offset: u64,
 }
 
 /// Delivery state of one series.
@@ -72,6 +74,8 @@ struct Author {
     series: BTreeMap<SeriesId, Series>,
     /// Number of bytes stored, including overhead.
     bytes: usize,
+    /// Number of bytes ever stored.
+    appended: u64,
     quota: TokenBucket,
     /// Time at which the author's last broadcast was stored, or this entry's creation time if there
     /// is none.
@@ -136,6 +140,7 @@ impl MessageStore {
             floor: 0,
             series: BTreeMap::new(),
             bytes: 0,
+            appended: 0,
             quota: TokenBucket::default(),
             last_seen: now,
         })
@@ -232,7 +237,7 @@ impl MessageStore {
         ended
     }
 
-    /// Appends the next message of a series, which was sent no later than `sent`.
+    /// Appends the next message of a series, which was sent no later than `sent`. [`Self::evict`] must follow.
     pub(super) fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
         let series_id = message.series_id();
         let size = size(&message);
@@ -240,18 +245,19 @@ impl MessageStore {
 
         let author = self.author(now, series_id.author);
         author.last_seen = now;
+        author.appended += size as u64;
+        let offset = author.appended;
         let series = author.series.entry(series_id).or_default();
         debug_assert_eq!(series.next, message.sequence(), "messages must be appended in order");
 
         // Keep the times sorted, because `first_since` bisects them.
         let previous = series.stored.back().map_or(Stamp::MIN, |stored| stored.sent);
-        series.stored.push_back(Stored { sent: sent.max(previous), message, tip });
+        series.stored.push_back(Stored { sent: sent.max(previous), message, tip, offset });
         series.next += 1;
         series.bytes += size;
 
         self.tips.insert(tip, series_id);
         self.resize(series_id.author, size as isize);
-        self.evict(series_id);
     }
 
     /// Skips ahead to `next`, giving up on earlier broadcasts, which were sent no later than
@@ -315,31 +321,40 @@ impl MessageStore {
             .retain(|id, author| author.bytes > 0 || is_recent(author) || validator.knows(id));
     }
 
-    /// Enforces the per-author limit, then the total limit by evicting from the author with the
-    /// most bytes stored.
-    fn evict(&mut self, newest: SeriesId) {
-        while self.authors[&newest.author].bytes > BROADCAST_STORED_PER_AUTHOR {
-            self.drop_oldest_of(newest.author);
+    /// Enforces the limit of `author`, then the total limit by evicting from the author with the most bytes stored.
+    /// `is_only_copy` tells whether a broadcast has yet to reach any neighbour.
+    pub(super) fn evict(&mut self, author: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
+        while self.authors[&author].bytes > BROADCAST_STORED_PER_AUTHOR {
+            self.drop_oldest_of(author, &is_only_copy);
         }
         while self.bytes > self.capacity {
             let Some((_, largest)) = self.sizes.last() else { return };
-            self.drop_oldest_of(*largest);
+            self.drop_oldest_of(*largest, &is_only_copy);
         }
     }
 
-    /// Drops the oldest message of the author's largest series, so that one topic cannot displace
-    /// another.
-    fn drop_oldest_of(&mut self, author: MemberId) {
-        let largest = self.authors[&author].series.iter().max_by_key(|(_, series)| series.bytes);
-        if let Some((series_id, _)) = largest {
-            self.drop_first(*series_id);
+    /// Drops the oldest message of the author's largest series, so that one topic cannot displace another.
+    ///
+    /// Neighbours are about to fetch the messages that none of them has, and the author's latest burst. These are
+    /// evicted last, or old messages on many topics would leave too little room for them.
+    fn drop_oldest_of(&mut self, id: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
+        let author = &self.authors[&id];
+        let candidates = author.series.iter().filter_map(|(series_id, series)| {
+            let oldest = series.stored.front()?;
+            let has_copy = !is_only_copy(*series_id, series.first());
+            let is_old = author.appended - oldest.offset > BROADCAST_BURST;
+            Some((has_copy, is_old, series.bytes, *series_id))
+        });
+
+        if let Some((.., series_id)) = candidates.max() {
+            self.drop_first(series_id);
         }
     }
 
     /// Drops the oldest stored message of a series. Returns `false` if there is none.
     fn drop_first(&mut self, series_id: SeriesId) -> bool {
         let Some(series) = self.series_mut(series_id) else { return false };
-        let Some(Stored { sent, message, tip }) = series.stored.pop_front() else {
+        let Some(Stored { sent, message, tip, .. }) = series.stored.pop_front() else {
             return false;
         };
 

@@ -259,7 +259,7 @@ fn store_respects_configured_capacity() {
             state.open(Mono::ORIGIN, series_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
-                state.store.append(
+                state.append(
                     Mono::ORIGIN,
                     Stamp::at(Mono::ORIGIN),
                     BroadcastMessage::new(
