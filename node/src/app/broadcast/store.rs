@@ -322,7 +322,7 @@ impl MessageStore {
     }
 
     /// Enforces the limit of `author`, then the total limit by evicting from the author with the most bytes stored.
-    /// `is_only_copy` tells whether a broadcast has yet to reach any neighbour.
+    /// `is_only_copy` tells whether a local broadcast still waits for its first confirmation.
     pub(super) fn evict(&mut self, author: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
         while self.authors[&author].bytes > BROADCAST_STORED_PER_AUTHOR {
             self.drop_oldest_of(author, &is_only_copy);
@@ -335,15 +335,15 @@ impl MessageStore {
 
     /// Drops the oldest message of the author's largest series, so that one topic cannot displace another.
     ///
-    /// Neighbours are about to fetch the messages that none of them has, and the author's latest burst. These are
-    /// evicted last, or old messages on many topics would leave too little room for them.
+    /// Neighbours may be about to fetch the newer half of the author's messages, and those that none of them has. These
+    /// are evicted last, or old messages on many topics would leave too little room for them.
     fn drop_oldest_of(&mut self, id: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
         let author = &self.authors[&id];
         let candidates = author.series.iter().filter_map(|(series_id, series)| {
             let oldest = series.stored.front()?;
+            let is_old = author.appended - oldest.offset > author.bytes as u64 / 2;
             let has_copy = !is_only_copy(*series_id, series.first());
-            let is_old = author.appended - oldest.offset > BROADCAST_BURST;
-            Some((has_copy, is_old, series.bytes, *series_id))
+            Some((is_old, has_copy, series.bytes, *series_id))
         });
 
         if let Some((.., series_id)) = candidates.max() {

@@ -279,6 +279,32 @@ fn store_respects_configured_capacity() {
 }
 
 #[test]
+fn busy_topic_does_not_displace_a_quiet_one() {
+    let series_of =
+        |topic| SeriesId { author: id(1), generation: 1, topic: SeriesId::topic_hash(topic) };
+
+    // The author's limit applies first, and then the total limit.
+    for capacity in [BROADCAST_STORED_BYTES, 1_000_000] {
+        let mut state = BroadcastState::new(cluster(), id(0), capacity);
+        for (topic, count) in [("quiet", 1), ("busy", 100)] {
+            for n in 0..count {
+                let message = BroadcastMessage::new(
+                    &cluster(),
+                    series_of(topic),
+                    n,
+                    Wall::UNIX_EPOCH,
+                    (topic, &[7; 64_000]),
+                    |body| sign(id(1), body),
+                );
+                state.append(Mono::ORIGIN, Stamp::at(Mono::ORIGIN), message);
+            }
+        }
+
+        assert!(state.store.get(series_of("quiet"), 0).is_some(), "capacity {capacity}");
+    }
+}
+
+#[test]
 fn offer_overflow_triggers_resync() {
     let mut net = Net::new(2);
     let mut state = BroadcastState::new(cluster(), id(0), BROADCAST_STORED_BYTES);
