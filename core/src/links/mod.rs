@@ -201,6 +201,11 @@ impl Links {
         self.links.get(member).is_some_and(|link| !link.is_accepted)
     }
 
+    /// Returns `true` if the local member has dialled the link to the peer.
+    pub(crate) fn is_dialed(&self, member: &MemberId) -> bool {
+        self.links.get(member).is_some_and(|link| link.dialed)
+    }
+
     /// Records that the peer was reported up. Unless that evidence has just arrived on the link, the
     /// link may have died while the peer was down, and is stale until it delivers something.
     pub(crate) fn on_reported_up(&mut self, member: &MemberId, now: Mono) {

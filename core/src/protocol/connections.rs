@@ -165,8 +165,8 @@ impl Protocol {
     pub(super) fn on_link_lost(&mut self, member: MemberId) {
         debug!("the transport has lost the link to {member}");
 
-        // A peer that has no capacity closes the link before it sends anything.
-        if self.links.is_tentative(&member) {
+        // A peer that has no capacity closes a dialled link before it sends anything.
+        if self.links.is_tentative(&member) && self.links.is_dialed(&member) {
             self.fail_waiters(member, LinkError::Refused);
         }
         self.on_link_down(member);

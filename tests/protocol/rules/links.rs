@@ -1,11 +1,12 @@
 //! When links are dialled, kept and replaced (R1, R24, R35).
 
 use super::{ms, s, without_audits};
-use ifrit_core::{Notification, view::State};
+use ifrit_core::{Input, LinkError, Notification, view::State};
 use ifrit_sim::{
     Setup, World,
     world::{AdversaryCtx, Interceptor},
 };
+use ifrit_tests::victim::{DialOutcome, TestPeer, Victim};
 use std::time::Duration;
 
 fn without_idle_timeout() -> World {
@@ -156,4 +157,29 @@ fn r24_member_that_closes_its_links_is_dialled_rarely() {
         max_dials <= SECONDS / 5 + 1,
         "a peer dialled the member {max_dials} times in {SECONDS} s"
     );
+}
+
+/// An inbound link can lead to a process that has crashed since it dialled.
+#[test]
+fn r35_only_the_loss_of_a_dialled_link_counts_as_a_refusal() {
+    let mut victim = Victim::with_members(200);
+    victim.dials = DialOutcome::NoResponse;
+    let neighbours = victim.neighbours(200);
+    let is_neighbour = |peer: &TestPeer| neighbours.iter().any(|it| it.id == peer.id);
+    let peer = (1..=200).map(|n| victim.peer(n)).find(|peer| !is_neighbour(peer)).unwrap();
+
+    let lose_link = |victim: &mut Victim| {
+        victim.link(&peer);
+        victim.handle(Input::NeedLink { member: peer.id }).unwrap();
+        victim.handle(Input::LinkDown { member: peer.id }).unwrap();
+
+        victim.notices.drain(..).find_map(|notice| match notice {
+            Notification::Link { result, .. } => Some(result),
+            _ => None,
+        })
+    };
+
+    // The victim dials when it loses the first link, so the second link is its own.
+    assert_eq!(lose_link(&mut victim), None);
+    assert_eq!(lose_link(&mut victim), Some(Err(LinkError::Refused)));
 }
