@@ -268,17 +268,19 @@ fn backlog_on_one_topic_does_not_block_a_small_broadcast_on_another() {
 fn check_burst_beside_old_topics(size: usize, count: u64, degrade: impl FnOnce(&mut Simulation)) {
     let (mut net, tally) = (Simulation::new(1), Arc::default());
     let members = start_counting(&mut net, size, &tally);
-    let send =
-        async |topic: &str| members[0].topic(topic).unwrap().broadcast(vec![0; 64_000]).await;
+    let send = async |name: &str| {
+        let topic = members[0].topic(name).expect("the topic's name is valid");
+        topic.broadcast(vec![0; 64_000]).await
+    };
     net.run_for(SECOND * 5);
 
     for topic in TOPICS[1..].iter().cycle().take(70) {
-        net.run(send(topic)).unwrap();
+        net.run(send(topic)).expect("the broadcast is accepted");
     }
     net.run_for(SECOND * 10);
 
     degrade(&mut net);
-    net.run(try_join_all((0..count).map(|_| send(TOPICS[0])))).unwrap();
+    net.run(try_join_all((0..count).map(|_| send(TOPICS[0])))).expect("the burst is accepted");
     net.run_for(SECOND * 90);
 
     let expected = (70 + count) * (size as u64 - 1);
