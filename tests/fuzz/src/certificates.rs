@@ -4,6 +4,7 @@ use crate::world::{FakeVerifier, WORLD};
 use ifrit_core::{
     certificate::{Certificate, Root, expiry_of, member_uri},
     internals::BUNDLE_MAX,
+    params::ClusterParams,
 };
 use ifrit_node::pki::RingVerifier;
 
@@ -43,7 +44,10 @@ fn check_bundle(bytes: &[u8]) {
     assert_eq!(root.parts().concat(), bytes);
     assert!(root.matches_fingerprint(&root.fingerprint));
     if let Some(former) = root.former() {
-        assert_eq!(former.root.params, root.params, "cluster parameters must not change");
+        let ClusterParams { patience_ms, preset, .. } = root.params;
+        let expected = ClusterParams { patience_ms, preset, ..former.root.params };
+        assert_eq!(root.params, expected, "only the timing may change (R18)");
+
         let successor =
             former.root.successor(bytes, &FakeVerifier).expect("former root signed the successor");
         assert_eq!(successor, root);
