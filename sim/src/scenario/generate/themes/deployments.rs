@@ -101,11 +101,10 @@ fn leader(draft: &mut Draft) {
     draft.at(1, "{ send = { members = { group = \"callers\" }, to = { ids = [0] } } }");
     line(&mut draft.tables, format_args!("period = \"{period_ms}ms\""));
 
-    // The low limits reserve a single link for newcomers. A second one needs a link to be evicted, and links that
-    // carry frequent calls never are.
-    let count = if period_ms < 10_000 && limit < 100 { 1 } else { 2 };
+    // A member must not be the only seed if frequent callers can occupy all its links, including the reserve for newcomers.
+    let seeds = if period_ms < 10_000 && limit < 100 { "0, 1" } else { "0" };
     let at = 2 + draft.rng.below(30);
-    draft.at(at, &format!("{{ join = {{ count = {count}, through = [0] }} }}"));
+    draft.at(at, &format!("{{ join = {{ count = 2, through = [{seeds}] }} }}"));
     let at_ms = draft.rng.below(40_000);
     draft.pause(at_ms);
 }
