@@ -201,7 +201,7 @@ impl Links {
         self.links.get(member).is_some_and(|link| !link.is_accepted)
     }
 
-    /// Returns `true` if the local member has dialled the link to the peer.
+    /// Returns `true` if the local member has dialled the link to the peer, or has adopted it in place of a dial.
     pub(crate) fn is_dialed(&self, member: &MemberId) -> bool {
         self.links.get(member).is_some_and(|link| link.dialed)
     }

@@ -111,10 +111,10 @@ pub(crate) const BROADCAST_RATE: u64 = 1024 * 1024;
 /// Burst size, in bytes, that a member accepts from one author. It is half of the per-author
 /// storage limit, so that broadcasts within the quota are always fetched before they are evicted.
 pub const BROADCAST_BURST: u64 = BROADCAST_STORED_PER_AUTHOR as u64 / 2;
-/// Maximum bytes of broadcasts stored per author for forwarding. The oldest of the largest series are evicted first.
+/// Maximum bytes of broadcasts stored per author for forwarding. `MessageStore::drop_oldest_of` chooses what to evict.
 pub(crate) const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
-/// Maximum total bytes of stored broadcasts. Beyond this, the oldest broadcast of the author with
-/// the most stored data is evicted.
+/// Maximum total bytes of stored broadcasts. Beyond this, broadcasts of the author with
+/// the most stored data are evicted.
 pub(crate) const BROADCAST_STORED_BYTES: usize = 64 * 1024 * 1024;
 /// Retention period of a broadcast, long enough to cover a restart or a short partition.
 pub(crate) const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
