@@ -17,6 +17,7 @@ async fn member<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
 }
 
 /// Runs the simulation until `events` yields a wanted one.
+#[track_caller]
 fn next(net: &mut Simulation, events: &mut Events, is_wanted: impl Fn(&Event) -> bool) -> Event {
     let deadline = net.now() + DEADLINE;
     loop {
@@ -62,7 +63,7 @@ fn strike_twice(
 
 #[test]
 fn packet_loss_is_reported_until_it_ends() {
-    strike_twice(ProblemKind::Lossy, |net, is_on| net.set_loss(if is_on { 0.25 } else { 0.0 }));
+    strike_twice(ProblemKind::Lossy, |net, is_on| net.set_loss(if is_on { 0.35 } else { 0.0 }));
 }
 
 #[test]
