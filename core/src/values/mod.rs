@@ -104,7 +104,7 @@ struct Required {
 /// An ongoing sync with a peer.
 #[derive(Debug)]
 struct ValuesSync {
-    deadline: Mono,
+    started: Mono,
     /// Mismatched trie nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
     /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting
@@ -506,8 +506,10 @@ impl Values {
 
     /// Ends the syncs that have timed out, and starts those that are due.
     fn poll_syncs(&mut self, ctx: &mut ValuesContext<'_>) {
+        // The timeout follows the current slowdown, so that a sync does not stay blocked long after a pause.
         let now = ctx.now;
-        self.syncs.retain(|_, sync| sync.deadline > now);
+        let timeout = ctx.members.slow_gossip_time() * 4;
+        self.syncs.retain(|_, sync| now < sync.started + timeout);
 
         // Concurrent syncs would find the same sets, so they are staggered.
         while (self.next_sync <= now || (self.syncs.is_empty() && self.requests.is_idle()))
@@ -517,10 +519,9 @@ impl Values {
                 continue;
             }
 
-            let gossip_time = ctx.members.gossip_time();
-            self.next_sync = now + gossip_time / 4;
+            self.next_sync = now + ctx.members.gossip_time() / 4;
             let sync = ValuesSync {
-                deadline: now + ctx.members.params().stretch(gossip_time * 4),
+                started: now,
                 frontier: alloc::vec![(Prefix::ROOT, self.store.root().into())],
                 budget: SYNC_MAX + ctx.members.len(),
             };
