@@ -420,6 +420,20 @@ impl Monitor {
         self.has_acks && !self.is_silent(id)
     }
 
+    /// Measures the round trip of an answered probe, if the member has missed a ping. [`Monitor::on_response`]
+    /// must follow.
+    ///
+    /// The probes of a train postpone the acknowledgement of the ping, so only their answers can show that the
+    /// timeout has become too short. A member that has never responded to a ping may still be starting.
+    pub(crate) fn on_probe_answered(&mut self, id: &MemberId, rtt: Duration) {
+        if let Some(target) = self.targets.get_mut(id)
+            && target.is_silent()
+            && target.is_measured()
+        {
+            target.add_round_trip(rtt);
+        }
+    }
+
     /// Handles a pong, an acknowledgement or the answer to a probe.
     pub(crate) fn on_response(&mut self, id: &MemberId, now: Now, params: &Params) {
         if self.update_target(id, |target| target.on_response(params, now)).is_some() {

@@ -124,3 +124,18 @@ fn r1_withheld_pong_does_not_prove_liveness() {
         assert_eq!(!monitor.is_silent(suspect), is_alive, "after {delay} ms");
     }
 }
+
+#[test]
+fn r1_slow_answer_to_a_train_lengthens_the_timeout() {
+    let mut fixture = Fixture::new();
+    let params = *fixture.members.params();
+    let round_trip = params.max_round_trip * 2;
+
+    fixture.run_until(|_, steps| steps.len() == 2);
+    fixture.monitor.on_probe_answered(&fixture.suspect, round_trip);
+    fixture.monitor.on_response(&fixture.suspect, now(fixture.ms), &params);
+
+    let steps = fixture.run_until(|_, steps| steps.len() == 2);
+    let timeout = Duration::from_millis(steps[1].0 - steps[0].0);
+    assert!(timeout > round_trip, "{timeout:?}");
+}

@@ -106,8 +106,7 @@ impl Protocol {
 
         let direct =
             self.with_probes(|probes, trust, ctx| probes.direct().on_answer(answer, trust, ctx));
-        let direct = direct.map(|(member, route, _)| (member, route));
-        let answered = direct.or_else(|| {
+        let answered = direct.map(|(member, route, _)| (member, route)).or_else(|| {
             self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx))
         });
         let Some((member, route)) = answered else { return false };
@@ -116,7 +115,8 @@ impl Protocol {
             self.host.outcomes_mut().on_packet_answered();
             self.on_reachable(member, addr, now.mono);
         }
-        if direct.is_some() {
+        if let Some((_, _, round_trip)) = direct {
+            self.monitor.on_probe_answered(&member, round_trip);
             self.on_direct_answer(member, route, now);
             return true;
         }
