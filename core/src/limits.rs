@@ -323,7 +323,7 @@ pub(crate) const ASKED_MAX: u32 = 64;
 /// finds the rest.
 pub(crate) const WANTS_WAITING: usize = 8192;
 /// Maximum number of in-flight record requests across all peers. Each request also tracks the other
-/// peers that announced the record.
+/// neighbours that announced the record.
 pub(crate) const PULLS_MAX: usize = 16_384;
 /// Maximum number of notes deferred by their owner's rate limit (R24). This lets each of 46 ring
 /// neighbours queue notes from 267 rate-limited owners, which would generate more than 500 kB/s.

@@ -1,17 +1,17 @@
 //! Fetches the records that peers have announced, or have listed in a sync (R7).
 //!
 //! Several peers usually offer the same records. Asking all of them wastes traffic, but relying on one lets
-//! an attacker withhold what it has offered. One peer is therefore asked first, and peers that make an offer
-//! while that request is in flight are remembered as *fallbacks*. A request covers the records of one member,
-//! and is keyed by the prefix of that member's id.
+//! an attacker withhold what it has offered. One peer is therefore asked first, and ring neighbours that make
+//! an offer while that request is in flight are remembered as *fallbacks*. A request covers the records of
+//! one member, and is keyed by the prefix of that member's id.
 //!
 //! For example, with a gossip time of 0.9 s:
 //!
 //! 1. Bob announces a new note from Erin, and Alice requests it from him.
-//! 2. Carol and Dave announce it too, and become fallbacks.
+//! 2. Alice's neighbours Carol and Dave announce it too, and become fallbacks.
 //! 3. If Bob's response gives Alice what Carol and Dave announced, she is done.
 //! 4. If he sends something else, or nothing for 0.11 s, she asks both Carol and Dave. If Erin were unknown
-//!    to her, the response would include a certificate, so she would ask only ring neighbours, one at a time.
+//!    to her, the response would include a certificate, so she would ask one at a time, in random order.
 //!
 //! Without a fallback, Alice gives up on Bob after 1.8 s, and leaves the note to a later announcement or
 //! sync.
@@ -113,9 +113,10 @@ fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) 
 impl Requests {
     /// Queues a request to `from`, which advertised records with the hash `advertised`.
     ///
-    /// If the records were already requested from another peer, `from` is kept as a fallback. The fallbacks
-    /// for an unknown member are asked one at a time, in random order. They must therefore be ring neighbours,
-    /// or Byzantine members could outnumber the correct ones.
+    /// If the records were already requested from another peer, `from` is kept as a fallback,
+    /// provided that it is a ring neighbour. All fallbacks are kept and the next one is chosen at
+    /// random, so a few Byzantine members that announce records but never send them cannot block
+    /// correct peers.
     pub(crate) fn add(
         &mut self,
         from: MemberId,
@@ -130,7 +131,7 @@ impl Requests {
         }
 
         if let Some(pending) = self.pending.get_mut(&want.id) {
-            if pending.from != from && (!pending.want.certificate || is_neighbour()) {
+            if pending.from != from && is_neighbour() {
                 pending.fallbacks.insert(from, advertised);
             }
             return;
