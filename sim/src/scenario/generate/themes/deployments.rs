@@ -60,7 +60,7 @@ fn first_start(draft: &mut Draft) {
     }
     if draft.rng.below(2) == 0 {
         let span = 1 + draft.rng.below(8);
-        let half = format_args!("{{ ids = {:?} }}", Vec::from_iter(0..draft.members / 2));
+        let half = format!("{{ ids = {:?} }}", Vec::from_iter(0..draft.members / 2));
         draft.at(0, &format!("{{ partition = {{ groups = [{half}], for = \"{span}s\" }} }}"));
     }
 }
