@@ -20,7 +20,7 @@ mod uploads;
 pub(crate) use announcements::Announcements;
 pub(crate) use push::Push;
 pub(crate) use reconciler::{Reconcile, Reconciler};
-pub(crate) use requests::{Requester, Requests};
+pub(crate) use requests::{Offer, Requester, Requests};
 pub(crate) use revocations::ListExchange;
 pub(crate) use sync::{Sync, SyncStep};
 pub(crate) use uploads::{Busy, Uploads};

@@ -2,7 +2,7 @@
 //! and requests resolve them.
 
 use super::{
-    ListExchange, Requester, Requests, Sync, SyncStep,
+    ListExchange, Offer, Requester, Requests, Sync, SyncStep,
     frames::{summaries, summary, want_newer},
 };
 use crate::{
@@ -123,8 +123,9 @@ impl Reconcile<'_> {
     /// any.
     pub(crate) fn want(&mut self, from: MemberId, want: Want, advertised: Option<IdPrefix>) {
         if self.out.is_connected(&from) {
-            let is_neighbour = || self.monitor.is_none_or(|monitor| monitor.is_neighbour(&from));
-            self.state.requests.add(from, is_neighbour, want, advertised, self.members);
+            let is_from_neighbour = self.monitor.is_none_or(|monitor| monitor.is_neighbour(&from));
+            let offer = Offer { want, advertised, is_from_neighbour };
+            self.state.requests.add(from, offer, self.members);
         }
     }
 

@@ -1,9 +1,9 @@
 //! Fetches the records that peers have announced, or have listed in a sync (R7).
 //!
 //! Several peers usually offer the same records. Asking all of them wastes traffic, but relying on one lets
-//! an attacker withhold what it has offered. One peer is therefore asked first, and ring neighbours that make
-//! an offer while that request is in flight are remembered as *fallbacks*. A request covers the records of
-//! one member, and is keyed by the prefix of that member's id.
+//! an attacker withhold what it has offered. One ring neighbour is therefore asked first, and the neighbours
+//! that make an offer while that request is in flight are remembered as *fallbacks*. A request covers the
+//! records of one member.
 //!
 //! For example, with a gossip time of 0.9 s:
 //!
@@ -15,6 +15,10 @@
 //!
 //! Without a fallback, Alice gives up on Bob after 1.8 s, and leaves the note to a later announcement or
 //! sync.
+//!
+//! A peer that is not a ring neighbour gets a request of its own. It cannot be a fallback, because attackers
+//! could then outnumber the correct neighbours. Nor can its offer be ignored, because the missing record may
+//! be the one that makes it a neighbour.
 
 use super::frames::{summary, want_newer};
 use crate::{
@@ -37,11 +41,11 @@ use core::time::Duration;
 pub(crate) struct Requests {
     /// Peers with queued or in-flight requests.
     peers: BTreeMap<MemberId, Queue>,
-    /// The requests that await a response, by the member whose records they ask for.
-    pending: BTreeMap<IdPrefix, Pending>,
+    /// The requests that await a response.
+    pending: BTreeMap<Key, Pending>,
     /// Pending requests whose peer will not respond. Listed separately so that a peer cannot
     /// trigger a full scan.
-    abandoned: Vec<(MemberId, IdPrefix)>,
+    abandoned: Vec<(MemberId, Key)>,
     /// Time of the next scan of pending requests.
     next: Option<Mono>,
     /// Whether requests may be ready to send, because a request was added or a peer has spare
@@ -51,12 +55,37 @@ pub(crate) struct Requests {
     is_waiting: bool,
 }
 
+/// Identifies a request. Offers with the same key share one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    /// The member whose records are requested.
+    member: IdPrefix,
+    /// The peer that is asked, unless it is a ring neighbour.
+    non_neighbour: Option<MemberId>,
+}
+
+/// A peer's offer of one member's records.
+#[derive(Debug)]
+pub(crate) struct Offer {
+    pub(crate) want: Want,
+    /// The hash of the records, if the peer advertised it.
+    pub(crate) advertised: Option<IdPrefix>,
+    /// Whether the peer was a ring neighbour at the time. Before the join, every peer counts as one.
+    pub(crate) is_from_neighbour: bool,
+}
+
+impl Offer {
+    fn key(&self, from: MemberId) -> Key {
+        Key { member: self.want.id, non_neighbour: (!self.is_from_neighbour).then_some(from) }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Queue {
-    /// Requests waiting for capacity, each with the record hash that the peer advertised, if any.
-    waiting: VecDeque<(Want, Option<IdPrefix>)>,
+    /// Offers that wait for capacity.
+    waiting: VecDeque<Offer>,
     /// Requests that have been sent and await a response.
-    in_flight: BTreeSet<IdPrefix>,
+    in_flight: BTreeSet<Key>,
 }
 
 impl Queue {
@@ -111,28 +140,21 @@ fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) 
 }
 
 impl Requests {
-    /// Queues a request to `from`, which advertised records with the hash `advertised`.
+    /// Queues a request for the records that `from` has offered, or keeps `from` as a fallback.
     ///
-    /// If the records were already requested from another peer, `from` is kept as a fallback,
-    /// provided that it is a ring neighbour. All fallbacks are kept and the next one is chosen at
-    /// random, so a few Byzantine members that announce records but never send them cannot block
-    /// correct peers.
-    pub(crate) fn add(
-        &mut self,
-        from: MemberId,
-        is_neighbour: impl FnOnce() -> bool,
-        want: Want,
-        advertised: Option<IdPrefix>,
-        members: &Membership,
-    ) {
+    /// All fallbacks are kept and the next one is chosen at random, so a few Byzantine members that
+    /// announce records but never send them cannot block correct peers.
+    pub(crate) fn add(&mut self, from: MemberId, offer: Offer, members: &Membership) {
+        let key = offer.key(from);
+
         // A revoked member's records would be rejected. The peer may not know of the revocation yet (R18).
-        if members.revocations().contains_prefix(&want.id) {
+        if members.revocations().contains_prefix(&key.member) {
             return;
         }
 
-        if let Some(pending) = self.pending.get_mut(&want.id) {
-            if pending.from != from && is_neighbour() {
-                pending.fallbacks.insert(from, advertised);
+        if let Some(pending) = self.pending.get_mut(&key) {
+            if pending.from != from {
+                pending.fallbacks.insert(from, offer.advertised);
             }
             return;
         }
@@ -141,8 +163,9 @@ impl Requests {
         // Look for a duplicate only in one announcement's worth of entries. The peer controls the queue's
         // length, so a full search would let it make every call expensive.
         let mut recent = queue.waiting.iter().rev().take(ANNOUNCE_MAX);
-        if queue.waiting.len() < WANTS_WAITING && !recent.any(|(queued, _)| queued.id == want.id) {
-            queue.waiting.push_back((want, advertised));
+        if queue.waiting.len() < WANTS_WAITING && !recent.any(|queued| queued.want.id == key.member)
+        {
+            queue.waiting.push_back(offer);
             self.needs_flush = true;
             self.is_waiting = true;
         }
@@ -164,6 +187,10 @@ impl Requests {
         self.pending
             .values()
             .any(|pending| pending.want.certificate && pending.fallbacks.contains_key(peer))
+    }
+
+    fn is_pending_at(&self, key: &Key, peer: &MemberId) -> bool {
+        self.pending.get(key).is_some_and(|pending| pending.from == *peer)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -193,9 +220,8 @@ impl Requests {
                 "a request is queued, although `is_waiting` is not set"
             );
 
-            let is_pending = |id| self.pending.get(id).is_some_and(|pending| pending.from == *peer);
             debug_assert!(
-                queue.in_flight.iter().all(is_pending),
+                queue.in_flight.iter().all(|key| self.is_pending_at(key, peer)),
                 "a request is in flight to a peer, but is not pending at that peer"
             );
         }
@@ -240,9 +266,12 @@ impl Requests {
         let Some(queue) = self.peers.get_mut(&peer) else { return wants };
 
         while queue.has_capacity()
-            && let Some((want, advertised)) = queue.waiting.pop_front()
+            && let Some(offer) = queue.waiting.pop_front()
         {
-            if let Some(pending) = self.pending.get_mut(&want.id) {
+            let key = offer.key(peer);
+            let Offer { want, advertised, .. } = offer;
+
+            if let Some(pending) = self.pending.get_mut(&key) {
                 // This peer listed an unknown member in a sync. While it is a fallback, a join does not count
                 // that sync as complete, so the peer that was asked first cannot hide the member (R9).
                 if want.certificate && advertised.is_none() && pending.from != peer {
@@ -254,10 +283,10 @@ impl Requests {
                 continue;
             }
 
-            queue.in_flight.insert(want.id);
+            queue.in_flight.insert(key);
             let pending =
                 Pending { from: peer, want: want.clone(), sent: now, fallbacks: BTreeMap::new() };
-            self.pending.insert(want.id, pending);
+            self.pending.insert(key, pending);
             wants.push(want);
         }
 
@@ -270,11 +299,11 @@ impl Requests {
 
     /// Frees the slot of a request that was answered or abandoned. If the peer is still connected,
     /// it can take the next request.
-    fn settle(&mut self, peer: &MemberId, id: &IdPrefix, out: &Outbox) {
+    fn settle(&mut self, peer: &MemberId, key: &Key, out: &Outbox) {
         self.needs_flush |= out.is_connected(peer);
 
         let Some(queue) = self.peers.get_mut(peer) else { return };
-        queue.in_flight.remove(id);
+        queue.in_flight.remove(key);
         if queue.is_idle() {
             self.peers.remove(peer);
         }
@@ -287,23 +316,26 @@ impl Requests {
         &mut self,
         id: &IdPrefix,
         from: &MemberId,
-        requester: Requester<'_>,
+        mut requester: Requester<'_>,
         now: Mono,
     ) -> bool {
-        if self.pending.get(id).is_none_or(|pending| pending.from != *from) {
-            return false;
-        }
+        // The peer may have become a ring neighbour since it was asked, or may have ceased to be one.
+        let keys = [None, Some(*from)].map(|non_neighbour| Key { member: *id, non_neighbour });
+        let Some(key) = keys.iter().find(|key| self.is_pending_at(key, from)) else { return false };
 
-        self.settle(from, id, requester.out);
-        if let Some(pending) = self.pending.remove(id) {
-            self.retry_with_fallback(pending, requester, now);
-        }
+        self.reassign(key, &mut requester, now);
         true
     }
 
     /// Retries a request with another peer that has the records (R7). The remaining fallbacks are
     /// kept, so that two stalling peers cannot hide the records of a third.
-    fn retry_with_fallback(&mut self, pending: Pending, requester: Requester<'_>, now: Mono) {
+    fn retry_with_fallback(
+        &mut self,
+        key: Key,
+        pending: Pending,
+        requester: Requester<'_>,
+        now: Mono,
+    ) {
         let Requester { members, out, rng } = requester;
 
         let mut fallbacks = pending.fallbacks;
@@ -333,8 +365,8 @@ impl Requests {
         };
 
         // Only the request to `from` is tracked, even if other peers are asked as well.
-        self.peers.entry(from).or_default().in_flight.insert(want.id);
-        self.pending.insert(want.id, Pending { from, want: want.clone(), sent: now, fallbacks });
+        self.peers.entry(from).or_default().in_flight.insert(key);
+        self.pending.insert(key, Pending { from, want: want.clone(), sent: now, fallbacks });
         self.next = self.next.or_else(|| Some(now + retry_delay(members)));
 
         let frame = Frame::Want(alloc::vec![want]).encode();
@@ -346,11 +378,11 @@ impl Requests {
     /// Reassigns timed-out requests. Returns the peers that failed to send records they had listed.
     pub(crate) fn poll(&mut self, requester: &mut Requester<'_>, now: Mono) -> Vec<MemberId> {
         let mut unanswered = Vec::new();
-        for (peer, id) in core::mem::take(&mut self.abandoned) {
+        for (peer, key) in core::mem::take(&mut self.abandoned) {
             // The request may have been answered or passed to another peer since it was abandoned.
-            if self.pending.get(&id).is_some_and(|pending| pending.from == peer) {
+            if self.is_pending_at(&key, &peer) {
                 unanswered.push(peer);
-                self.reassign(&id, requester, now);
+                self.reassign(&key, requester, now);
             }
         }
 
@@ -363,31 +395,31 @@ impl Requests {
             .pending
             .iter()
             .filter(|(_, pending)| pending.is_overdue(members, now))
-            .map(|(id, pending)| (*id, pending.from, pending.sent))
+            .map(|(key, pending)| (*key, pending.from, pending.sent))
             .collect();
-        for (id, peer, sent) in overdue {
+        for (key, peer, sent) in overdue {
             // Missing the short retry delay is no failure, because a correct peer may simply be far away.
             if now.since(sent) >= request_timeout(members) {
                 unanswered.push(peer);
             }
-            self.reassign(&id, requester, now);
+            self.reassign(&key, requester, now);
         }
 
         self.next = (!self.pending.is_empty()).then(|| now + retry_delay(members));
         unanswered
     }
 
-    /// Cancels a pending request and retries it with a fallback peer, if there is one.
-    fn reassign(&mut self, id: &IdPrefix, requester: &mut Requester<'_>, now: Mono) {
-        let Some(pending) = self.pending.remove(id) else { return };
-        self.settle(&pending.from, id, requester.out);
-        self.retry_with_fallback(pending, requester.reborrow(), now);
+    /// Ends a pending request and retries it with a fallback peer, if there is one.
+    fn reassign(&mut self, key: &Key, requester: &mut Requester<'_>, now: Mono) {
+        let Some(pending) = self.pending.remove(key) else { return };
+        self.settle(&pending.from, key, requester.out);
+        self.retry_with_fallback(*key, pending, requester.reborrow(), now);
     }
 
     /// Abandons all requests to a disconnected or busy peer, so that they can be reassigned.
     pub(crate) fn give_up_on(&mut self, peer: &MemberId) {
         let asked = self.peers.remove(peer).unwrap_or_default().in_flight;
-        self.abandoned.extend(asked.into_iter().map(|id| (*peer, id)));
+        self.abandoned.extend(asked.into_iter().map(|key| (*peer, key)));
     }
 }
 
@@ -413,6 +445,35 @@ mod tests {
         membership::fixture::{RINGS, cluster, id, world},
     };
 
+    fn offer(member: u64, is_from_neighbour: bool) -> Offer {
+        let want = Want::unknown_member(member.to_be_bytes(), true);
+        Offer { want, advertised: Some([1; 8]), is_from_neighbour }
+    }
+
+    #[test]
+    fn r7_no_peer_cancels_a_request_to_a_non_neighbour() {
+        let members = world(&cluster(RINGS));
+        let mut out = Outbox::default();
+        let mut rng = RngSeed([0; 32]).rng();
+
+        // Offers from attackers arrive before and after that of the correct peer.
+        let correct = 3;
+        let mut requests = Requests::default();
+        for (peer, is_neighbour) in [(1, true), (2, false), (correct, false), (4, true), (5, false)]
+        {
+            out.link_up(id(peer));
+            requests.add(id(peer), offer(7, is_neighbour), &members);
+            requests.flush(&members, &mut out, Mono(0));
+        }
+        assert!(requests.has_in_flight(&id(correct)));
+
+        let late = Mono(0) + request_timeout(&members) / 2;
+        let mut requester = Requester { members: &members, out: &mut out, rng: &mut rng };
+        requests.poll(&mut requester, late);
+        assert!(requests.on_response(&7u64.to_be_bytes(), &id(correct), requester, late));
+        assert!(requests.is_idle(&id(correct)));
+    }
+
     #[test]
     fn r23_giving_up_on_peer_does_not_trigger_full_scan() {
         let members = world(&cluster(RINGS));
@@ -422,8 +483,7 @@ mod tests {
         let mut requests = Requests::default();
         for peer in [1, 2] {
             out.link_up(id(peer));
-            let want = Want::unknown_member([100 + peer; 8], true);
-            requests.add(id(peer), || true, want, None, &members);
+            requests.add(id(peer), offer(peer.into(), true), &members);
         }
         requests.flush(&members, &mut out, Mono(0));
         let scan = requests.next;
