@@ -317,14 +317,15 @@ pub const WORK_PER_SECOND: u64 = 12 * 1024 * 1024;
 /// Maximum work that one peer may cause in a burst: 40 ms (R23). This is enough for correct peers
 /// even when 100 members join concurrently and 40 of them crash together.
 pub const WORK_BURST: u64 = 2 * 1024 * 1024;
-/// Maximum number of in-flight record requests per peer, which is about two pages of records.
+/// Number of in-flight record requests per peer at which further requests are queued. Their responses
+/// fill about two pages of records.
 pub(crate) const ASKED_MAX: u32 = 64;
 /// Maximum number of records per link that a sync has found but not yet requested. The next sync
 /// finds the rest.
 pub(crate) const WANTS_WAITING: usize = 8192;
-/// Maximum number of in-flight record requests across all peers. Each request also tracks the other
-/// neighbours that announced the record.
-pub(crate) const PULLS_MAX: usize = 16_384;
+/// Maximum number of in-flight record requests per peer, including those that it has taken over from
+/// stalled peers. There is no limit across peers, because attackers could exhaust it.
+pub(crate) const PULLS_MAX: usize = 4 * ASKED_MAX as usize;
 /// Maximum number of notes deferred by their owner's rate limit (R24). This lets each of 46 ring
 /// neighbours queue notes from 267 rate-limited owners, which would generate more than 500 kB/s.
 pub(crate) const WAITING_NOTES_MAX: usize = 16_384;

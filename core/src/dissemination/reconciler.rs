@@ -285,6 +285,6 @@ mod tests {
 
         reconcile.request_differing(id(1), &[mine, same, other]);
         reconcile.flush();
-        assert_eq!(reconcile.state.requests().pending(), 1);
+        assert_eq!(reconcile.state.requests().most_in_flight(), 1);
     }
 }

@@ -159,11 +159,16 @@ impl Requests {
             return;
         }
 
+        self.enqueue(from, offer);
+    }
+
+    fn enqueue(&mut self, from: MemberId, offer: Offer) {
         let queue = self.peers.entry(from).or_default();
         // Look for a duplicate only in one announcement's worth of entries. The peer controls the queue's
         // length, so a full search would let it make every call expensive.
         let mut recent = queue.waiting.iter().rev().take(ANNOUNCE_MAX);
-        if queue.waiting.len() < WANTS_WAITING && !recent.any(|queued| queued.want.id == key.member)
+        if queue.waiting.len() < WANTS_WAITING
+            && !recent.any(|queued| queued.want.id == offer.want.id)
         {
             queue.waiting.push_back(offer);
             self.needs_flush = true;
@@ -197,8 +202,9 @@ impl Requests {
         self.pending.is_empty() && !self.is_waiting
     }
 
-    pub(crate) fn pending(&self) -> usize {
-        self.pending.len()
+    /// Returns the largest number of requests in flight to one peer.
+    pub(crate) fn most_in_flight(&self) -> usize {
+        self.peers.values().map(|queue| queue.in_flight.len()).max().unwrap_or(0)
     }
 
     pub(crate) fn longest_queue(&self) -> usize {
@@ -206,14 +212,12 @@ impl Requests {
     }
 
     /// See [`Dissemination::assert_invariants`](super::Dissemination::assert_invariants).
-    ///
-    /// [`ASKED_MAX`] is not an invariant, because a retry with a fallback peer may exceed it.
     pub(super) fn assert_invariants(&self, links: &Links) {
-        debug_assert!(self.pending.len() <= PULLS_MAX, "too many requests are in flight");
         debug_assert!(self.pending.is_empty() || self.next.is_some(), "a request has no timeout");
 
         for (peer, queue) in &self.peers {
             debug_assert!(links.contains(peer), "a queue of requests has no link");
+            debug_assert!(queue.in_flight.len() <= PULLS_MAX, "too many requests are in flight");
             debug_assert!(queue.waiting.len() <= WANTS_WAITING, "too many requests are queued");
             debug_assert!(
                 self.is_waiting || queue.waiting.is_empty(),
@@ -279,7 +283,7 @@ impl Requests {
                 }
                 continue;
             }
-            if self.pending.len() >= PULLS_MAX || has_arrived(&want, advertised, members) {
+            if has_arrived(&want, advertised, members) {
                 continue;
             }
 
@@ -346,17 +350,31 @@ impl Requests {
             return;
         }
 
-        mark!(R7Another);
-        // Choose at random, so that attackers gain nothing by announcing first or by having low ids.
-        let index = rng.below(fallbacks.len() as u64) as usize;
-        let Some(from) = fallbacks.keys().nth(index).copied() else { return };
-        fallbacks.remove(&from);
-
         // Some records may have arrived since the first attempt, so ask only for what is still missing.
         let want = match members.ix_by_prefix(&pending.want.id) {
             Some(ix) => want_newer(members, ix),
             None => pending.want,
         };
+
+        // A retry skips the peer's queue, but only up to a limit. Two attackers could otherwise pile up
+        // requests by passing them to each other.
+        let is_available = |peer: &MemberId| {
+            self.peers.get(peer).is_none_or(|queue| queue.in_flight.len() < PULLS_MAX)
+        };
+        let available: Vec<MemberId> = fallbacks.keys().copied().filter(is_available).collect();
+        if available.is_empty() {
+            for (peer, advertised) in fallbacks {
+                let offer = Offer { want: want.clone(), advertised, is_from_neighbour: true };
+                self.enqueue(peer, offer);
+            }
+            return;
+        }
+
+        mark!(R7Another);
+        // Choose at random, so that attackers gain nothing by announcing first or by having low ids.
+        let from = available[rng.below(available.len() as u64) as usize];
+        fallbacks.remove(&from);
+
         // A known member's records are small and may be urgent, so all peers are asked at once.
         let others = if want.certificate {
             Vec::new()
@@ -475,6 +493,34 @@ mod tests {
     }
 
     #[test]
+    fn r23_colluding_neighbours_cannot_crowd_out_other_requests() {
+        let members = world(&cluster(RINGS));
+        let mut out = Outbox::default();
+        let mut rng = RngSeed([0; 32]).rng();
+        let [first, accomplice, correct] = [1, 2, 3].map(id);
+        for peer in [first, accomplice, correct] {
+            out.link_up(peer);
+        }
+
+        // Each empty response from the first attacker passes a request on to its silent accomplice.
+        let mut requests = Requests::default();
+        for bogus in 0..20_000 {
+            for attacker in [first, accomplice] {
+                requests.add(attacker, offer(bogus, true), &members);
+                requests.flush(&members, &mut out, Mono(0));
+            }
+            let requester = Requester { members: &members, out: &mut out, rng: &mut rng };
+            requests.on_response(&bogus.to_be_bytes(), &first, requester, Mono(0));
+        }
+
+        requests.add(correct, offer(u64::MAX, true), &members);
+        requests.flush(&members, &mut out, Mono(0));
+        assert!(requests.has_in_flight(&correct));
+        assert_eq!(requests.pending.len(), PULLS_MAX + 1);
+        assert_eq!(requests.longest_queue(), WANTS_WAITING);
+    }
+
+    #[test]
     fn r23_giving_up_on_peer_does_not_trigger_full_scan() {
         let members = world(&cluster(RINGS));
         let mut out = Outbox::default();
@@ -493,6 +539,6 @@ mod tests {
 
         let mut requester = Requester { members: &members, out: &mut out, rng: &mut rng };
         assert_eq!(requests.poll(&mut requester, Mono(1)), [id(1)]);
-        assert_eq!((requests.pending(), requests.next()), (1, scan));
+        assert_eq!((requests.pending.len(), requests.next()), (1, scan));
     }
 }

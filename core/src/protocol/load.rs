@@ -27,7 +27,7 @@ pub struct ResourceUsage {
     pub lane: usize,
     /// Number of notes deferred by their owners' rate limits (R24).
     pub waiting_notes: usize,
-    /// Number of in-flight record requests.
+    /// Number of record requests in flight on a link.
     pub pulls: usize,
     /// Number of cached invalid signatures (R22).
     pub failed: usize,
@@ -82,7 +82,7 @@ impl Protocol {
             wants: self.dissemination.reconciler().requests().longest_queue(),
             lane: self.out.fullest_lane(),
             waiting_notes: self.intake.deferred(),
-            pulls: self.dissemination.reconciler().requests().pending(),
+            pulls: self.dissemination.reconciler().requests().most_in_flight(),
             failed: self.trust.cached_failures(),
             value_sets: self.values.load(),
             outbox: self.out.bytes(),
