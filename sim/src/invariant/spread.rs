@@ -5,6 +5,8 @@
 //!   Otherwise a monitor could stop on an accusation that is not valid elsewhere (R5).
 //! - A valid accusation against a crashed member takes at most one gossip time longer.
 //!
+//! A pause raises a member's slowdown for a few seconds, and both deadlines grow with it (R25).
+//!
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
 //! views.
@@ -40,6 +42,8 @@ pub(super) struct Spread {
 struct Sample {
     source: usize,
     taken: Mono,
+    /// The highest slowdown, at time `taken`, among the members that had just resumed from a pause.
+    slowdown: u32,
     /// Whether the notes are of crashed members, and had a valid accusation against them.
     are_accused: bool,
     notes: Vec<(MemberId, Vec<u8>)>,
@@ -97,14 +101,17 @@ impl Spread {
         };
         let accused = notes.iter().filter(is_evidence).cloned().collect();
 
-        self.pending.push(Sample { source, taken: now, are_accused: true, notes: accused });
-        self.pending.push(Sample { source, taken: now, are_accused: false, notes });
+        let slowdown = slowdown_after_pauses(snapshot);
+        for (are_accused, notes) in [(true, accused), (false, notes)] {
+            self.pending.push(Sample { source, taken: now, slowdown, are_accused, notes });
+        }
     }
 }
 
 impl Sample {
     fn limit(&self, snapshot: &WorldSnapshot<'_>) -> Duration {
-        snapshot.params.note_spread + snapshot.params.gossip_time * u32::from(self.are_accused)
+        let extra = snapshot.params.gossip_time * u32::from(self.are_accused);
+        (snapshot.params.note_spread + extra) * self.slowdown
     }
 
     /// Returns the observers that are missing a record, each with the record's subject.
@@ -142,6 +149,20 @@ impl Sample {
         }
         missing
     }
+}
+
+/// Returns the highest slowdown among the members whose pause has ended within the detection bound, or 1.
+fn slowdown_after_pauses(snapshot: &WorldSnapshot<'_>) -> u32 {
+    let now = snapshot.now();
+    let has_just_resumed = |member: &usize| {
+        let end = snapshot.truth.facts[*member].paused_until;
+        end != Mono::ORIGIN && end <= now && now.since(end) < snapshot.truth.grace
+    };
+
+    (0..snapshot.world.len())
+        .filter(has_just_resumed)
+        .filter_map(|member| Some(snapshot.correct_view(member)?.params().slowdown))
+        .fold(1, u32::max)
 }
 
 /// Returns `true` if a partition cuts every path of ring neighbours between two members on one side. Their

@@ -167,7 +167,7 @@ fn every_scenario_passes_with_few_members() {
 /// The simulator's checks once failed on these runs, although the runs are correct.
 #[test]
 fn past_false_positives_pass() {
-    for seed in [1_000_473, 1_000_509] {
+    for seed in [1_000_473, 1_000_509, 1_003_624] {
         let scenario = Scenario::read(format!("generated:{seed}").as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).expect("scenario can be run");
         assert!(outcome.passed(), "{seed}: {:?}", outcome.violations);
