@@ -1,5 +1,6 @@
 //! The link model: measured QUIC behaviour, reduced to what the core can observe.
 
+mod bottleneck;
 mod conditions;
 mod flows;
 mod frames;
@@ -8,15 +9,14 @@ mod link;
 mod order;
 mod paths;
 mod tamper;
-mod uplink;
 
 pub use conditions::{Conditions, Latency};
 pub(crate) use paths::{Impairment, PathEffect, PathFault, Paths};
 
 use self::{
+    bottleneck::Bottleneck,
     conditions::ACK_DELAY,
     link::{Endpoint, LinkEnd},
-    uplink::Uplink,
 };
 use super::{
     cpu,
@@ -96,7 +96,7 @@ pub struct Net {
     pub(super) flows: flows::Flows,
     endpoints: Vec<Endpoint>,
     /// The uplinks of the members whose bandwidth is limited, or has been.
-    uplinks: BTreeMap<usize, Uplink>,
+    uplinks: BTreeMap<usize, Bottleneck>,
     /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
     /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
@@ -148,7 +148,7 @@ impl Net {
 
     /// Returns the number of bytes that `node` has sent, including headers.
     pub(super) fn sent(&self, node: usize) -> u64 {
-        self.uplinks.get(&node).map_or(self.endpoints[node].sent, Uplink::carried)
+        self.uplinks.get(&node).map_or(self.endpoints[node].sent, Bottleneck::carried)
     }
 
     /// Limits what a member can send, or lifts its limit. An uplink is saturated when it drops a packet, or
@@ -163,7 +163,7 @@ impl Net {
         if let Some(uplink) = self.uplinks.get_mut(&node) {
             uplink.set_rate(bytes_per_second.unwrap_or(u64::MAX), now);
         } else if let Some(rate) = bytes_per_second {
-            self.uplinks.insert(node, Uplink::new(rate, tolerated_delay(), self.sent(node)));
+            self.uplinks.insert(node, Bottleneck::new(rate, tolerated_delay(), self.sent(node)));
         }
     }
 

@@ -8,7 +8,7 @@ use ifrit_core::Mono;
 const QUEUE_DELAY_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Uplink {
+pub(super) struct Bottleneck {
     bytes_per_second: u64,
     /// Longest delay that does not count as saturation.
     tolerated_delay: Duration,
@@ -18,7 +18,7 @@ pub(super) struct Uplink {
     saturated_at: Option<Mono>,
 }
 
-impl Uplink {
+impl Bottleneck {
     /// Creates the uplink of a member that has already sent `carried` bytes.
     pub(super) fn new(bytes_per_second: u64, tolerated_delay: Duration, carried: u64) -> Self {
         Self {
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn uplink_limits_rate_and_drops_on_queue_overflow() {
         let ms = Duration::from_millis;
-        let mut uplink = Uplink::new(10_000, ms(150), 0);
+        let mut uplink = Bottleneck::new(10_000, ms(150), 0);
         assert_eq!((uplink.send(1000, Mono::ORIGIN), uplink.saturated_at()), (Some(ms(100)), None));
         assert_eq!([(); 2].map(|()| uplink.send(1000, Mono::ORIGIN)), [Some(ms(200)), None]);
 
