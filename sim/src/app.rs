@@ -78,7 +78,7 @@
 
 #[doc(inline)]
 pub use crate::world::{
-    AdmissionMethod, CaSetup, SimulatedCa,
+    AdmissionMethod, CaSetup, Capacity, SimulatedCa,
     client::{Backup, Disk, Virtual, VirtualSocket},
 };
 pub use ifrit_ca;
@@ -448,6 +448,31 @@ impl Simulation {
     pub fn set_member_bandwidth(&mut self, member: usize, bytes_per_second: Option<u64>) {
         self.enrol(member + 1);
         self.world.set_bandwidth(member, bytes_per_second);
+    }
+
+    /// Puts members at a site, where they share an uplink and a downlink to all other members. `None` means
+    /// unlimited. The members need not have started yet.
+    ///
+    /// ```
+    /// # use {ifrit_sim::app::{Capacity, Simulation}, std::time::Duration};
+    /// let mut net = Simulation::new(7);
+    ///
+    /// // Two of five members are behind a DSL line with a deep buffer.
+    /// let uplink = Capacity { rate: 62_500, queue: Duration::from_secs(2) };
+    /// net.add_site(&[3, 4], Some(uplink), None);
+    /// let members = net.start(5, |builder| builder.start());
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if one of the members is at another site.
+    pub fn add_site(
+        &mut self,
+        members: &[usize],
+        uplink: Option<Capacity>,
+        downlink: Option<Capacity>,
+    ) {
+        self.enrol(members.iter().max().map_or(0, |last| last + 1));
+        self.world.add_site(members, uplink, downlink);
     }
 
     /// Runs the simulation until the future `test` completes. Virtual time only advances while the

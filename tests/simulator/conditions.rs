@@ -1,7 +1,7 @@
 //! The network conditions that the test of an application can set.
 
 use ifrit_driver::{Bytes, Client, Handlers};
-use ifrit_sim::app::{Preset, Simulation};
+use ifrit_sim::app::{Capacity, Preset, Simulation};
 use std::time::Duration;
 
 fn start(net: &mut Simulation) -> Vec<Client> {
@@ -40,6 +40,21 @@ fn conditions_of_a_member_affect_only_its_own_calls() {
 
     net.run_for(Duration::from_secs(10));
     assert!(matches!(both(&mut net), [Some(..100), Some(..100)]));
+}
+
+#[test]
+fn site_limits_only_the_traffic_that_leaves_or_enters_it() {
+    let narrow = Some(Capacity { rate: 20_000, queue: Duration::from_secs(1) });
+    for (uplink, downlink, slow) in [(narrow, None, (2, 0)), (None, narrow, (0, 2))] {
+        for (from, to) in [(2, 0), (0, 2), (1, 2)] {
+            let mut net = Simulation::new(1);
+            let members = start(&mut net);
+            net.add_site(&[1, 2], uplink, downlink);
+
+            let took = latency(&mut net, &members[from], &members[to], 10_000).unwrap();
+            assert_eq!(took >= 500, (from, to) == slow, "{from} to {to}: {took} ms");
+        }
+    }
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl<'a> Document<'a> {
         lists: &'a BTreeMap<String, String>,
     ) -> Result<(), Error> {
         let mut root = self.root.get_ref().clone();
-        for key in ["adversary", "at"] {
+        for key in ["site", "adversary", "at"] {
             if let Some(value) = root.get_mut(key) {
                 self.expand_groups_in(key, value.get_mut(), lists)?;
             }

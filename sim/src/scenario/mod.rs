@@ -16,6 +16,7 @@ mod load;
 mod selector;
 mod setting;
 mod shrink;
+mod site;
 mod validate;
 mod value;
 mod write;
@@ -35,6 +36,7 @@ pub use load::Load;
 pub use selector::Selector;
 pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
+pub use site::{Site, SiteLink};
 
 use crate::invariant::Identities;
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
@@ -121,6 +123,10 @@ pub struct Scenario {
     #[serde(default)]
     #[doc(hidden)]
     pub links: LinkConditions,
+    /// The groups of members that share links.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub site: Vec<Site>,
     /// The Byzantine members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
@@ -329,6 +335,7 @@ impl Scenario {
             cluster_params: ParamsTable::default(),
             ca: None,
             links: LinkConditions::default(),
+            site: Vec::new(),
             adversary: Vec::new(),
             at: Vec::new(),
             fault_trace: None,
@@ -448,14 +455,18 @@ impl Scenario {
     /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet loss.
     /// Members may still start and stop.
     pub(crate) fn is_healthy(&self) -> bool {
-        let is_limited = self.cpu.is_some()
-            || self.links.bandwidth.is_some()
-            || self.links.inbound_limit.is_some();
+        let is_limited =
+            self.cpu.is_some() || self.has_limited_links() || self.links.inbound_limit.is_some();
         let is_tolerated = |action: &ScenarioAction| {
             action.is_lifecycle() || matches!(action, ScenarioAction::Pause { .. })
         };
         let has_fault = self.at.iter().any(|at| at.action.is_fault() && !is_tolerated(&at.action));
         !is_limited && !has_fault && self.adversary.is_empty() && self.links.loss <= 0.05
+    }
+
+    /// Returns `true` if the rate of some link is limited throughout the run.
+    pub(crate) fn has_limited_links(&self) -> bool {
+        self.links.bandwidth.is_some() || !self.site.is_empty()
     }
 
     /// Returns `true` if the run has the real CA, and a certificate may end, or the CA, a disk or a clock fail.
@@ -525,6 +536,9 @@ impl Scenario {
 
         for member in 0..world.len() {
             world.set_bandwidth(member, self.links.bandwidth);
+        }
+        for site in &self.site {
+            world.add_site(site.ids(), site.uplink.map(Into::into), site.downlink.map(Into::into));
         }
         if let Some(packets) = self.links.receive_buffer {
             world.limit_receive_buffer(packets);

@@ -154,6 +154,7 @@ fn links(scenario: &Scenario) -> Candidates {
         set("reordering", |to| to.links.reorder = 0.0),
         set("unordered paths", |to| to.links.ordered = true),
         set("the bandwidth limit", |to| to.links.bandwidth = None),
+        set("the sites", |to| to.site.clear()),
         set("the receive buffer's limit", |to| to.links.receive_buffer = None),
         set("the links' latency", |to| to.links.latency = LinkConditions::default().latency),
         set("the CPU limit", |to| to.cpu = None),
@@ -187,6 +188,10 @@ fn members(scenario: &Scenario) -> Candidates {
             for group in to.groups.values_mut() {
                 *group = group.iter().filter_map(renumber).collect();
             }
+            for site in &mut to.site {
+                site.members = Selector::Ids(site.ids().iter().filter_map(renumber).collect());
+            }
+            to.site.retain(|site| !site.ids().is_empty());
             to.members = members;
         })?;
         Some((format!("members beyond {members}"), smaller))

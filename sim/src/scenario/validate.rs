@@ -2,7 +2,7 @@
 
 use super::{
     Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Load, NO_STRATEGY,
-    PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting, Source, Start,
+    PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting, Site, Source, Start,
     attack::SCRIPTED, document::Document, groups::GroupsOnly,
 };
 use crate::{
@@ -23,6 +23,7 @@ const REPETITIONS_MAX: u128 = 1 << 20;
 /// Keys whose values are lists.
 const LISTS: &[&str] = &[
     "seeds",
+    "site",
     "adversary",
     "at",
     "groups",
@@ -148,6 +149,12 @@ impl Validator<'_> {
             None => {}
         }
 
+        for (i, site) in scenario.site.iter().enumerate() {
+            self.site(&format!("site[{i}]"), site)?;
+        }
+        let sites = scenario.site.iter().enumerate();
+        self.disjoint(sites.map(|(i, it)| (format!("site[{i}].members"), &it.members)))?;
+
         for (i, adversary) in scenario.adversary.iter().enumerate() {
             self.adversary(&format!("adversary[{i}]"), adversary)?;
         }
@@ -175,6 +182,19 @@ impl Validator<'_> {
 
             self.ensure(!members.is_empty(), &key, "must not be empty")?;
             members.iter().try_for_each(|member| self.member(&key, *member))?;
+        }
+        Ok(())
+    }
+
+    fn site(&self, key: &str, site: &Site) -> Result<(), Error> {
+        let members = format!("{key}.members");
+        let is_named = matches!(site.members, Selector::Ids(_));
+        self.ensure(is_named, &members, "requires `ids` or `group`")?;
+        self.selector(&members, &site.members)?;
+
+        self.ensure(site.links().next().is_some(), key, "requires `uplink` or `downlink`")?;
+        for (link, capacity) in site.links() {
+            self.ensure(capacity.rate > 0, &format!("{key}.{link}.rate"), "must be above 0")?;
         }
         Ok(())
     }

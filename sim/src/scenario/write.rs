@@ -5,7 +5,8 @@ use serde::Serialize;
 use toml::{Spanned, de::DeValue, ser::ValueSerializer};
 
 /// The keys that are written as `[table]`, or as `[[table]]` if they are lists.
-const TABLES: &[&str] = &["groups", "cluster_params", "ca", "links", "adversary", "at", "expect"];
+const TABLES: &[&str] =
+    &["groups", "cluster_params", "ca", "links", "site", "adversary", "at", "expect"];
 
 pub(super) fn to_toml(scenario: &Scenario) -> String {
     // The inline form has every value as it is to be written, and the keys in the order of the fields.

@@ -5,7 +5,7 @@ use crate::{
     numbers::{self, group_or_list, member_list},
     scenario::{
         Adversary, CaAction, CallKind, DiskAction, Groups, LinkConditions, PathKeys, Scenario,
-        ScenarioAction, SeedEntry, Start,
+        ScenarioAction, SeedEntry, Site, Start,
     },
     world::{Cpu, Latency, WorldSnapshot},
 };
@@ -226,7 +226,18 @@ pub(super) fn conditions(scenario: &Scenario) -> Vec<String> {
         flag(scenario.cluster_params.audits == Some(false), "no audits"),
         flag(!scenario.contacts.is_empty(), &format!("seeds: {}", contacts(&scenario.contacts))),
     ];
-    conditions.into_iter().flatten().collect()
+    conditions.into_iter().flatten().chain(scenario.site.iter().flat_map(site_links)).collect()
+}
+
+fn site_links(site: &Site) -> impl Iterator<Item = String> {
+    site.links().map(|(link, capacity)| {
+        let members = numbers::members(site.ids().len());
+        let rate = numbers::bytes(capacity.rate as f64);
+        format!(
+            "{link} of {rate}/s for {members}, with a queue of {}",
+            format_duration(capacity.queue)
+        )
+    })
 }
 
 /// Returns `true` if a timeline entry without a duration stays in effect until the run ends or

@@ -7,6 +7,7 @@ use super::{
     disk::Disk,
     event::EventKind,
     interceptor::{Adversary, AdversaryStats, Interceptor},
+    net::Capacity,
     process::{Process, Program, WakeTimer},
     quic::{QuicNode, Stack, tls::TlsRng},
     state_machine::ProcessInit,
@@ -20,7 +21,7 @@ use ifrit_core::{
     certificate::{Grant, GrantError},
     crypto::P256Signer,
     internals::SharedView,
-    params::Params,
+    params::{ClusterParams, Params},
 };
 use ifrit_driver::store::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE};
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
@@ -413,9 +414,21 @@ impl World {
 
     /// Limits the bytes per second that a member can send from now on, or lifts its limit.
     pub fn set_bandwidth(&mut self, node: usize, bytes_per_second: Option<u64>) {
-        // Each direction may take half of the max round-trip time.
-        let tolerated_delay = || Params::derive(&self.cluster).max_round_trip / 2;
+        let tolerated_delay = || tolerated_delay(&self.cluster);
         self.net.set_bandwidth(node, bytes_per_second, tolerated_delay, self.schedule.now());
+    }
+
+    /// Makes members share an uplink and a downlink to all other members. `None` means unlimited.
+    ///
+    /// # Panics
+    /// Panics if one of the members is at another site.
+    pub fn add_site(
+        &mut self,
+        members: &[usize],
+        uplink: Option<Capacity>,
+        downlink: Option<Capacity>,
+    ) {
+        self.net.add_site(members, uplink, downlink, tolerated_delay(&self.cluster));
     }
 
     /// Ends all partitions.
@@ -468,6 +481,12 @@ impl World {
             self.pki.renew_by_successor(&self.scalar(node), self.id(node), self.wall());
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
+}
+
+/// Returns the longest queueing delay at which a link is not saturated. Each direction may take half of the max
+/// round-trip time.
+fn tolerated_delay(cluster: &ClusterParams) -> Duration {
+    Params::derive(cluster).max_round_trip / 2
 }
 
 /// Byzantine members.

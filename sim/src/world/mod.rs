@@ -70,7 +70,7 @@ pub use self::{
     cpu::Cpu,
     groups::{Groups, SeedEntry},
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
-    net::{Conditions, Latency, Net},
+    net::{Capacity, Conditions, Latency, Net},
     pki::{Credentials, Crypto, Ideal, IdealSigner, Pki},
     quic::{
         SENDING_STRATEGIES, Stack,

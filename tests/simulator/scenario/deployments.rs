@@ -37,6 +37,13 @@ fn mistakes_are_reported_with_their_keys() {
         ("cpu.cores = 2", "cpu = { share = 0.1 }", "cannot be combined"),
         ("", "cpu = { share = 0.0 }", "share: must be above 0"),
         ("", "bandwidth = { rate = 0 }", "rate: must be above 0"),
+        ("site = [{ members.count = 2 }]", JOIN, "site[0].members: requires `ids` or `group`"),
+        ("site = [{ members.ids = [0] }]", JOIN, "site[0]: requires `uplink` or `downlink`"),
+        (
+            "site = [{ members.ids = [0], uplink = { rate = 0, queue = '1s' } }]",
+            JOIN,
+            "site[0].uplink.rate: must be above 0",
+        ),
         ("stack = 'everything'", JOIN, "expected one of: core, client"),
     ] {
         let head = "format = 1\nname = 'x'\nmembers = 4\nuntil = '9s'";

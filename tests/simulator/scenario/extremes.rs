@@ -48,6 +48,7 @@ const SETTINGS: &[&str] = &[
     "links.duplicate = RATE",
     "links.reorder = RATE",
     "links.bandwidth = COUNT",
+    "site = [{ members.ids = [0, 1], uplink = { rate = COUNT, queue = SPAN } }]",
     "links.receive_buffer = COUNT",
     "cluster_params.rings = 1",
     "cluster_params.members = COUNT",

@@ -196,7 +196,7 @@ impl<'a> Runner<'a> {
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
-            has_lasting_fault: scenario.cpu.is_some() || scenario.links.bandwidth.is_some(),
+            has_lasting_fault: scenario.cpu.is_some() || scenario.has_limited_links(),
             publications: 0,
             events_before: world.journal().events_handled(),
             meter: Meter::start(),
@@ -734,7 +734,9 @@ impl<'a> Runner<'a> {
             overflowed: (0..world.len())
                 .filter(|member| world.overflowed_at(*member).is_some())
                 .collect(),
-            saturated: world.net.saturated().map(|(member, _)| member).collect(),
+            saturated: Vec::from_iter(BTreeSet::from_iter(
+                world.net.saturated().map(|(member, _)| member),
+            )),
             records: usage.records(),
             traffic: usage.traffic(),
             cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),

@@ -1,51 +1,57 @@
-//! A member's uplink, when its bandwidth is limited.
+//! One direction of a link with a limited rate: a member's own uplink, or a link that a site shares.
 
 use core::time::Duration;
 use ifrit_core::Mono;
 
-/// Maximum queueing delay. Packets that would wait longer are dropped, as by a router with a full
-/// buffer.
-const QUEUE_DELAY_MAX: Duration = Duration::from_millis(200);
+/// What one direction of a link can carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    /// Bytes per second, including the UDP and IP headers.
+    pub rate: u64,
+    /// Longest queueing delay. A packet that would wait longer is dropped, as by a router with a full buffer.
+    pub queue: Duration,
+}
+
+impl Capacity {
+    /// Returns the capacity of a member's own uplink, whose queue is short.
+    pub(crate) fn of_host(rate: u64) -> Self {
+        Self { rate, queue: Duration::from_millis(200) }
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bottleneck {
-    bytes_per_second: u64,
+    capacity: Capacity,
     /// Longest delay that does not count as saturation.
     tolerated_delay: Duration,
     busy_until: Mono,
-    /// Bytes that the member has sent, without those that were dropped here.
+    /// Bytes that have been sent, without those that were dropped here.
     carried: u64,
     saturated_at: Option<Mono>,
 }
 
 impl Bottleneck {
-    /// Creates the uplink of a member that has already sent `carried` bytes.
-    pub(super) fn new(bytes_per_second: u64, tolerated_delay: Duration, carried: u64) -> Self {
-        Self {
-            bytes_per_second,
-            tolerated_delay,
-            busy_until: Mono::ORIGIN,
-            carried,
-            saturated_at: None,
-        }
+    /// Creates a link that has already `carried` some bytes.
+    pub(super) fn new(capacity: Capacity, tolerated_delay: Duration, carried: u64) -> Self {
+        Self { capacity, tolerated_delay, busy_until: Mono::ORIGIN, carried, saturated_at: None }
     }
 
-    pub(super) fn set_rate(&mut self, bytes_per_second: u64, now: Mono) {
-        if self.bytes_per_second != bytes_per_second {
-            self.bytes_per_second = bytes_per_second;
-            // At a very low rate, a single packet would occupy the uplink long after the limit has ended.
-            self.busy_until = self.busy_until.min(now + QUEUE_DELAY_MAX);
+    pub(super) fn set_rate(&mut self, rate: u64, now: Mono) {
+        if self.capacity.rate != rate {
+            self.capacity.rate = rate;
+            // At a very low rate, a single packet would occupy the link long after the limit has ended.
+            self.busy_until = self.busy_until.min(now + self.capacity.queue);
         }
     }
 
     /// Queues a packet. Returns the time until it has been sent, or `None` if it is dropped.
     pub(super) fn send(&mut self, bytes: u64, now: Mono) -> Option<Duration> {
-        let nanos = bytes.saturating_mul(1_000_000_000) / self.bytes_per_second.max(1);
+        let nanos = bytes.saturating_mul(1_000_000_000) / self.capacity.rate.max(1);
         let send_time = Duration::from_nanos(nanos);
         let done = self.busy_until.max(now) + send_time;
 
         let delay = done.since(now);
-        let is_dropped = delay > send_time.max(QUEUE_DELAY_MAX);
+        let is_dropped = delay > send_time.max(self.capacity.queue);
         if is_dropped || delay > self.tolerated_delay {
             self.saturated_at = Some(now);
         }
@@ -73,13 +79,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn uplink_limits_rate_and_drops_on_queue_overflow() {
+    fn bottleneck_limits_rate_and_drops_on_queue_overflow() {
         let ms = Duration::from_millis;
-        let mut uplink = Bottleneck::new(10_000, ms(150), 0);
-        assert_eq!((uplink.send(1000, Mono::ORIGIN), uplink.saturated_at()), (Some(ms(100)), None));
-        assert_eq!([(); 2].map(|()| uplink.send(1000, Mono::ORIGIN)), [Some(ms(200)), None]);
+        let mut link = Bottleneck::new(Capacity::of_host(10_000), ms(150), 0);
+        assert_eq!((link.send(1000, Mono::ORIGIN), link.saturated_at()), (Some(ms(100)), None));
+        assert_eq!([(); 2].map(|()| link.send(1000, Mono::ORIGIN)), [Some(ms(200)), None]);
 
-        assert_eq!(uplink.send(1000, Mono::ORIGIN + ms(150)), Some(ms(150)));
-        assert_eq!((uplink.carried(), uplink.saturated_at()), (3000, Some(Mono::ORIGIN)));
+        assert_eq!(link.send(1000, Mono::ORIGIN + ms(150)), Some(ms(150)));
+        assert_eq!((link.carried(), link.saturated_at()), (3000, Some(Mono::ORIGIN)));
     }
 }

@@ -109,8 +109,8 @@ impl Net {
 
     fn loses_full_packet(&mut self, node: usize, link: Link, now: Mono) -> bool {
         let Some(count) = self.end(node, link).map(LinkEnd::next_count) else { return true };
-        let uplink = self.uplink(node, PACKET_CAPACITY + PACKET_OVERHEAD, now);
-        uplink.is_none() || self.conditions.loses(node, link.peer, count)
+        let queued = self.queue(node, Some(link.peer), PACKET_CAPACITY + PACKET_OVERHEAD, now);
+        queued.is_none() || self.conditions.loses(node, link.peer, count)
     }
 
     /// Retransmits a lost frame, unless this attempt has already been made.

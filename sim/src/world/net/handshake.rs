@@ -114,7 +114,7 @@ impl Net {
                 self.send_dial_probe(schedule, node, dial);
                 return None;
             }
-            if self.emit(node, INITIAL, now).is_none() {
+            if self.emit(node, dial.target, INITIAL, now).is_none() {
                 Self::schedule_retry(schedule, node, dial);
                 return None;
             }
@@ -166,7 +166,7 @@ impl Net {
             return;
         }
 
-        let is_sent = self.emit(node, PROBE_BYTES, now).is_some();
+        let is_sent = self.emit(node, dial.target, PROBE_BYTES, now).is_some();
         let count = (dial.count << 8) | (u64::from(dial.probes) << 4) | 8;
         let timeout = DIAL_PROBE_TIMEOUT * (1 << dial.probes);
         dial.probes += 1;
@@ -179,7 +179,7 @@ impl Net {
             && is_sent
             && !self.conditions.loses(node, target, count)
         {
-            let is_answered = self.emit(target, PROBE_RESPONSE_BYTES, now).is_some();
+            let is_answered = self.emit(target, Some(node), PROBE_RESPONSE_BYTES, now).is_some();
             if is_answered && !self.conditions.loses(target, node, count) {
                 self.endpoints[node].unreachable.remove(&target);
                 let transit = |from, to| self.conditions.transit_time(from, to, count);
@@ -217,7 +217,7 @@ impl Net {
         dial: Dial,
     ) {
         // The flights have already arrived, so these bytes only take up the uplink, if they fit.
-        self.emit(node, DIALER_BYTES - INITIAL, schedule.now());
+        self.emit(node, Some(target), DIALER_BYTES - INITIAL, schedule.now());
 
         let transit =
             |from, to, flight| self.conditions.transit_time(from, to, (dial.count << 8) | flight);
@@ -237,7 +237,7 @@ impl Net {
         from: usize,
         dial: Dial,
     ) -> Option<Mono> {
-        self.emit(node, ACCEPTOR_BYTES, schedule.now());
+        self.emit(node, Some(from), ACCEPTOR_BYTES, schedule.now());
         schedule.charge(cpu::HANDSHAKE);
         if schedule.is_stopped(from) || !self.is_wanted(from, &dial) {
             return None;

@@ -8,8 +8,10 @@ mod handshake;
 mod link;
 mod order;
 mod paths;
+mod sites;
 mod tamper;
 
+pub use bottleneck::Capacity;
 pub use conditions::{Conditions, Latency};
 pub(crate) use paths::{Impairment, PathEffect, PathFault, Paths};
 
@@ -17,6 +19,7 @@ use self::{
     bottleneck::Bottleneck,
     conditions::ACK_DELAY,
     link::{Endpoint, LinkEnd},
+    sites::Sites,
 };
 use super::{
     cpu,
@@ -79,8 +82,8 @@ const PROBES: u32 = 6;
 ///   dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link.
 ///   A dial from a process that has lost its old link replaces that link: `LinkDown`, then
 ///   `LinkUp`.
-/// - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they
-///   would wait longer than 200 ms.
+/// - **Bandwidth** may be limited on the sender's own uplink, and on the links that a site shares. Packets
+///   queue for each, and are dropped if they would wait longer than its [`Capacity`] allows.
 ///
 /// `tests/simulator/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer
 /// bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and
@@ -97,6 +100,7 @@ pub struct Net {
     endpoints: Vec<Endpoint>,
     /// The uplinks of the members whose bandwidth is limited, or has been.
     uplinks: BTreeMap<usize, Bottleneck>,
+    sites: Sites,
     /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
     /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
@@ -116,6 +120,7 @@ impl Net {
             flows: flows::Flows::default(),
             endpoints,
             uplinks: BTreeMap::new(),
+            sites: Sites::default(),
             generations: BTreeMap::new(),
             dials: BTreeMap::new(),
             severed: BTreeSet::new(),
@@ -163,28 +168,64 @@ impl Net {
         if let Some(uplink) = self.uplinks.get_mut(&node) {
             uplink.set_rate(bytes_per_second.unwrap_or(u64::MAX), now);
         } else if let Some(rate) = bytes_per_second {
-            self.uplinks.insert(node, Bottleneck::new(rate, tolerated_delay(), self.sent(node)));
+            let uplink =
+                Bottleneck::new(Capacity::of_host(rate), tolerated_delay(), self.sent(node));
+            self.uplinks.insert(node, uplink);
         }
     }
 
-    /// Returns the members whose uplinks have been saturated, each with the last such time.
+    /// Puts members behind links that they share.
+    pub(super) fn add_site(
+        &mut self,
+        members: &[usize],
+        uplink: Option<Capacity>,
+        downlink: Option<Capacity>,
+        tolerated_delay: Duration,
+    ) {
+        self.sites.add(members, uplink, downlink, tolerated_delay);
+    }
+
+    /// Returns the members whose own or shared links have been saturated, with the last such time of each link.
     pub(crate) fn saturated(&self) -> impl Iterator<Item = (usize, Mono)> {
-        self.uplinks.iter().filter_map(|(node, uplink)| Some((*node, uplink.saturated_at()?)))
+        let uplinks = self.uplinks.iter();
+        let own = uplinks.filter_map(|(node, uplink)| Some((*node, uplink.saturated_at()?)));
+        own.chain(self.sites.saturated())
     }
 
-    /// Queues a packet on the uplink of `node`. Returns the time until it has been sent, or `None`
-    /// if it is dropped.
-    fn uplink(&mut self, node: usize, bytes: u64, now: Mono) -> Option<Duration> {
-        match self.uplinks.get_mut(&node) {
-            Some(uplink) => uplink.send(bytes, now),
-            None => Some(Duration::ZERO),
-        }
+    /// Queues a packet on the limited links between `node` and `peer`. Returns the time until it has passed them, or
+    /// `None` if it is dropped.
+    fn queue(
+        &mut self,
+        node: usize,
+        peer: Option<usize>,
+        bytes: u64,
+        now: Mono,
+    ) -> Option<Duration> {
+        let own = match self.uplinks.get_mut(&node) {
+            Some(uplink) => uplink.send(bytes, now)?,
+            None => Duration::ZERO,
+        };
+
+        // A site's link that has failed queues nothing.
+        let shared = match peer {
+            Some(peer) if !self.sites.is_empty() && self.conditions.passes(node, peer) => {
+                self.sites.send(node, peer, bytes, now)?
+            }
+            _ => Duration::ZERO,
+        };
+        Some(own + shared)
     }
 
-    /// Counts a packet, and queues it on the [uplink](Self::uplink).
-    fn emit(&mut self, node: usize, bytes: u64, now: Mono) -> Option<Duration> {
+    /// Counts a packet, and [queues](Self::queue) it.
+    fn emit(
+        &mut self,
+        node: usize,
+        peer: Option<usize>,
+        bytes: u64,
+        now: Mono,
+    ) -> Option<Duration> {
         self.endpoints[node].sent += bytes;
-        self.uplink(node, bytes, now)
+        self.queue(node, peer, bytes, now)
     }
 
     /// Drops all links and dials of a terminated process without notifying its peers.
@@ -250,7 +291,7 @@ impl Net {
     }
 
     fn send_close(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
-        let Some(queued) = self.emit(node, CLOSE, schedule.now()) else { return };
+        let Some(queued) = self.emit(node, Some(link.peer), CLOSE, schedule.now()) else { return };
 
         // The link's packet counter was dropped with this end, so use a separate RNG counter.
         let count = self.dials.entry((node, link.peer)).or_default();
@@ -309,8 +350,8 @@ impl Net {
     /// Accounts for the probes that QUIC sends for any unacknowledged packet. If nothing is waiting
     /// for the acknowledgement, only the bytes are counted.
     fn count_probe(&mut self, node: usize, peer: usize, now: Mono) {
-        if self.emit(node, 2 * PROBE, now).is_some() {
-            self.emit(peer, ACK_ONLY, now);
+        if self.emit(node, Some(peer), 2 * PROBE, now).is_some() {
+            self.emit(peer, Some(node), ACK_ONLY, now);
         }
     }
 
@@ -327,14 +368,14 @@ impl Net {
         let count = end.next_count();
         let acks = end.acks;
 
-        let uplink = self.uplink(node, wire_size(&payload), sent);
-        let Some(uplink) = uplink.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
+        let queued = self.queue(node, Some(link.peer), wire_size(&payload), sent);
+        let Some(queued) = queued.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
             // The lost packet would have acknowledged the peer's ping.
             self.schedule_probe(schedule, link.peer, other_end(node, link));
             return false;
         };
 
-        let at = self.conditions.arrival(node, link.peer, count, sent + uplink);
+        let at = self.conditions.arrival(node, link.peer, count, sent + queued);
         deliver(schedule, link.peer, at, other_end(node, link), Packet { sent, acks, payload });
         true
     }
@@ -411,7 +452,7 @@ impl Net {
             return;
         }
         let now = schedule.now();
-        let queued = self.emit(node, ACK_ONLY, now);
+        let queued = self.emit(node, Some(link.peer), ACK_ONLY, now);
 
         let back = other_end(node, link);
         let passes = queued.is_some() && self.conditions.passes(node, link.peer);
@@ -475,7 +516,7 @@ impl Net {
         let Some(end) = self.end(node, link).filter(|end| end.pinged == Some(ping)) else { return };
         let counts = [end.next_count(), end.next_count()];
         let now = schedule.now();
-        let queued = self.emit(node, 2 * PROBE, now);
+        let queued = self.emit(node, Some(link.peer), 2 * PROBE, now);
 
         let back = other_end(node, link);
         for count in counts {
@@ -489,7 +530,9 @@ impl Net {
             let Some(ack_count) = self.end(link.peer, back).map(LinkEnd::next_count) else {
                 continue;
             };
-            let Some(ack_queued) = self.emit(link.peer, ACK_ONLY, now) else { continue };
+            let Some(ack_queued) = self.emit(link.peer, Some(node), ACK_ONLY, now) else {
+                continue;
+            };
             if self.conditions.loses(link.peer, node, ack_count) {
                 continue;
             }
@@ -520,7 +563,7 @@ impl Net {
     ) {
         let UdpPacket { from, to, port, ecn, bytes } = packet;
         let size = bytes.len() as u64 + UDP_OVERHEAD;
-        let Some(queued) = self.emit(node, size, schedule.now()) else { return };
+        let Some(queued) = self.emit(node, to, size, schedule.now()) else { return };
         let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else {
             return;
         };

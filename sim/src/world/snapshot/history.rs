@@ -162,7 +162,7 @@ impl ConditionHistory {
 
     /// Records the last time at which the uplink of `member` was saturated.
     pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
-        self.saturated_at[member] = Some(at);
+        self.saturated_at[member] = self.saturated_at[member].max(Some(at));
     }
 
     /// Records the last time at which `member` was overloaded under the limit of a `cpu` entry.
