@@ -37,6 +37,7 @@ mod overdue;
 mod provoked;
 pub(crate) mod recovery;
 mod ring_order;
+mod settles;
 mod slow;
 mod spin;
 mod spread;
@@ -128,6 +129,7 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("whole-view", Box::<whole_view::WholeView>::default()),
         ("not-lost", Box::<not_lost::NotLost>::default()),
         ("recovery", Box::<recovery::Recovery>::default()),
+        ("settles", Box::<settles::Settles>::default()),
         ("isolation", Box::<isolation::Isolation>::default()),
         ("spread", Box::<spread::Spread>::default()),
         ("stays-dead", Box::<stays_dead::StaysDead>::default()),

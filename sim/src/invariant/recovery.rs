@@ -11,10 +11,7 @@
 //! The patience must be at most 2 s. Any packet loss, clock skew, or limit on CPU time or bandwidth counts as a
 //! fault, and so does a certificate that is about to expire.
 
-use super::{
-    Findings, Invariant,
-    lost::{Components, is_lost},
-};
+use super::{Findings, Invariant, lost::is_connected};
 use crate::world::{Publication, greetings::Greeting, snapshot::WorldSnapshot};
 use core::time::Duration;
 use ifrit_core::{Mono, params::Preset};
@@ -23,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const BOUND: Duration = Duration::from_secs(10);
 /// Time within which every greeting has an outcome.
 pub(crate) const OUTCOME_TIMEOUT: Duration = Duration::from_secs(30);
-const MEMBERS_MAX: usize = 100;
+pub(super) const MEMBERS_MAX: usize = 100;
 /// The default patience of `lan`. A longer patience makes every liveness check take longer.
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// Number of members whose values are compared per second, after all have been compared once.
@@ -181,15 +178,4 @@ fn calm_since(snapshot: &WorldSnapshot<'_>) -> Option<Mono> {
 
     let pauses = truth.facts.iter().map(|fact| fact.paused_until);
     (!truth.has_fault && !is_expiring).then(|| pauses.fold(truth.last_fault, Mono::max))
-}
-
-/// Returns `true` if `member` has a way to `other`, or to all running members.
-fn is_connected(snapshot: &WorldSnapshot<'_>, member: usize, other: Option<usize>) -> bool {
-    let components = Components::of(snapshot);
-    let has_way =
-        |other: usize| !components.are_disconnected(member, other) && !is_lost(snapshot, other);
-
-    let facts = &snapshot.truth.facts;
-    let mut present = (0..facts.len()).filter(|other| facts[*other].is_present());
-    has_way(member) && other.map_or_else(|| present.all(has_way), has_way)
 }

@@ -2,15 +2,18 @@
 //! and DNS outages. Disturbances may overlap.
 
 use crate::{
-    scenario::{Scenario, ppm},
+    scenario::{Scenario, Site, ppm},
     world::{
-        Cpu, World,
+        Capacity, Cpu, World,
         net::{Impairment, Latency, PathEffect, PathFault},
-        snapshot::{GroundTruth, MemberConditions, MemberFacts, Period},
+        snapshot::{GroundTruth, MemberConditions, MemberFacts, Period, settling},
     },
 };
 use core::time::Duration;
-use ifrit_core::{Mono, params::Params};
+use ifrit_core::{
+    Mono,
+    params::{Params, Preset},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -48,6 +51,21 @@ pub(super) enum DisturbanceKind {
     Expired,
 }
 
+impl DisturbanceKind {
+    /// Returns the effect of a steady loss or delay.
+    fn impairment(&self) -> Option<Impairment> {
+        match *self {
+            Self::Loss(loss) => Some(Impairment { loss, delay: Duration::ZERO }),
+            Self::Delay(delay) => Some(Impairment { loss: 0.0, delay }),
+            Self::Path(ref fault) => match fault.effect {
+                PathEffect::Steady(impairment) => Some(impairment),
+                PathEffect::Cut | PathEffect::Bursts { .. } => None,
+            },
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Disturbances {
     latency: Latency,
@@ -56,8 +74,10 @@ pub(super) struct Disturbances {
     limits: HostLimits,
     /// Maximum clock skew in milliseconds.
     max_clock_skew: u64,
-    gossip_time: Duration,
-    round_trip_max: Duration,
+    preset: Preset,
+    params: Params,
+    /// Whether some site has a link that is too narrow for the cluster to settle.
+    has_narrow_site: bool,
     active: BTreeMap<u64, Disturbance>,
     /// Number of disturbances begun so far, which is also the id of the latest.
     begun: u64,
@@ -107,13 +127,19 @@ struct Ended {
 impl Disturbances {
     pub(super) fn new(scenario: &Scenario, members: usize, params: &Params) -> Self {
         let cpu_share = if let Some(Cpu::Share(share)) = scenario.cpu { Some(share) } else { None };
+        let is_narrow = |site: &Site| {
+            let pairs = site.ids().len() * members.saturating_sub(site.ids().len());
+            site.links().any(|(_, link)| !settling::is_wide(link, pairs, scenario.preset))
+        };
+
         Self {
             latency: scenario.links.latency,
             loss: scenario.links.loss,
             limits: HostLimits { cpu_share, bandwidth: scenario.links.bandwidth },
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
-            gossip_time: params.gossip_time,
-            round_trip_max: params.max_round_trip,
+            preset: scenario.preset,
+            params: *params,
+            has_narrow_site: scenario.site.iter().any(is_narrow),
             active: BTreeMap::new(),
             begun: 0,
             ended: vec![Ended { disturbance: Mono::ORIGIN, partition: Mono::ORIGIN }; members],
@@ -200,8 +226,8 @@ impl Disturbances {
 
         // With longer round trips, the gossip time may be too short for a probe and its response.
         let latency = world.net.conditions.latency;
-        let is_long = latency.mean() * 2 > self.gossip_time / 2;
-        if is_long || !latency.delivers_within(self.gossip_time, network.loss) {
+        let is_long = latency.mean() * 2 > self.params.gossip_time / 2;
+        if is_long || !latency.delivers_within(self.params.gossip_time, network.loss) {
             truth.slow_until = Mono::NEVER;
         } else if truth.slow_until == Mono::NEVER {
             truth.slow_until = world.now();
@@ -216,20 +242,46 @@ impl Disturbances {
 
     /// Returns `true` unless the only active disturbance is latency within the max round-trip time.
     fn has_fault(&self) -> bool {
-        let mut one_way = self.latency.maximum();
-        for Disturbance { members, kind, .. } in self.active.values() {
-            one_way += match kind {
-                // A packet may pass two such members.
-                DisturbanceKind::Delay(delay) if members.is_some() => *delay * 2,
-                DisturbanceKind::Delay(delay) => *delay,
-                DisturbanceKind::Path(fault) => match fault.effect {
-                    PathEffect::Steady(Impairment { loss: 0.0, delay }) => delay,
-                    _ => return true,
-                },
-                _ => return true,
-            };
-        }
-        self.loss > 0.0 || one_way * 2 > self.round_trip_max
+        let is_delay = |disturbance: &Disturbance| {
+            disturbance.kind.impairment().is_some_and(|impairment| impairment.loss == 0.0)
+        };
+        self.loss > 0.0
+            || !self.active.values().all(is_delay)
+            || self.longest_round_trip() > self.params.max_round_trip
+    }
+
+    /// Returns `true` unless the network is one on which the cluster must settle.
+    pub(super) fn is_stressful(&self) -> bool {
+        let is_wide = |rate| {
+            let peers = self.ended.len() - 1;
+            settling::is_wide(Capacity::of_host(rate), peers, self.preset)
+        };
+        let is_tolerated = |kind: &DisturbanceKind| match kind {
+            DisturbanceKind::Bandwidth(rate) => is_wide(*rate),
+            kind => kind.impairment().is_some(),
+        };
+
+        let loss: f64 = self.impairments().map(|impairment| impairment.loss).sum();
+        self.has_narrow_site
+            || !self.limits.bandwidth.is_none_or(is_wide)
+            || !self.active.values().all(|disturbance| is_tolerated(&disturbance.kind))
+            || self.loss + loss > settling::LOSS_MAX
+            || self.longest_round_trip() > self.params.max_round_trip
+    }
+
+    /// Returns an upper bound on any round trip, apart from queues and reordering.
+    pub(super) fn longest_round_trip(&self) -> Duration {
+        let added: Duration = self.impairments().map(|impairment| impairment.delay).sum();
+        (self.latency.maximum() + added) * 2
+    }
+
+    /// Returns the most that each steady loss or delay does to a packet.
+    fn impairments(&self) -> impl Iterator<Item = Impairment> {
+        self.active.values().filter_map(|Disturbance { members, kind, .. }| {
+            let once = kind.impairment()?;
+            // A packet may pass two such members.
+            Some(if members.is_some() { once.and(once) } else { once })
+        })
     }
 
     /// Returns the active path faults with their ids.
@@ -244,7 +296,7 @@ impl Disturbances {
     fn mark_impaired(&mut self, period: &Period, truth: &mut GroundTruth, now: Mono) {
         let is_impaired = |member: &usize| {
             period.path_faults.iter().any(|fault| fault.paths.concerns(*member))
-                && period.excuse(*member, *member, self.round_trip_max).is_some()
+                && period.excuse(*member, *member, self.params.max_round_trip).is_some()
         };
         let impaired: BTreeSet<_> = (0..period.members.len()).filter(is_impaired).collect();
 

@@ -4,6 +4,7 @@ mod actions;
 mod churn;
 mod operator;
 mod paths;
+mod stress;
 
 use self::{churn::Cycle, operator::Operator};
 use super::{
@@ -128,7 +129,7 @@ pub(crate) struct Runner<'a> {
     lists: u64,
     /// Whether the CA has rotated its root.
     is_rotated: bool,
-    /// Whether CPU time or bandwidth is limited, or an attacker tampers with packets.
+    /// Whether CPU time is limited, or an attacker tampers with packets.
     has_lasting_fault: bool,
     /// Number of values published so far, which makes each a new one.
     publications: u64,
@@ -196,7 +197,7 @@ impl<'a> Runner<'a> {
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
-            has_lasting_fault: scenario.cpu.is_some() || scenario.has_limited_links(),
+            has_lasting_fault: scenario.cpu.is_some(),
             publications: 0,
             events_before: world.journal().events_handled(),
             meter: Meter::start(),
@@ -342,6 +343,7 @@ impl<'a> Runner<'a> {
         if action.is_fault() {
             self.state.truth.last_fault = self.state.world.now();
         }
+        self.record_action(action, groups);
         self.options.tell(|listener| listener.on_action(&self.state.snapshot(), action, groups));
     }
 
@@ -351,16 +353,6 @@ impl<'a> Runner<'a> {
             self.crash(member, at);
             self.announce(&ScenarioAction::Crash(Selector::Ids(vec![member])), &[vec![member]]);
             self.refresh();
-        }
-    }
-
-    /// Tells the ground truth which uplinks have been saturated.
-    fn record_saturation(&mut self) {
-        let RunState { world, truth, .. } = &mut self.state;
-        for (member, at) in world.net.saturated() {
-            truth.history.record_saturation(member, at);
-            // Records may have to pass through this member.
-            truth.slow_until = truth.slow_until.max(at);
         }
     }
 
@@ -538,6 +530,7 @@ impl<'a> Runner<'a> {
         self.supervise();
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
+        self.record_stress();
         self.record_saturation();
 
         let RunState { world, truth, .. } = &mut self.state;
@@ -617,9 +610,10 @@ impl<'a> Runner<'a> {
     fn refresh(&mut self) {
         let RunState { world, truth, .. } = &mut self.state;
         self.disturbances.apply(world, truth);
-        truth.has_fault |= self.has_lasting_fault;
+        truth.has_fault |= self.has_lasting_fault || self.scenario.has_limited_links();
         truth.spread_lists();
 
+        self.record_stress();
         self.refresh_views();
         self.restart_calm();
         self.report_witnesses();

@@ -29,8 +29,8 @@ pub enum Excuse {
     /// The observer's socket overflowed, or the member's while it was not paused. Or a packet waited for the
     /// member's CPU for longer than the max round-trip time.
     Overload,
-    /// The uplink of either member dropped a packet, or delayed one for more than half the max
-    /// round-trip time.
+    /// A link of either member or its site dropped a packet, or delayed one for more than half the max round-trip
+    /// time. This counts only on a link that is too narrow, or until the cluster must have settled after a fault.
     Bandwidth,
 }
 
@@ -161,7 +161,7 @@ impl ConditionHistory {
     }
 
     /// Records the last time at which the uplink of `member` was saturated.
-    pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
+    pub(super) fn record_saturation(&mut self, member: usize, at: Mono) {
         self.saturated_at[member] = self.saturated_at[member].max(Some(at));
     }
 

@@ -3,6 +3,7 @@
 
 mod history;
 pub(crate) mod ledger;
+pub(crate) mod settling;
 mod truth;
 mod views;
 

@@ -1,7 +1,7 @@
 //! The ground truth about members, independent of any view: which are correct, running, reachable
 //! or disturbed.
 
-use super::{ConditionHistory, Excuse, ledger::Ledger};
+use super::{ConditionHistory, Excuse, ledger::Ledger, settling};
 use core::time::Duration;
 use ifrit_core::{Mono, Wall, params::Params};
 use std::collections::BTreeMap;
@@ -136,6 +136,11 @@ pub struct GroundTruth {
     pub last_disturbance: Mono,
     /// Time at which a fault last began or ended so far, or at which the run started.
     pub last_fault: Mono,
+    /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a workload or a link that
+    /// is too narrow.
+    pub stressed_until: Option<Mono>,
+    /// Time after that within which the cluster must settle.
+    pub settling_time: Duration,
     /// Time at which links were last severed.
     pub severed: Option<Mono>,
     /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
@@ -193,12 +198,29 @@ impl GroundTruth {
             history: ConditionHistory::new(members, params.max_round_trip),
             last_disturbance,
             last_fault: now,
+            stressed_until: None,
+            settling_time: settling::bound(params),
             severed: None,
             has_fault: false,
             is_healthy: false,
             slow_until: Mono::ORIGIN,
             slowdown: 1,
             ledger: Ledger::default(),
+        }
+    }
+
+    /// Records that the scenario stresses the cluster at least until `until`.
+    pub(crate) fn record_stress(&mut self, until: Mono) {
+        self.stressed_until = self.stressed_until.max(Some(until));
+    }
+
+    /// Records that a link of `member` was saturated at `at`. That excuses something only while the cluster is stressed
+    /// or settling. At any other time, the members themselves have filled the link.
+    pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
+        if self.stressed_until.is_some_and(|until| at < until + self.settling_time) {
+            self.history.record_saturation(member, at);
+            // Records may have to pass through this member.
+            self.slow_until = self.slow_until.max(at);
         }
     }
 

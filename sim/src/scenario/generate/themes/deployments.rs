@@ -126,6 +126,6 @@ fn quick_restarts(draft: &mut Draft) {
     }
 }
 
-fn group(draft: &mut Draft, name: &str, from: u64, count: u64) {
+pub(super) fn group(draft: &mut Draft, name: &str, from: u64, count: u64) {
     line(&mut draft.keys, format_args!("groups.{name} = {{ from = {from}, count = {count} }}"));
 }

@@ -5,6 +5,7 @@ mod deployments;
 mod identity;
 mod load;
 mod recovery;
+mod sites;
 
 use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, scenario::preset_name, world::quic::SENDING_STRATEGIES};
@@ -53,6 +54,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("recovery-without-packets", recovery::without_packets),
     ("regions", regions),
     ("relays", relays),
+    ("sites", sites::sites),
     ("small", small),
     ("sparse", sparse),
     ("twins", twins),
