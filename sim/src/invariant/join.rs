@@ -15,7 +15,7 @@
 //! A member has synced once it has a note for the current generation of every correct member that
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
 //!
-//! The check is skipped if any link has been severed since the member started.
+//! If links are severed during the join, the check starts over once they must have been replaced.
 
 use super::{Findings, Invariant, lost::findable_contacts};
 use crate::{
@@ -96,8 +96,11 @@ impl Invariant for Join {
 
         self.newcomers.retain(|newcomer, Newcomer { synced, removed }| {
             // A sync needs links that deliver. `recovery` bounds the time to replace them.
-            if truth.severed >= Some(self.starts[newcomer]) {
-                return false;
+            let severed = truth.severed.filter(|at| *at >= self.starts[newcomer]);
+            let start = severed.map_or(self.starts[newcomer], |at| at + truth.grace);
+            if now < start {
+                *synced = None;
+                return true;
             }
 
             let fault = match synced {
@@ -106,7 +109,7 @@ impl Invariant for Join {
                 None => {
                     *synced = Synced::find(snapshot, *newcomer);
                     let since = now - snapshot.params.detection * truth.slowdown;
-                    let is_late = synced.is_none() && self.starts[newcomer] < since;
+                    let is_late = synced.is_none() && start < since;
                     if !is_late {
                         return true;
                     }

@@ -53,7 +53,7 @@ use crate::world::{
     snapshot::{MemberFacts, WorldSnapshot},
 };
 use core::time::Duration;
-use ifrit_core::{Mono, view::View};
+use ifrit_core::{Mono, VALUES_MAX, internals::VALUES_CHANGE, view::View};
 
 /// Name of the violation reported when a healthy member fails to detect a crash.
 ///
@@ -239,6 +239,13 @@ impl WorldSnapshot<'_> {
     fn bound(&self) -> Duration {
         let lossy = u32::from(self.world.net.conditions.loss_ppm > 50_000);
         self.params.detection * (1 + lossy) + self.params.gossip_time * 4
+    }
+
+    /// Returns the longest time for which the owner's budget can delay a change of its values (R29).
+    fn values_delay_max(&self) -> Duration {
+        let attackers = self.world.len() as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000;
+        let cost = (VALUES_CHANGE + VALUES_MAX) as u64 * attackers.max(1);
+        Duration::from_secs((2 * cost).div_ceil(self.params.values_rate.into()))
     }
 
     /// Returns `true` if all disturbances ended more than twice the detection bound ago and no

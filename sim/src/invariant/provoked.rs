@@ -6,12 +6,9 @@
 //! Byzantine direct predecessors than the tolerance.
 
 use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
-use crate::{
-    wire::PROBE_LEN,
-    world::{Observation, snapshot::WorldSnapshot},
-};
+use crate::{wire::PROBE_LEN, world::snapshot::WorldSnapshot};
 use ifrit_core::{
-    Mono, Notification,
+    Mono,
     internals::{
         NOTE_BUCKET, RESERVE_RATE, RING_DISABLE_MIN, SERVED_BURST, SERVED_BURST_NON_NEIGHBOUR,
         SERVED_MIN, SERVED_RATE, SERVED_RATE_NON_NEIGHBOUR,
@@ -29,8 +26,6 @@ const RECORD_BYTES: f64 = 750.0 * FAN_OUT as f64;
 pub(super) struct Provoked {
     /// Start time of the measurement and the [`totals`] at that time.
     start: Option<(Mono, Totals)>,
-    /// Whether members joined during the run. Newcomers may fetch the view from any member.
-    has_newcomers: bool,
 }
 
 /// Counters, summed over all correct members.
@@ -46,10 +41,6 @@ impl Invariant for Provoked {
             && snapshot.truth.facts.iter().any(|fact| !fact.correct)
             && self.start.is_some()
             && can_disable_byzantine_rings(snapshot)
-    }
-
-    fn on_notice(&mut self, _: &WorldSnapshot<'_>, observation: &Observation, _: &mut Findings) {
-        self.has_newcomers |= matches!(observation.notice, Notification::Joined { .. });
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
@@ -78,7 +69,10 @@ impl Invariant for Provoked {
         // members (R8).
         let supply = SERVED_MIN.max(1536 * members as u64);
         let reserve = SERVED_MIN.max(1024 * members as u64);
-        let suppliers = if self.has_newcomers { 1.0 } else { per_member(params.contacts as u64) };
+        // Newcomers may fetch the view from any member.
+        let has_newcomers =
+            snapshot.truth.facts.iter().any(|fact| fact.joined != Some(Mono::ORIGIN));
+        let suppliers = if has_newcomers { 1.0 } else { per_member(params.contacts as u64) };
         let neighbours = per_member(2 * u64::from(params.rings)).min(1.0);
         let served = suppliers * supply as f64 * (span / 3600.0).ceil()
             + neighbours * budget(SERVED_BURST, SERVED_RATE)

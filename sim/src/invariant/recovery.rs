@@ -155,6 +155,7 @@ impl Recovery {
 
         let published = snapshot.truth.facts[member].published.filter(|_| checks_values)?;
         let signed = self.delayed.get(&member).map_or(published.at, |at| published.at.max(*at));
+        let signed = signed.min(published.at + snapshot.values_delay_max());
         let id = snapshot.world.id(member);
         let is_stale = signed + BOUND <= snapshot.now()
             && !view.values(&id).eq([(Publication::KEY, &published.value()[..])]);

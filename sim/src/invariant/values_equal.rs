@@ -15,6 +15,7 @@
 use super::{
     Findings, Invariant,
     lost::{Components, is_lost},
+    ring_order::RingOrder,
 };
 use crate::world::snapshot::WorldSnapshot;
 use core::time::Duration;
@@ -43,7 +44,9 @@ impl ValuesEqual {
             let is_old = |(number, at): &(u64, Mono)| {
                 *number == latest && *at + snapshot.bound() < snapshot.now()
             };
-            latest == 0 || seen.is_some_and(is_old)
+            latest == 0
+                || seen.is_some_and(is_old)
+                || signed_by(snapshot, owner) + snapshot.bound() < snapshot.now()
         };
 
         snapshot.is_settled() && (0..snapshot.world.len()).all(is_spread)
@@ -74,14 +77,14 @@ impl ValuesEqual {
                 && snapshot.truth.history.could_talk(reader, owner, since - snapshot.truth.grace)
         };
 
+        let is_signed = own.values_delay().is_zero() || signed_by(snapshot, owner) < now;
         let mut hops = None;
         for reader in 0..snapshot.world.len() {
             let Some(view) = snapshot.correct_view(reader) else { continue };
 
             // A stored set can still be hidden from the application (R33).
             let stored = view.values_number(&id);
-            let is_hidden =
-                stored == latest && own.values_delay().is_zero() && !are_equal(&own, &view, &id);
+            let is_hidden = stored == latest && is_signed && !are_equal(&own, &view, &id);
             let missing = signed.iter().find(|(number, _)| *number > stored - u64::from(is_hidden));
             let Some(age) = missing.map(|(_, at)| now.since(*at)) else { continue };
             if age <= per_hop || !is_steady(reader, now - per_hop) {
@@ -117,6 +120,13 @@ impl ValuesEqual {
     }
 }
 
+/// Returns the time by which `owner` must have signed its latest values.
+fn signed_by(snapshot: &WorldSnapshot<'_>, owner: usize) -> Mono {
+    let fact = &snapshot.truth.facts[owner];
+    let changed = fact.published.map(|published| published.at).max(fact.started);
+    changed.unwrap_or_default() + snapshot.values_delay_max()
+}
+
 /// Returns, per member, the length of its shortest path to `owner` along correct monitors that have
 /// been steady since `since`.
 fn hops_to(snapshot: &WorldSnapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32>> {
@@ -129,6 +139,15 @@ fn hops_to(snapshot: &WorldSnapshot<'_>, owner: usize, since: Mono) -> Vec<Optio
         for monitored in world.member(monitor).view().monitored() {
             monitors[world.index(&monitored.id)].push(monitor);
         }
+    }
+
+    // A member's direct predecessors must monitor it, whatever their views say.
+    let mut order = RingOrder::default();
+    order.fill(snapshot);
+    for member in (0..world.len()).filter(is_relay) {
+        let predecessors =
+            (0..snapshot.params.rings).filter_map(|ring| order.before(ring, member).next());
+        monitors[member].extend(predecessors.filter(is_relay));
     }
 
     let mut hops = vec![None; world.len()];
@@ -175,9 +194,9 @@ impl Invariant for ValuesEqual {
         let has_published = |owner: &usize| {
             let id = snapshot.world.id(*owner);
             let observers = members.first().into_iter().chain([owner]);
-            observers
-                .filter_map(|member| snapshot.view(*member))
-                .any(|view| view.values_number(&id) > 0)
+            let mut views = observers.filter_map(|member| snapshot.view(*member));
+            snapshot.truth.facts[*owner].published.is_some()
+                || views.any(|view| view.values_number(&id) > 0)
         };
         let owners: Vec<usize> = members.iter().copied().filter(has_published).collect();
         if owners.is_empty() {

@@ -6,7 +6,7 @@
 //!
 //! Other newcomers are no excuse while the CA works. Without a CA, they may start a cluster of their own.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, identity};
 use crate::world::{
     Observation,
     snapshot::{MemberFacts, WorldSnapshot},
@@ -15,13 +15,15 @@ use ifrit_core::{Mono, Notification};
 
 #[derive(Debug, Default)]
 pub(super) struct WholeView {
-    /// Whether the CA has ever had a fault, in which it may have missed the veterans' check-ins.
-    has_ca_failed: bool,
+    /// Last time at which the CA had a fault, in which it may have missed the veterans' check-ins.
+    ca_failed_at: Option<Mono>,
 }
 
 impl Invariant for WholeView {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
-        self.has_ca_failed |= snapshot.world.ca().is_some_and(|ca| ca.has_fault());
+        if snapshot.world.ca().is_some_and(|ca| ca.has_fault()) {
+            self.ca_failed_at = Some(snapshot.now());
+        }
     }
 
     fn on_notice(
@@ -63,8 +65,15 @@ impl WholeView {
         since: Mono,
     ) -> bool {
         let WorldSnapshot { world, truth, .. } = *snapshot;
-        let has_ca = world.ca().is_some() && !self.has_ca_failed;
-        let may_join_alone = snapshot.view(newcomer).is_none_or(|view| view.may_join_alone());
+        let has_ca = world.ca().is_some()
+            && self.ca_failed_at.is_none_or(|at| at + identity::BOUND < started);
+
+        // A member may start a cluster if it has no seeds, or is one of them itself.
+        let seeds = Vec::from_iter(
+            world.seeds(newcomer).iter().copied().chain(world.named_seeds(newcomer)),
+        );
+        let may_join_alone = seeds.is_empty() || seeds.contains(&newcomer);
+
         // A member whose clock is wrong may reject valid records.
         if (may_join_alone && !has_ca) || world.clocks(newcomer).wall != world.wall() {
             return false;

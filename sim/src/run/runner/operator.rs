@@ -100,6 +100,8 @@ impl Runner<'_> {
 
     fn on_identity(&mut self, member: usize, id: MemberId, expires: Wall) {
         let entry = &mut self.state.truth.ledger.members[member];
+        // A member that has obtained a new certificate needs no invite.
+        entry.needs_invite &= entry.expires == Some(expires);
         entry.expires = Some(expires);
         if entry.id() == Some(id) {
             return;
@@ -424,10 +426,13 @@ impl Runner<'_> {
         self.operator.backup = None;
 
         // A member that the backup lacked needs an invite, unless it returns during the overlap.
-        let known = self.command(|ca, now| ca.certificates(0, usize::MAX, now)).unwrap_or_default();
-        self.excuse(|entry| {
-            entry.id().is_some_and(|id| known.iter().all(|row| row.id != id.to_string()))
-        });
+        if self.operator.has_restored
+            && let Some(known) = self.command(|ca, now| ca.certificates(0, usize::MAX, now))
+        {
+            self.excuse(|entry| {
+                entry.id().is_some_and(|id| known.iter().all(|row| row.id != id.to_string()))
+            });
+        }
         true
     }
 
