@@ -22,6 +22,7 @@ use ifrit_core::{
     crypto::P256Signer,
     internals::SharedView,
     params::{ClusterParams, Params},
+    view::State,
 };
 use ifrit_driver::store::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE};
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
@@ -79,11 +80,12 @@ impl World {
         }
     }
 
-    /// Returns the other members in the view of `node`.
+    /// Returns the other members in the view of `node` that have not left.
     fn known_to(&self, node: usize) -> Vec<usize> {
         let Some(member) = self.running_member(node) else { return Vec::new() };
         let view = member.view();
         view.members()
+            .filter(|known| known.state != State::Left)
             .filter_map(|known| self.find(&known.id))
             .filter(|known| *known != node)
             .collect()
