@@ -69,6 +69,12 @@ impl Protocol {
             PingMethod::Datagram { kind, token } => {
                 self.counters.pings += 1;
                 self.send_datagram(member, kind, token);
+
+                // Without packets, no answer can show that only the link is dead. The member's notes may keep
+                // postponing the accusation, which would test the link too.
+                if !self.has_packets && self.monitor.is_silent(&member) {
+                    self.start_keep_alive(member, now);
+                }
             }
             PingMethod::Probe => {
                 mark!(R1Unlinked);
