@@ -165,8 +165,8 @@ pub(crate) const RETURN_ANSWERS: u32 = 12;
 /// one probe per route, so reprobing takes about 100 B/s in all.
 pub(crate) const REPROBE_DELAY: Duration = Duration::from_secs(5);
 
-/// Interval between the direct probes of a live member that answers only through a relay (R17). The
-/// interval is long because a host that can only connect outwards gets these probes from every
+/// Longest interval between the direct probes of a live member that answers only through a relay
+/// (R17). It is long because a host that can only connect outwards gets these probes from every
 /// other member: 3.4 kB/s among 1,000 members.
 pub(crate) const DIRECT_REPROBE_DELAY: Duration = Duration::from_secs(60);
 

@@ -97,8 +97,8 @@ pub(super) struct Subject {
     returned: Option<Mono>,
     /// Whether the application was last told that the member is accused.
     is_accused: bool,
-    /// Whether the application was told that only a relay reaches the member.
-    is_relayed: bool,
+    /// Time at which the application was told that only a relay reaches the member.
+    relayed_since: Option<Mono>,
     /// Whether the member has restarted since it was last live.
     has_restarted: bool,
 }
@@ -121,7 +121,7 @@ impl Subject {
             is_skippable: false,
             returned: None,
             is_accused: false,
-            is_relayed: false,
+            relayed_since: None,
             has_restarted: false,
         }
     }
@@ -306,7 +306,7 @@ impl Subject {
     /// Forgets the relay of a live member.
     pub(super) fn on_reached_directly(&mut self) {
         self.prober.on_reached(Route::Link);
-        self.is_relayed = false;
+        self.relayed_since = None;
     }
 
     /// Audits a live member as soon as no other audit of that member is running (R15).
@@ -533,7 +533,14 @@ impl Subject {
         let routes = direct_routes(note, ctx).into_iter();
         self.reprobe_probes =
             routes.map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx)).collect();
-        self.reprobe_at = Some(ctx.now.mono + DIRECT_REPROBE_DELAY);
+        self.reprobe_at = Some(self.next_direct_reprobe(ctx.now.mono));
+    }
+
+    /// Returns the time of the next such probe. The interval starts short and then doubles, because a full link or a
+    /// brief outage can also let a relay's answer arrive first.
+    fn next_direct_reprobe(&self, now: Mono) -> Mono {
+        let relayed_for = now.since(self.relayed_since.unwrap_or(now));
+        now + relayed_for.clamp(REPROBE_DELAY, DIRECT_REPROBE_DELAY)
     }
 
     // ---- answers and verdicts ----
@@ -585,14 +592,17 @@ impl Subject {
             }
         }
 
-        let was_relayed = self.is_relayed;
-        self.is_relayed = self.relay().is_some();
-        if self.is_relayed && !was_relayed {
+        if self.relay().is_none() {
+            self.relayed_since = None;
+            return;
+        }
+
+        if self.relayed_since.is_none() {
+            self.relayed_since = Some(ctx.now.mono);
             shared.notify(Notification::Unreachable { member: ctx.members.id(ix) });
         }
-        if self.is_relayed {
-            self.reprobe_at.get_or_insert(ctx.now.mono + DIRECT_REPROBE_DELAY);
-        }
+        let next = self.next_direct_reprobe(ctx.now.mono);
+        self.reprobe_at = Some(self.reprobe_at.map_or(next, |at| at.min(next)));
     }
 
     fn on_alive(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
