@@ -98,7 +98,8 @@ pub enum Input<'a> {
     PeerAlive {
         /// The peer.
         member: MemberId,
-        /// Round-trip time, excluding the peer's acknowledgement delay.
+        /// Round-trip time of the newest acknowledged packet. A smoothed estimate is less suitable, because late
+        /// pings then count as lost, and congestion is noticed later.
         round_trip: Duration,
     },
     /// Frames have left the send queue for a member, which relieves back-pressure.

@@ -20,7 +20,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// Factory for congestion controllers that have a [`Bypass`].
@@ -53,16 +53,23 @@ impl Bypass {
     }
 }
 
-/// Returns the send time of the newest packet that the peer has acknowledged on the current path.
-pub(super) fn last_acked(connection: &Connection) -> Option<Instant> {
+/// A packet that the peer has acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Acked {
+    pub(super) sent: Instant,
+    pub(super) round_trip: Duration,
+}
+
+/// Returns the newest packet that the peer has acknowledged on the current path.
+pub(super) fn last_acked(connection: &Connection) -> Option<Acked> {
     BypassController::of(connection)?.acked
 }
 
 struct BypassController {
     inner: Box<dyn Controller>,
     bypass: Bypass,
-    /// Send time of the newest acknowledged packet.
-    acked: Option<Instant>,
+    /// The newest acknowledged packet.
+    acked: Option<Acked>,
 }
 
 impl BypassController {
@@ -85,7 +92,9 @@ impl Controller for BypassController {
         app_limited: bool,
         rtt: &RttEstimator,
     ) {
-        self.acked = self.acked.max(Some(sent));
+        if self.acked.is_none_or(|newest| newest.sent < sent) {
+            self.acked = Some(Acked { sent, round_trip: now.saturating_duration_since(sent) });
+        }
         self.inner.on_ack(now, sent, bytes, app_limited, rtt);
     }
 

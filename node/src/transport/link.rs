@@ -11,7 +11,7 @@ use crate::limits::*;
 use bytes::Bytes;
 use ifrit_core::{
     Lane, LinkError, MemberId, Mono,
-    internals::{PING_LIMIT, RateLimit, TokenBucket},
+    internals::{DATAGRAM_QUIET_PING, PING_LIMIT, RateLimit, TokenBucket},
 };
 use quinn_proto::{Connection, ConnectionEvent, Dir, StreamId, Transmit, VarInt};
 use rustls_pki_types::CertificateDer;
@@ -80,7 +80,7 @@ pub(super) struct Link {
     permit_ends: Option<Instant>,
     /// Time at which the link was last pinged because a spare link arrived.
     checked: Instant,
-    /// Time at which the last ping was sent. Cleared once it is acknowledged.
+    /// Time from which the acknowledgement of any packet is reported, once.
     pinged: Option<Instant>,
     last_received: Instant,
     /// Number of packets received since the last one was sent.
@@ -307,7 +307,7 @@ impl Link {
     /// that it was alive then. The mere arrival of an ACK frame proves nothing, because an on-path
     /// attacker may have delayed it.
     pub(super) fn is_acked_since(&self, since: Instant) -> bool {
-        last_acked(&self.conn).is_some_and(|sent| sent >= since)
+        last_acked(&self.conn).is_some_and(|acked| acked.sent >= since)
     }
 
     pub(super) fn min_round_trip(&self) -> Duration {
@@ -368,7 +368,11 @@ impl Link {
             return PingOutcome::default();
         }
 
-        self.pinged = Some(now);
+        // The retries and probes that follow a missed ping must not postpone its acknowledgement.
+        if self.pinged.is_none() || bytes.first() == Some(&DATAGRAM_QUIET_PING) {
+            self.pinged = Some(now);
+        }
+
         let packet = bypass.open(u64::MAX, || self.conn.poll_transmit(now, 1, buf));
         let is_sent = self.conn.stats().frame_tx.datagram > sent_before;
         PingOutcome { packet, is_sent }
@@ -402,14 +406,13 @@ impl Link {
         self.pings.try_take(PING_LIMIT, self.age(now))
     }
 
-    /// Returns the round-trip time once the peer has acknowledged the last ping or a later packet.
+    /// Returns the round-trip time once the peer has acknowledged a ping or a later packet.
     pub(super) fn take_acked(&mut self) -> Option<Duration> {
-        if !self.is_acked_since(self.pinged?) {
-            return None;
-        }
+        let pinged = self.pinged?;
+        let acked = last_acked(&self.conn).filter(|acked| acked.sent >= pinged)?;
 
         self.pinged = None;
-        Some(self.conn.rtt())
+        Some(acked.round_trip)
     }
 
     /// Writes as much as flow control allows on all lanes. Higher-priority lanes are written first,

@@ -266,7 +266,7 @@ impl Writer<'_> {
         let pings = reachability.pings;
         if member.state.is_live() && pings.sent() > 1 {
             let round_trip = reachability.round_trip.map(|round_trip| {
-                format!("; a round trip takes {:.2} ms", round_trip.mean.as_secs_f64() * 1e3)
+                format!("; a round trip takes {:.2} ms", round_trip.last.as_secs_f64() * 1e3)
             });
             findings.push(format!(
                 "it missed {} of its last {} pings{}",

@@ -97,7 +97,7 @@ impl MemberRow {
             roles,
             ephemeral: member.grant.ephemeral,
             tags,
-            rtt_ms: reachability.round_trip.map(|round_trip| to_ms(round_trip.mean)),
+            rtt_ms: reachability.round_trip.map(|round_trip| to_ms(round_trip.last)),
             heard_ms: reachability.heard.map(|at| ms(now, at)),
             loss_percent: reachability.pings.loss_percent().filter(|_| member.state.is_live()),
             relay: reachability.relay.map(|relay| relay.to_string()),
