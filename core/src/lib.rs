@@ -84,7 +84,7 @@
 //! | a second UDP socket for [probes](params::ClusterParams::is_probe) | keeps the main send buffer free |
 //! | a limit on each link's pings | bounds the pongs that a peer can provoke; ours is 64 per second |
 //!
-//! * A member on an overloaded host waits longer for its peers (R25).
+//! * A member on an overloaded host, or behind a congested link, waits longer for its peers (R25).
 //! * Without UDP, a member must be dialled before it can be probed. A slow handshake can then look
 //!   like a crash.
 //! * Probes to a dead host wait for ARP in the send buffer, where they take about 25 kB per host.

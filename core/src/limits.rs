@@ -423,6 +423,9 @@ pub(crate) const PAUSE_SLOWDOWN_MAX: u32 = 4;
 pub(crate) const SLOWDOWN_HOPS: u32 = 10;
 /// Half-life of the slowdown. The slowdown is back to 1 six seconds after the last wait.
 pub(crate) const SLOWDOWN_HALF_LIFE: Duration = Duration::from_secs(1);
+/// The slowdown while the network is congested (R25). Attackers can fake congestion, so this bounds the delay that they
+/// can cause by responding late.
+pub const CONGESTION_SLOWDOWN: u32 = 4;
 /// Time for which the slowdown must stay high before a warning. The slowdown from a single stall
 /// decays in less time.
 pub(crate) const OVERLOAD_DELAY: Duration = Duration::from_secs(5);

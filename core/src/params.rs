@@ -10,8 +10,8 @@ use crate::{
     codes::{BODY_PROBE, BODY_VERSION},
     limits::{
         ALARM_AUDITS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, CHECKS_PER_SECOND,
-        DETECTION_SLOWDOWN_MAX, INDIRECT_AUDITS_MAX, NOTE_BUCKET, TRAIN_ROUNDS, VALUES_RATE,
-        VALUES_RATE_MAX,
+        CONGESTION_SLOWDOWN, DETECTION_SLOWDOWN_MAX, INDIRECT_AUDITS_MAX, NOTE_BUCKET,
+        TRAIN_ROUNDS, VALUES_RATE, VALUES_RATE_MAX,
     },
     util::rate_limit::RateLimit,
 };
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 pub enum Preset {
     /// A single data centre, with round trips of a few milliseconds.
     Lan,
-    /// Multiple continents, with round trips of a few hundred milliseconds.
+    /// Multiple continents, with round trips of a few hundred milliseconds, or sites behind narrow links.
     Wan,
     /// A single machine.
     Local,
@@ -578,12 +578,14 @@ pub struct Params {
     pub batch_window: Duration,
     /// Time that one hop of a push is assumed to take.
     pub hop: Duration,
-    /// The factor by which this member currently stretches its timers because it is short of CPU
-    /// time (R25). It ranges from 1 to 32.
+    /// The factor by which this member currently stretches its timers, because it is short of CPU time or the network
+    /// is congested (R25). It ranges from 1 to 32.
     ///
     /// The other fields assume a slowdown of 1. The time to detect a crash grows by at most this
     /// factor.
     pub slowdown: u32,
+    /// The slowdown that this member would have without congestion.
+    pub cpu_slowdown: u32,
 }
 
 impl Params {
@@ -625,6 +627,7 @@ impl Params {
             batch_window: times.batch_window,
             hop: times.hop,
             slowdown: 1,
+            cpu_slowdown: 1,
         };
 
         // The detection bound depends on the other fields. Once the accusation has spread, each
@@ -645,6 +648,18 @@ impl Params {
     /// Returns the detection bound at the current slowdown (R25).
     pub fn slow_detection(&self) -> Duration {
         self.detection * self.slowdown
+    }
+
+    /// Returns the time for which late responses count as congestion (R25): 10 s by default. A liveness check that
+    /// the congestion has slowed down takes this long.
+    pub fn congestion_memory(&self) -> Duration {
+        self.check_duration() * CONGESTION_SLOWDOWN
+    }
+
+    /// Returns the time after which the answer to a monitor's probe no longer shows that a member is alive. An on-path
+    /// attacker may have withheld it in order to release it after a crash.
+    pub(crate) fn answer_age_max(&self) -> Duration {
+        self.stretch(self.rebuttal_timeout.max(self.heal_period))
     }
 
     /// Slows down a timer that delays an accusation, or what follows from it (R25).
@@ -693,25 +708,31 @@ impl Params {
     /// The bound covers one lap of periodic audits over all members, and then the audit of the
     /// crashed member. That audit counts twice, because a newer note can restart it once. Each
     /// time, the audit may wait for one other liveness check, and for the indirect probing of all
-    /// other members.
+    /// other members. Attackers can also make it take four times as long, by faking congestion (R25).
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
+        self.audit_bound_with(CONGESTION_SLOWDOWN, members, has_packets)
+    }
+
+    /// Returns the audit bound of an observer that congestion slows down by this factor.
+    #[doc(hidden)]
+    pub fn audit_bound_with(&self, slowdown: u32, members: u32, has_packets: bool) -> Duration {
         let queue = Duration::from_secs(members.into()) / CHECKS_PER_SECOND as u32;
         let batches = members.div_ceil(INDIRECT_AUDITS_MAX as u32);
         let indirect = self.train_interval() * 2 + self.max_round_trip;
         let audit = (queue + self.check_duration()) * 2 + self.slow_rtt() + indirect * batches;
 
-        self.audit_period(has_packets) * members + audit * 2
+        self.audit_period(has_packets) * members + audit * 2 * slowdown
     }
 
     /// Returns the longest time from a crash until a monitor accuses the member (R1).
     ///
     /// In the worst case, the member has a single monitor, which receives the member's last note
     /// one gossip time after the crash. The monitor then waits for its turn to ping, for the ping
-    /// to time out, for the longest delay of an accusation, and for one more timeout.
+    /// to time out, and for the longest delay of an accusation, which includes the probe train.
     pub fn accusation_time(&self) -> Duration {
         let turn = self.ping_interval() + self.max_round_trip;
-        let timeout = self.max_round_trip.max(self.slow_rtt());
-        self.gossip_time + turn + timeout * 2 + self.check_duration()
+        let timeout = self.gossip_time.max(self.max_round_trip * 2);
+        self.gossip_time + turn + timeout + self.check_duration()
     }
 
     /// Returns the interval between the rounds of a monitor's probe train (R1). The train lasts

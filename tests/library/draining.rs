@@ -36,6 +36,19 @@ fn draining(net: &mut Simulation, members: &[Client]) -> Vec<usize> {
     (0..members.len()).filter(|n| is_draining(net, &members[*n], members[*n].id())).collect()
 }
 
+/// Sends large requests for the rest of the test.
+fn upload(net: &mut Simulation, from: &Client, to: MemberId) {
+    let from = from.clone();
+    net.run(async {
+        tokio::spawn(async move {
+            loop {
+                _ = from.request(to, vec![0; 256 * 1024]).await;
+                sleep(MILLISECOND).await;
+            }
+        });
+    });
+}
+
 #[test]
 fn r37_draining_and_its_end_are_known_when_the_call_returns() {
     let (mut net, members) = cluster(1, 12);
@@ -151,6 +164,34 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
 }
 
 #[test]
+fn r38_lossy_host_drains_after_its_route_has_become_longer() {
+    for delay_ms in [10, 20, 40] {
+        let (mut net, members) = cluster(1, 5);
+        net.set_member_delay(3, MILLISECOND * delay_ms);
+        net.run_for(SECOND * 40);
+
+        net.set_member_loss(3, 0.6);
+        net.run_for(SECOND * 40);
+        assert_eq!(draining(&mut net, &members), [3], "{delay_ms} ms");
+    }
+}
+
+#[test]
+fn r38_link_that_fills_up_gradually_drains_nobody() {
+    let (mut net, members) = cluster(1, 8);
+    net.set_member_bandwidth(0, Some(100_000));
+
+    // The first upload fills the queue with little loss. The later ones make it overflow.
+    for (to, seconds) in members[1..].iter().zip([300, 30, 30, 30, 30, 30, 300]) {
+        upload(&mut net, &members[0], to.id());
+        for _ in 0..seconds / 5 {
+            net.run_for(SECOND * 5);
+            assert!(!is_draining(&mut net, &members[0], members[0].id()));
+        }
+    }
+}
+
+#[test]
 fn r38_can_be_disabled() {
     let mut net = Simulation::new(1);
     let members = net.start(5, |builder| builder.drain_when_lossy(false).start());
@@ -191,17 +232,9 @@ fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
 
     // The links' minimum congestion windows alone overflow this uplink's queue.
     net.set_member_bandwidth(0, Some(100_000));
-    net.run(async {
-        for to in members[1..].iter().map(Client::id) {
-            let me = members[0].clone();
-            tokio::spawn(async move {
-                loop {
-                    _ = me.request(to, vec![0; 256 * 1024]).await;
-                    sleep(MILLISECOND).await;
-                }
-            });
-        }
-    });
+    for to in &members[1..] {
+        upload(&mut net, &members[0], to.id());
+    }
     run(&mut net, 90);
 }
 

@@ -2,6 +2,7 @@
 
 mod app;
 mod broadcast;
+mod congestion;
 mod current;
 mod diagnosis;
 mod draining;

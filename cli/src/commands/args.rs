@@ -33,7 +33,7 @@ impl RunningAgent {
 pub(crate) enum Preset {
     /// Single data centre: round trips of a few ms
     Lan,
-    /// Multiple continents: round trips of a few hundred ms
+    /// Multiple continents or narrow links: round trips of a few hundred ms
     Wan,
     /// Single machine
     Local,

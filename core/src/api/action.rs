@@ -370,8 +370,14 @@ pub enum Notification {
     /// every minute until the overload ends.
     Overloaded {
         /// The factor by which this member stretches its timers. See
-        /// [`Params::slowdown`](crate::params::Params::slowdown).
+        /// [`Params::cpu_slowdown`](crate::params::Params::cpu_slowdown).
         slowdown: u32,
+    },
+    /// The responses of at least two members keep taking much longer than they used to (R25). Until
+    /// [that ends](crate::view::View::is_congested), this member stretches its timers, so that it sends less.
+    Congested {
+        /// The additional delay in milliseconds.
+        delay_ms: u64,
     },
     /// An application message has arrived (R34).
     Message {
@@ -551,6 +557,7 @@ impl Notification {
             | Self::TimingChanged
             | Self::Stalled { .. }
             | Self::Overloaded { .. }
+            | Self::Congested { .. }
             | Self::Message { .. }
             | Self::Sent { .. }
             | Self::Link { .. }

@@ -45,7 +45,7 @@ pub struct Counters {
     pub misbehaved: u64,
     /// Pings sent.
     pub pings: u64,
-    /// Pings that timed out.
+    /// Pings that were lost. A ping that is answered late does not count.
     pub pings_missed: u64,
     /// Number of times that a monitored member missed enough consecutive pings to be accused.
     pub ping_failures: u64,
@@ -244,6 +244,7 @@ counts! {
         pub restarted: u64,
         pub stalled: u64,
         pub overloaded: u64,
+        pub congested: u64,
         pub flapping: u64,
         pub unreachable: u64,
         pub values_missing: u64,
@@ -280,6 +281,7 @@ impl NotificationCounts {
             Notification::Restarted { .. } => &mut self.restarted,
             Notification::Stalled { .. } => &mut self.stalled,
             Notification::Overloaded { .. } => &mut self.overloaded,
+            Notification::Congested { .. } => &mut self.congested,
             Notification::Flapping { .. } => &mut self.flapping,
             Notification::Unreachable { .. } => &mut self.unreachable,
             Notification::ValuesMissing { .. } => &mut self.values_missing,

@@ -78,11 +78,11 @@ impl fmt::Display for Notification {
             ),
             Self::Slow { peer, rtt_ms, is_distant: true } => write!(
                 f,
-                "round trips to {peer} take {rtt_ms} ms: use a preset for longer distances"
+                "round trips to {peer} take {rtt_ms} ms, too long for this cluster's preset: `wan` allows up to 1 s"
             ),
             Self::Slow { peer, rtt_ms, is_distant: false } => write!(
                 f,
-                "a round trip to {peer} took {rtt_ms} ms: check both hosts for pauses and packet loss"
+                "a round trip to {peer} took {rtt_ms} ms: check both hosts for pauses, and the path for a full link"
             ),
             Self::NoteFlood { member, accusers: Some(_) } => write!(
                 f,
@@ -113,6 +113,10 @@ impl fmt::Display for Notification {
             Self::Overloaded { slowdown } => write!(
                 f,
                 "this member takes up to {slowdown} times as long to detect a crash: check for CPU limits and blocking calls"
+            ),
+            Self::Congested { delay_ms } => write!(
+                f,
+                "responses from several peers take {delay_ms} ms longer than before: check for a full link, and use the preset `wan` if that lasts"
             ),
             Self::Message { from, bytes } => {
                 write!(f, "{from} has sent a message of {} bytes", bytes.len())

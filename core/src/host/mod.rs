@@ -34,6 +34,8 @@ use watchdog::{ClockWatchdog, LinkWatchdog, WakeWatchdog};
 pub(crate) struct HostHealth {
     clock: ClockVote,
     slowdown: Slowdown,
+    /// Whether the network was congested at the last input.
+    is_congested: bool,
     persistence: Persistence,
     outcomes: Outcomes,
     wake_watchdog: WakeWatchdog,
@@ -49,6 +51,7 @@ impl HostHealth {
         Self {
             clock: ClockVote::default(),
             slowdown: Slowdown::default(),
+            is_congested: false,
             persistence: Persistence::new(now),
             outcomes: Outcomes::default(),
             wake_watchdog: WakeWatchdog::default(),
@@ -154,11 +157,12 @@ impl HostHealth {
     }
 
     /// Updates the slowdown with the time for which the event loop has just waited, as shown by a late timer or by
-    /// the run queue (R25). Returns `true` if the slowdown has changed.
+    /// the run queue, and with the delay that any `congestion` causes (R25). Returns `true` if the slowdown has changed.
     pub(crate) fn update_slowdown(
         &mut self,
         lateness: Duration,
         run_queue_delay: Duration,
+        congestion: Option<Duration>,
         members: &mut Membership,
         out: &mut Outbox,
         now: Mono,
@@ -172,7 +176,17 @@ impl HostHealth {
         if self.slowdown.poll_warning(slowdown, now) {
             out.notify(Notification::Overloaded { slowdown });
         }
-        members.set_slowdown(slowdown)
+
+        if let Some(delay) = congestion.filter(|_| !self.is_congested) {
+            out.notify(Notification::Congested { delay_ms: delay.as_millis() as u64 });
+        }
+        self.is_congested = congestion.is_some();
+
+        members.set_slowdown(slowdown, self.is_congested)
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        self.is_congested
     }
 
     /// Reports the kinds of action to which the event loop has failed to respond.

@@ -51,7 +51,7 @@ impl DirectProbes {
         let probes = self.0.get_mut(&member)?;
         let at = probes.iter().position(|(probe, _)| probe.has_nonce(&answer.nonce))?;
         let (probe, sent) = probes.swap_remove(at);
-        if ctx.now.mono.since(sent) > max_age(ctx.members.params()) {
+        if ctx.now.mono.since(sent) > retention(ctx.members.params()) {
             return None;
         }
 
@@ -71,14 +71,13 @@ impl DirectProbes {
 
     pub(crate) fn sweep(&mut self, params: &Params, now: Mono) {
         self.0.retain(|_, probes| {
-            probes.retain(|(_, sent)| now.since(*sent) <= max_age(params));
+            probes.retain(|(_, sent)| now.since(*sent) <= retention(params));
             !probes.is_empty()
         });
     }
 }
 
-/// Returns the time after which an answer no longer counts. An on-path attacker may have withheld it in order
-/// to release it after a crash.
-fn max_age(params: &Params) -> Duration {
-    params.stretch(params.rebuttal_timeout.max(params.heal_period))
+/// Returns the time for which a probe is remembered. An answer that has waited in a deep queue still shows congestion.
+fn retention(params: &Params) -> Duration {
+    params.answer_age_max().max(params.congestion_memory())
 }

@@ -152,7 +152,7 @@ struct Shared {
     starts: TokenBucket,
     relays: RelayChoice,
     alarm: Option<Alarm>,
-    /// Last time at which the observer had joined and was not slowed down (R25).
+    /// Last time at which the observer had joined and was not short of CPU time (R25).
     last_full_speed: Mono,
     notifications: Vec<Notification>,
 }
@@ -211,7 +211,7 @@ impl Shared {
         // A slow observer reads notes late, so the limit on their age grows with the time for which
         // the observer has been slow. A stall that has ended does not raise the limit.
         let slow_for = ctx.now.mono.since(self.last_full_speed);
-        let max_age = (JUST_STARTED * params.slowdown).min(JUST_STARTED + slow_for);
+        let max_age = (JUST_STARTED * params.cpu_slowdown).min(JUST_STARTED + slow_for);
 
         let before = |at: Wall, span: Duration| at.0.saturating_sub(span.as_millis() as u64);
         let earliest = before(self.started.wall, margin).max(before(wall, max_age));

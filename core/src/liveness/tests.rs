@@ -306,7 +306,7 @@ fn r25_audits_and_reprobes_resume_their_pace_when_a_slowdown_ends() {
         }
 
         let mut probes_in = |seconds, slowdown| {
-            observer.members.set_slowdown(slowdown);
+            observer.members.set_slowdown(slowdown, false);
             observer.probes = 0;
             observer.run_with_audits(seconds);
             observer.probes
@@ -320,4 +320,12 @@ fn r25_audits_and_reprobes_resume_their_pace_when_a_slowdown_ends() {
             assert_eq!(probes_in(10, 1), normal);
         }
     }
+}
+
+#[test]
+fn r25_congestion_does_not_stretch_the_audit_period() {
+    let mut observer = Observer::new();
+    observer.members.set_slowdown(1, true);
+    observer.run_with_audits(80);
+    assert_eq!(observer.probes, 8);
 }

@@ -131,8 +131,8 @@ impl Membership {
     }
 
     /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
-    pub(crate) fn set_slowdown(&mut self, slowdown: u32) -> bool {
-        self.timing.set_slowdown(slowdown)
+    pub(crate) fn set_slowdown(&mut self, cpu_slowdown: u32, is_congested: bool) -> bool {
+        self.timing.set_slowdown(cpu_slowdown, is_congested)
     }
 
     /// Applies the CA's change to the parameters (R18).

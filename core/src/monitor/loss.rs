@@ -1,12 +1,12 @@
 //! Finds out whether the local host loses packets on all of its paths, so that it can drain itself (R38).
 //!
-//! Missed pings only start a *check*, because a ping is also missed if its response is merely late. The check probes
+//! Lost pings only start a *check*, because they are too few to judge each path. The check probes
 //! every monitored member once per round, and keeps a score for each path: an answer adds one, and a lost probe
 //! subtracts one. At 80 % loss, all scores fall to the limit within a few rounds. Without loss, one score rises to
 //! the limit, and that single good path is a veto.
 //!
 //! ```text
-//!  healthy ── 10 of 20 pings missed ─► checking ── all paths bad ─► lossy
+//!  healthy ── 10 of 20 pings lost ───► checking ── all paths bad ─► lossy
 //!     ▲──────────── one good path ────────┘                           │
 //!     ▲────────────── a score of 14 on one path ──────────────────────┘
 //! ```
@@ -29,7 +29,7 @@ const SCORE_MAX: i32 = 8;
 const CHECK_ROUNDS_MAX: u32 = 64;
 /// Number of probes after which a check ends if most of them were answered, because some path must then be good.
 const EARLY_VETO_PROBES: u32 = 16;
-/// Delay beyond a path's shortest round trip that shows a queue.
+/// Delay beyond a path's baseline that shows a queue.
 const QUEUE_DELAY: Duration = Duration::from_millis(15);
 /// Number of further paths that a lossy member tries in each round.
 const RECOVERY_PATHS: usize = 2;
@@ -111,7 +111,7 @@ impl LossDetector {
         (!is_idle).then_some(self.next_round)
     }
 
-    /// Handles the answer to a probe. `delay` is the time by which it exceeded the path's shortest round trip.
+    /// Handles the answer to a probe. `delay` is the time by which it exceeded the path's baseline.
     pub(crate) fn on_answer(&mut self, from: &MemberId, delay: Duration) {
         let Some(probed) = self.probed.get_mut(from) else { return };
         probed.is_answered = true;
@@ -136,7 +136,7 @@ impl LossDetector {
         // A slow member cannot tell a lost answer from one that it has not read yet. With a single
         // path, the fault may be at the other end.
         let may_drain =
-            params.slowdown == 1 && monitored.len() > 1 && drained.total < drained.limit();
+            params.cpu_slowdown == 1 && monitored.len() > 1 && drained.total < drained.limit();
 
         match &mut self.state {
             State::Healthy | State::Checking(_) if !may_drain => self.reset(),

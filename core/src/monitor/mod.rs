@@ -17,6 +17,9 @@
 //! third of all idle traffic. If the transport does not report acknowledgements, pings request
 //! pongs.
 //!
+//! **Late is not lost.** A ping that times out starts a train either way, but counts as lost only if no response shows
+//! that round trips have outgrown its timeout. [`paths`] finds out whether late responses are due to congestion.
+//!
 //! **Overload.** An accusation is delayed by up to one patience after signs of overload
 //! ([`backoff`]), and while many members are unresponsive or suspected at the same time. To find
 //! out whether other members are unresponsive, a monitor pings a few of them during its train.
@@ -27,6 +30,7 @@ mod backoff;
 mod connections;
 pub(crate) mod join_burst;
 pub(crate) mod loss;
+mod paths;
 mod statistics;
 mod survey;
 mod target;
@@ -52,6 +56,7 @@ use connections::Schedule;
 use core::time::Duration;
 use join_burst::JoinBurst;
 use loss::{Drained, LossDetector};
+use paths::{Paths, Response};
 use survey::{Assignment, Survey};
 use target::{Due, Target};
 
@@ -98,7 +103,7 @@ pub(crate) struct Monitor {
     burst: JoinBurst,
     /// Accusations that this member has yet to sign (R6).
     pending_accusations: Vec<(Ix, u8)>,
-    missed: u64,
+    lost_pings: u64,
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
     backoff: Backoff,
@@ -109,6 +114,7 @@ pub(crate) struct Monitor {
     has_many_suspects: bool,
     /// Whether a member has been reported as too distant for the preset.
     has_distant_member: bool,
+    paths: Paths,
     loss: LossDetector,
 }
 
@@ -128,13 +134,14 @@ impl Monitor {
             schedule: Schedule::new(is_reachable, now),
             burst: JoinBurst::default(),
             pending_accusations: Vec::new(),
-            missed: 0,
+            lost_pings: 0,
             has_acks: false,
             backoff: Backoff::default(),
             last_witness_ping: None,
             last_response: now,
             has_many_suspects: false,
             has_distant_member: false,
+            paths: Paths::default(),
             loss: LossDetector::default(),
         }
     }
@@ -191,6 +198,8 @@ impl Monitor {
 
         self.update_targets(members, &survey.monitored, now);
         self.visited = survey.visited;
+        let is_visited = |ix| self.visited.binary_search(&ix).is_ok();
+        self.paths.retain(|id| members.ix(id).is_some_and(is_visited));
         self.pending_accusations = survey.pending_accusations;
         self.predecessors = survey.predecessors;
     }
@@ -230,6 +239,7 @@ impl Monitor {
             let target = self.targets.remove(&id).expect("id was collected from `targets` above");
             self.queue.remove(&(target.deadline(), id));
             self.schedule.remove(&id);
+            self.lost_pings += u64::from(target.has_uncounted_miss());
         }
 
         // Delay the first ping to a member that follows a suspect. A monitor that is cut off would
@@ -273,10 +283,6 @@ impl Monitor {
 
             match self.update_target(&id, |target| target.poll(delay, params, now))? {
                 Due::Nothing => {}
-                Due::Miss => {
-                    mark!(R1Miss);
-                    self.missed += 1;
-                }
                 Due::Ping => return Some(Step::Ping(id)),
                 Due::Round(round) => {
                     // Witnesses are pinged ahead of the accusation, because their silence delays it.
@@ -381,21 +387,17 @@ impl Monitor {
     ) -> (bool, Option<Duration>) {
         let ping = self.targets.get_mut(id).and_then(|target| target.take_ping(token));
         let Some(ping) = ping else { return (false, None) };
-        if ping.is_acked {
-            return (true, None);
-        }
 
-        // An on-path attacker may have withheld an old pong in order to release it after a crash.
         let rtt = now.mono.since(ping.sent);
-        if rtt <= params.stretch(params.rebuttal_timeout) {
-            self.on_response(id, now, params);
+        if !ping.is_acked {
+            self.on_link_response(id, rtt, now, params);
         }
-        self.update_target(id, |target| target.add_round_trip(rtt));
-        (true, Some(rtt))
+        self.measure_path(id, Response::Reply, rtt, params, now.mono);
+        (true, (!ping.is_acked).then_some(rtt))
     }
 
-    /// Handles an acknowledgement of the last datagram or of any later data. Returns `true` if it
-    /// is the first response to a ping.
+    /// Handles an acknowledgement of a ping or of any later data. Returns `true` if it is the first response to a
+    /// ping.
     pub(crate) fn on_acked(
         &mut self,
         id: &MemberId,
@@ -404,41 +406,91 @@ impl Monitor {
         params: &Params,
     ) -> bool {
         self.has_acks = true;
-        if self.targets.get(id).is_none_or(Target::is_idle) {
-            return false;
+        let is_awaited = |target: &Target| !target.is_idle() || target.has_uncounted_miss();
+        let is_response = self.targets.get(id).is_some_and(is_awaited)
+            && self.on_link_response(id, rtt, now, params);
+        if is_response {
+            mark!(R1AckedOnly);
+            self.update_target(id, Target::on_acked);
         }
 
-        mark!(R1AckedOnly);
-        self.update_target(id, |target| target.on_acked(rtt));
-        self.on_response(id, now, params);
-        true
+        self.measure_path(id, Response::Ack, rtt, params, now.mono);
+        is_response
     }
 
-    /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a
-    /// miss, a pong is also required.
+    /// Handles a pong or an acknowledgement. Returns `true` if it shows that the member is alive. An on-path attacker
+    /// may have withheld an old one in order to release it after a crash.
+    fn on_link_response(
+        &mut self,
+        id: &MemberId,
+        rtt: Duration,
+        now: Now,
+        params: &Params,
+    ) -> bool {
+        self.update_target(id, |target| target.on_link_round_trip(rtt));
+
+        let is_recent = rtt <= params.stretch(params.rebuttal_timeout);
+        if is_recent {
+            self.on_response(id, now, params);
+        }
+        is_recent
+    }
+
+    /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a miss, a lost ping or a
+    /// late response, a pong is also requested, because only a pong tells a late ping from a lost one for certain.
     fn is_acked(&self, id: &MemberId) -> bool {
-        self.has_acks && !self.is_silent(id)
+        let is_in_doubt =
+            self.is_silent(id) || self.recent_pings(id).missed() > 0 || self.paths.needs_reply(id);
+        self.has_acks && !is_in_doubt
     }
 
-    /// Measures the round trip of an answered probe, if the member has missed a ping. [`Monitor::on_response`]
-    /// must follow.
-    ///
-    /// The probes of a train postpone the acknowledgement of the ping, so only their answers can show that the
-    /// timeout has become too short. A member that has never responded to a ping may still be starting.
-    pub(crate) fn on_probe_answered(&mut self, id: &MemberId, rtt: Duration) {
-        if let Some(target) = self.targets.get_mut(id)
-            && target.is_silent()
-            && target.is_measured()
-        {
-            target.add_round_trip(rtt);
-        }
+    /// Handles the answer to a probe that was sent in place of a ping, or in a train.
+    pub(crate) fn on_answer(&mut self, id: &MemberId, rtt: Duration, now: Now, params: &Params) {
+        self.update_target(id, |target| target.on_probe_round_trip(rtt));
+        self.on_response(id, now, params);
+        self.measure_path(id, Response::Reply, rtt, params, now.mono);
     }
 
-    /// Handles a pong, an acknowledgement or the answer to a probe.
-    pub(crate) fn on_response(&mut self, id: &MemberId, now: Now, params: &Params) {
+    /// Handles an answer that is too old to show that the member is alive.
+    pub(crate) fn on_old_answer(
+        &mut self,
+        id: &MemberId,
+        rtt: Duration,
+        params: &Params,
+        now: Mono,
+    ) {
+        self.update_target(id, |target| target.on_probe_round_trip(rtt));
+        self.measure_path(id, Response::Reply, rtt, params, now);
+    }
+
+    fn on_response(&mut self, id: &MemberId, now: Now, params: &Params) {
         if self.update_target(id, |target| target.on_response(params, now)).is_some() {
             self.last_response = now.mono;
         }
+    }
+
+    /// Compares a round trip with the baseline of its path, if the member is monitored or has been (R25).
+    fn measure_path(
+        &mut self,
+        id: &MemberId,
+        response: Response,
+        rtt: Duration,
+        params: &Params,
+        now: Mono,
+    ) {
+        if !self.targets.contains_key(id) && self.paths.baseline(id).is_none() {
+            return;
+        }
+
+        let is_first_late = self.paths.on_round_trip(*id, response, rtt, params, now);
+        if is_first_late {
+            self.update_target(id, |target| target.ping_by(now));
+        }
+    }
+
+    /// If the network is congested, returns the time by which responses are late (R25).
+    pub(crate) fn congestion(&self, params: &Params, now: Mono) -> Option<Duration> {
+        self.paths.congestion(params, now)
     }
 
     /// Pings the successors of `accused`, which may have crashed and missed its turn to ping them
@@ -476,8 +528,10 @@ impl Monitor {
         let target = self.targets.get_mut(id)?;
         self.queue.remove(&(target.deadline(), *id));
         let result = update(target);
-        if let Some(is_missed) = target.take_outcome() {
-            self.loss.on_ping(is_missed);
+        if let Some(is_lost) = target.take_outcome() {
+            self.lost_pings += u64::from(is_lost);
+            self.paths.on_ping(*id, is_lost);
+            self.loss.on_ping(is_lost);
         }
         self.queue.insert((target.deadline(), *id));
         Some(result)
@@ -503,10 +557,8 @@ impl Monitor {
 
     /// Handles the answer to a probe of the loss detector.
     pub(crate) fn on_sample(&mut self, id: &MemberId, round_trip: Duration, params: &Params) {
-        let measured = self.targets.get(id).filter(|target| target.is_measured());
-        let shortest =
-            measured.map_or(params.max_round_trip, |target| target.statistics().round_trip.min);
-        self.loss.on_answer(id, round_trip.saturating_sub(shortest));
+        let unqueued = self.paths.unqueued_round_trip(id).unwrap_or(params.max_round_trip);
+        self.loss.on_answer(id, round_trip.saturating_sub(unqueued));
     }
 
     // ---- accusations ----

@@ -24,10 +24,15 @@ pub struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Returns `true` if the samples lie close together. A transport may report a smoothed estimate, which
+    /// Returns the time that the next round trip may take. It rises at once, but falls slowly, because of jitter.
+    pub(super) fn expected(&self) -> Duration {
+        self.last.max(self.mean)
+    }
+
+    /// Returns `true` if the samples lie close to their `baseline`. A transport may report a smoothed estimate, which
     /// stays high long after a pause, but falls with every sample.
-    fn is_steady(&self) -> bool {
-        self.count >= DISTANT_SAMPLES && self.mean < self.min + self.min / 5
+    fn is_steady(&self, baseline: Duration) -> bool {
+        self.count >= DISTANT_SAMPLES && self.mean < baseline + baseline / 5
     }
 
     pub(super) fn add(&mut self, rtt: Duration) {
@@ -45,8 +50,8 @@ impl RoundTrip {
 
 /// The outcomes of the last [`RecentPings::LEN`] pings to a member.
 ///
-/// Retries are not counted, so a pause or an outage is a single miss, however long it lasts. Several
-/// misses therefore indicate packet loss.
+/// A ping that is answered late is not a miss here. Retries are not counted, so an outage is a single miss, however
+/// long it lasts. Several misses therefore indicate packet loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecentPings {
     /// One bit per ping, set if it was missed. The lowest bit is the latest ping.
@@ -81,7 +86,7 @@ impl RecentPings {
         self.sent
     }
 
-    /// Returns how many of the remembered pings were not answered in time.
+    /// Returns how many of the remembered pings were lost.
     pub fn missed(&self) -> u32 {
         self.misses.count_ones()
     }
@@ -110,9 +115,9 @@ pub struct Monitored {
 }
 
 impl Monitor {
-    /// Returns the total number of missed pings, without retries.
-    pub(crate) fn missed(&self) -> u64 {
-        self.missed
+    /// Returns the total number of lost pings, without retries.
+    pub(crate) fn lost_pings(&self) -> u64 {
+        self.lost_pings
     }
 
     /// Returns `true` if the member missed its last ping.
@@ -137,9 +142,9 @@ impl Monitor {
 
     /// Returns `true` if this round trip should be reported: it exceeds half the gossip time, or
     /// this is the first member whose round trips are all too slow for the preset. Both thresholds
-    /// grow with the local member's slowdown (R25).
+    /// grow while the local member is short of CPU time (R25).
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
-        if rtt > params.slow_rtt() * params.slowdown {
+        if rtt > params.slow_rtt() * params.cpu_slowdown {
             return true;
         }
 
@@ -150,9 +155,11 @@ impl Monitor {
 
     /// Returns `true` if the round trips to a member are steady, and all too slow for the preset.
     pub(crate) fn is_distant(&self, id: &MemberId, params: &Params) -> bool {
-        let round_trip =
-            self.targets.get(id).map(|target| target.statistics().round_trip).unwrap_or_default();
-        round_trip.is_steady() && round_trip.min > params.max_round_trip * params.slowdown
+        let (Some(target), Some(baseline)) = (self.targets.get(id), self.paths.baseline(id)) else {
+            return false;
+        };
+        target.statistics().round_trip.is_steady(baseline)
+            && baseline > params.max_round_trip * params.cpu_slowdown
     }
 
     pub(crate) fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
@@ -183,7 +190,7 @@ mod tests {
 
         while estimate > Duration::from_millis(50) {
             round_trip.add(estimate);
-            assert!(!round_trip.is_steady(), "{round_trip:?}");
+            assert!(!round_trip.is_steady(round_trip.min), "{round_trip:?}");
             estimate = estimate * 7 / 8;
         }
     }
@@ -194,6 +201,6 @@ mod tests {
         for millis in [250, 231, 240] {
             round_trip.add(Duration::from_millis(millis));
         }
-        assert!(round_trip.is_steady());
+        assert!(round_trip.is_steady(round_trip.min));
     }
 }

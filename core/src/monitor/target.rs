@@ -48,7 +48,9 @@ pub(super) struct Target {
 
     round_trip: RoundTrip,
     recent: RecentPings,
-    /// Whether the latest ping was missed, until the monitor has counted it.
+    /// The timeout of the latest missed ping, until it is known whether that ping was lost or late.
+    missed: Option<Duration>,
+    /// Whether the latest ping was lost, until the monitor has counted it.
     outcome: Option<bool>,
     /// Whether the pending or next ping only measures the loss, so that a miss starts no probe
     /// train.
@@ -87,8 +89,6 @@ pub(super) struct Ping {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
     Nothing,
-    /// The ping of a turn has timed out.
-    Miss,
     Ping,
     /// The round of the probe train with this number, counted from 1.
     Round(usize),
@@ -126,6 +126,7 @@ impl Target {
             silence: None,
             round_trip: RoundTrip::default(),
             recent: RecentPings::default(),
+            missed: None,
             outcome: None,
             is_sample: false,
         }
@@ -193,7 +194,16 @@ impl Target {
             Stage::Waiting if !silence.is_probed && train_at <= now.mono => {
                 return self.send_round(1, params, now.mono);
             }
-            Stage::Waiting => return self.send_ping(params, now.mono),
+            Stage::Waiting => {
+                let due = self.send_ping(params, now.mono);
+
+                // A long timeout must not hold up the train or the accusation.
+                let next_step = if silence.is_probed { accuse_at } else { train_at };
+                if now.mono < next_step {
+                    self.deadline = self.deadline.min(next_step);
+                }
+                return due;
+            }
             Stage::Probing(sent) if sent < TRAIN_ROUNDS => {
                 return self.send_round(sent + 1, params, now.mono);
             }
@@ -221,15 +231,18 @@ impl Target {
     /// Handles the deadline of a member that has responded to its previous ping.
     fn poll_responsive(&mut self, params: &Params, now: Now) -> Due {
         if self.stage == Stage::Pinged {
-            self.record_ping(true, params);
+            // A slow monitor cannot tell a lost response from one that its socket has dropped.
+            let timeout = self.deadline.since(self.pinged);
+            self.missed = (params.cpu_slowdown == 1).then_some(timeout);
             self.stage = Stage::Waiting;
             if core::mem::take(&mut self.is_sample) {
                 self.deadline = self.turn;
                 return Due::Nothing;
             }
 
+            mark!(R1Miss);
             self.silence = Some(Silence { since: now.mono, misses: 1, is_probed: false });
-            return Due::Miss;
+            return Due::Nothing;
         }
 
         // A monitor that wakes late must not spend its turn on a sample.
@@ -241,6 +254,10 @@ impl Target {
                 self.await_turn(params, now);
                 return Due::Nothing;
             }
+        }
+
+        if self.missed.take().is_some() {
+            self.record_ping(true);
         }
         self.send_ping(params, now.mono)
     }
@@ -267,8 +284,14 @@ impl Target {
     /// always answered, so the second round waits until that answer can have arrived.
     fn spacing(&self, round: usize, params: &Params) -> Duration {
         let spacing = params.stretch(params.monitor_spacing());
-        let round_trip = (self.round_trip.last * 3 / 2).min(params.stretch(params.max_round_trip));
-        if round == 1 { spacing.max(round_trip) } else { spacing }
+        if round > 1 {
+            return spacing;
+        }
+
+        let rtt = self.round_trip.expected();
+        let max =
+            if rtt > params.max_round_trip { params.gossip_time } else { params.max_round_trip };
+        (rtt * 3 / 2).min(params.stretch(max)).max(spacing)
     }
 
     fn await_turn(&mut self, params: &Params, now: Now) {
@@ -278,7 +301,7 @@ impl Target {
         self.is_sample = false;
     }
 
-    /// Returns the time allowed for a response. It follows the member's round trips up to half the
+    /// Returns the time allowed for a response. It follows the member's round trips up to the
     /// gossip time, so a member that delays its responses only slows the detection of its own
     /// crash.
     fn timeout(&self, params: &Params) -> Duration {
@@ -288,8 +311,8 @@ impl Target {
             return max;
         }
 
-        let rtt = self.round_trip.last;
-        let distant = (rtt * 3 / 2).min(params.slow_rtt());
+        let rtt = self.round_trip.expected();
+        let distant = (rtt * 3 / 2).min(params.stretch(params.gossip_time));
         (rtt * RTT_MULTIPLIER).clamp(min, max).max(distant)
     }
 
@@ -328,8 +351,7 @@ impl Target {
         pings.find_map(|ping| ping.take_if(|ping| ping.token == token))
     }
 
-    pub(super) fn on_acked(&mut self, rtt: Duration) {
-        self.add_round_trip(rtt);
+    pub(super) fn on_acked(&mut self) {
         for ping in [&mut self.ping, &mut self.retry].into_iter().flatten() {
             ping.is_acked = true;
         }
@@ -342,17 +364,21 @@ impl Target {
 
         let is_timely = self.silence.take().is_none();
         self.await_turn(params, now);
-        if is_timely {
-            self.record_ping(false, params);
+        if !is_timely || params.cpu_slowdown > 1 {
+            return;
+        }
+
+        // The loss may have ended, and turns alone would take minutes to show that.
+        self.record_ping(false);
+        if self.recent.is_lossy() {
             self.plan_sample(params, now.mono);
         }
     }
 
-    /// Pings a lossy member again soon, because its loss may have ended. Turns alone would take minutes to show that.
-    /// A sample must be over before the next turn.
+    /// Pings the member again soon, to measure its loss. A sample must be over before the next turn, even if it is late.
     fn plan_sample(&mut self, params: &Params, now: Mono) {
         let at = now + params.ping_period;
-        if self.recent.is_lossy() && params.slowdown == 1 && at + self.timeout(params) < self.turn {
+        if at + self.timeout(params) * 2 < self.turn {
             self.is_sample = true;
             self.deadline = at;
         }
@@ -367,21 +393,40 @@ impl Target {
 
     // ---- statistics ----
 
-    pub(super) fn add_round_trip(&mut self, rtt: Duration) {
+    /// Records the round trip of a pong or an acknowledgement. If a missed ping was merely late, this is its
+    /// response. A shorter round trip belongs to a later packet, so the ping counts as lost.
+    pub(super) fn on_link_round_trip(&mut self, rtt: Duration) {
         self.round_trip.add(rtt);
-    }
-
-    fn record_ping(&mut self, is_missed: bool, params: &Params) {
-        // A slow monitor cannot tell a lost response from one that it has not read yet.
-        if params.slowdown == 1 {
-            self.recent.add(is_missed);
-            self.outcome = Some(is_missed);
+        if let Some(timeout) = self.missed.take() {
+            self.record_ping(rtt < timeout);
         }
     }
 
-    /// Returns whether the latest ping was missed, once per ping.
+    /// Records the round trip of a probe. A prompt answer does not show that a missed ping was lost, because the
+    /// probe may have overtaken the ping.
+    pub(super) fn on_probe_round_trip(&mut self, rtt: Duration) {
+        // A member that has never responded to a ping may still be starting.
+        if self.is_silent() && self.is_measured() {
+            self.round_trip.add(rtt);
+        }
+        if self.missed.take_if(|timeout| rtt >= *timeout).is_some() {
+            self.record_ping(false);
+        }
+    }
+
+    fn record_ping(&mut self, is_lost: bool) {
+        self.recent.add(is_lost);
+        self.outcome = Some(is_lost);
+    }
+
+    /// Returns whether the latest ping was lost, once per ping.
     pub(super) fn take_outcome(&mut self) -> Option<bool> {
         self.outcome.take()
+    }
+
+    /// Returns `true` if a missed ping has not been counted, because it may still turn out to be late.
+    pub(super) fn has_uncounted_miss(&self) -> bool {
+        self.missed.is_some()
     }
 
     /// Returns `true` if no response is outstanding.

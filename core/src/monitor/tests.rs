@@ -28,7 +28,7 @@ impl Fixture {
         let mut fixture =
             Self { monitor, members, ms: 0, suspect, is_silent: false, can_probe: true, token: 0 };
         fixture.run_until(|fixture, _| fixture.ms > 60_000);
-        assert_eq!(fixture.monitor.missed(), 0);
+        assert_eq!(fixture.monitor.lost_pings(), 0);
         fixture.is_silent = true;
         fixture
     }
@@ -132,10 +132,29 @@ fn r1_slow_answer_to_a_train_lengthens_the_timeout() {
     let round_trip = params.max_round_trip * 2;
 
     fixture.run_until(|_, steps| steps.len() == 2);
-    fixture.monitor.on_probe_answered(&fixture.suspect, round_trip);
-    fixture.monitor.on_response(&fixture.suspect, now(fixture.ms), &params);
+    fixture.monitor.on_answer(&fixture.suspect, round_trip, now(fixture.ms), &params);
 
     let steps = fixture.run_until(|_, steps| steps.len() == 2);
     let timeout = Duration::from_millis(steps[1].0 - steps[0].0);
     assert!(timeout > round_trip, "{timeout:?}");
+}
+
+#[test]
+fn r1_longest_timeout_does_not_delay_the_accusation_beyond_its_bound() {
+    for (can_probe, rebuttals) in [(true, 0), (true, 1), (true, 2), (false, 0)] {
+        let mut fixture = Fixture::new();
+        let params = *fixture.members.params();
+        fixture.can_probe = can_probe;
+
+        fixture.run_until(|_, steps| steps.len() == 2);
+        fixture.monitor.on_acked(&fixture.suspect, params.patience, now(fixture.ms), &params);
+        fixture.run_until(|_, steps| steps.len() == 1);
+        fixture.monitor.on_acked(&fixture.suspect, params.patience, now(fixture.ms), &params);
+        for _ in 0..rebuttals {
+            fixture.monitor.on_rebuttal(&params, now(fixture.ms).mono);
+        }
+
+        let (time, ..) = fixture.accuse();
+        assert!(time <= params.gossip_time + params.check_duration(), "{time:?}");
+    }
 }

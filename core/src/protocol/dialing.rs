@@ -2,6 +2,7 @@
 
 use super::Protocol;
 use crate::{MemberId, Mono, Now, api::link_error::LinkError, links::DialEvent, liveness::Route};
+use core::time::Duration;
 
 impl Protocol {
     /// Handles [`Input::NeedLink`](crate::Input::NeedLink).
@@ -84,7 +85,13 @@ impl Protocol {
     }
 
     /// Handles the verified answer to a probe from [`Protocol::probe_directly`].
-    pub(super) fn on_direct_answer(&mut self, member: MemberId, route: Route, now: Now) {
+    pub(super) fn on_direct_answer(
+        &mut self,
+        member: MemberId,
+        route: Route,
+        rtt: Duration,
+        now: Now,
+    ) {
         self.probes.direct().cancel(&member);
 
         // The member has missed a ping on its link but answers at an address, so the link may be
@@ -92,7 +99,7 @@ impl Protocol {
         if self.monitor.is_silent(&member) && route != Route::Link {
             self.start_keep_alive(member, now.mono);
         }
-        self.monitor.on_response(&member, now, self.membership.params());
+        self.monitor.on_answer(&member, rtt, now, self.membership.params());
         self.liveness.on_reached_directly(member, now.mono);
 
         // The monitor dials ring neighbours itself, because it limits the number of concurrent

@@ -106,6 +106,14 @@ impl Protocol {
 
         let direct =
             self.with_probes(|probes, trust, ctx| probes.direct().on_answer(answer, trust, ctx));
+        let params = self.membership.params();
+        if let Some((member, _, round_trip)) = direct
+            && round_trip > params.answer_age_max()
+        {
+            self.monitor.on_old_answer(&member, round_trip, params, now.mono);
+            return true;
+        }
+
         let answered = direct.map(|(member, route, _)| (member, route)).or_else(|| {
             self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx))
         });
@@ -116,8 +124,7 @@ impl Protocol {
             self.on_reachable(member, addr, now.mono);
         }
         if let Some((_, _, round_trip)) = direct {
-            self.monitor.on_probe_answered(&member, round_trip);
-            self.on_direct_answer(member, route, now);
+            self.on_direct_answer(member, route, round_trip, now);
             return true;
         }
 

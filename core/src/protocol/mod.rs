@@ -398,7 +398,7 @@ impl Protocol {
             verified,
             failed,
             work: self.work_done(),
-            pings_missed: self.monitor.missed(),
+            pings_missed: self.monitor.lost_pings(),
             accusations_received: self.intake.accusation_counts(),
             syncs: self.dissemination.reconciler().syncs(),
             unknown: self.counters.unknown + self.messages.unknown(),

@@ -315,6 +315,12 @@ impl View<'_> {
         (!draining.needs_note()).then_some(known_at)
     }
 
+    /// Returns `true` while this member slows down because the network is [congested](crate::Notification::Congested)
+    /// (R25).
+    pub fn is_congested(&self) -> bool {
+        self.0.host.is_congested()
+    }
+
     /// Returns `true` while this member drains itself, because all of its paths lose most packets (R38).
     pub fn is_lossy(&self) -> bool {
         self.0.monitor.loss().is_lossy()

@@ -295,7 +295,7 @@ pub const METRICS: &[Metric] = &[
         misbehaviour,
     ),
     counter("pings_sent", "", "Pings sent", |sample| count(sample.core.pings)),
-    counter("pings_missed", "", "Pings that timed out", |sample| count(sample.core.pings_missed)),
+    counter("pings_missed", "", "Pings that were lost, not counting those that were answered late", |sample| count(sample.core.pings_missed)),
     counter(
         "ping_failures",
         "",
@@ -329,7 +329,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "slowdown",
         "",
-        "Factor by which this member stretches its timers because it is short of CPU time, from 1 (normal) to 32",
+        "Factor by which this member stretches its timers because it is short of CPU time or the network is congested, from 1 (normal) to 32",
         |sample| count(sample.slowdown.into()),
     ),
     counter("sent", "purpose", "Bytes sent to members, by purpose", |sample| {

@@ -321,6 +321,9 @@ impl Event {
             Notification::Stalled { late_ms } => {
                 Self::Notice(Notice::Stalled { late_ms: *late_ms })
             }
+            Notification::Congested { delay_ms } => {
+                Self::Problem(Problem::Congested { delay_ms: *delay_ms })
+            }
             Notification::Overloaded { slowdown } => {
                 Self::Problem(Problem::Overloaded { slowdown: *slowdown })
             }

@@ -181,13 +181,13 @@ impl fmt::Display for Notice {
             Self::Misbehaviour { member, what } => write!(f, "{} {what}", name(member)),
             Self::Slow { member, rtt_ms, is_distant: true } => write!(
                 f,
-                "{} is {rtt_ms} ms away, too far for this cluster's parameters: use the preset `wan`, or \
-                 increase the patience",
+                "{} keeps taking {rtt_ms} ms to respond: unless a link is full, it is too far for this cluster's \
+                 preset, and needs the preset `wan`, which is made for round trips of up to 1 s",
                 name(member)
             ),
             Self::Slow { member, rtt_ms, is_distant: false } => write!(
                 f,
-                "{} took {rtt_ms} ms to respond: check both hosts for pauses, overload and packet loss",
+                "{} took {rtt_ms} ms to respond: check both hosts for pauses and overload, and the path for a full link",
                 name(member)
             ),
             Self::NoteFlood { member, accusers: None, .. } => write!(

@@ -66,6 +66,14 @@ pub enum Problem {
         /// longer for its peers, and so detects crashes later.
         slowdown: u32,
     },
+    /// The responses of at least two peers keep taking much longer than they used to, as they do behind a full link
+    /// with a deep queue. The member sends less meanwhile, and takes four times as long to detect a crash.
+    ///
+    /// Ends once no responses have been late for a while, which is 10 s by default.
+    Congested {
+        /// The additional delay in milliseconds, when the problem began.
+        delay_ms: u64,
+    },
     /// The member's state cannot be saved. It keeps running and retrying.
     ///
     /// Ends when all pending state is saved.
@@ -219,6 +227,7 @@ impl Problem {
             | Self::CaClockWrong { .. }
             | Self::SendFailed { .. }
             | Self::Overloaded { .. }
+            | Self::Congested { .. }
             | Self::SaveFailed { .. }
             | Self::SelfDrained
             | Self::SeedsUnreachable { .. }
@@ -245,13 +254,13 @@ impl fmt::Display for Problem {
             Self::Lossy { member, loss_percent, is_local: false } => write!(
                 f,
                 "{} has missed {loss_percent} % of this member's pings: check its host and the path to it for \
-                 packet loss and overload",
+                 packet loss; {FULL_LINK_ADVICE}",
                 name(member)
             ),
             Self::Lossy { member, loss_percent, is_local: true } => write!(
                 f,
                 "this member, {}, loses pings to several peers, {loss_percent} % to one of them: check this \
-                 host's network for packet loss",
+                 host's network for packet loss; {FULL_LINK_ADVICE}",
                 name(member)
             ),
             Self::SelfDrained => f.write_str(
@@ -302,6 +311,12 @@ impl fmt::Display for Problem {
                 "this member is slow, and takes up to {slowdown} times as long to detect a crash: \
                  check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
+            Self::Congested { delay_ms } => write!(
+                f,
+                "responses from several peers take {delay_ms} ms longer than before, so this member sends less and \
+                 detects crashes later: a link is full, or a route has become longer; if this lasts or recurs, \
+                 widen that link, shorten its queue, or use the preset `wan`"
+            ),
             Self::SeedsUnreachable { seeds } => {
                 f.write_str("cannot connect to any seed that offers a view of the cluster")?;
                 if !seeds.is_empty() {
@@ -326,8 +341,8 @@ impl fmt::Display for Problem {
             ),
             Self::AddressUnreachable { addrs, was_reachable: true, .. } => write!(
                 f,
-                "the CA no longer reaches this member at {}: check for packet loss, a changed firewall, \
-                 or a reduced MTU",
+                "the CA no longer reaches this member at {}: check for packet loss, a full link, a changed \
+                 firewall, or a reduced MTU",
                 join(addrs)
             ),
             Self::AddressUnreachable { addrs, source, was_reachable: false } => {
@@ -391,7 +406,8 @@ impl ProblemKind {
             Self::DuplicateIdentity => "peers no longer refuse this member as a duplicate",
             Self::CaClockWrong => "the CA's clock is no longer suspected",
             Self::SendFailed => "packets no longer fail to be sent",
-            Self::Overloaded => "this member runs at full speed again",
+            Self::Overloaded => "this member is no longer short of CPU time",
+            Self::Congested => "this member no longer slows down for congestion",
             Self::SaveFailed => "state saved after earlier failures",
             Self::SelfDrained => "this member no longer drains itself for packet loss",
             Self::RequestsShed => "is no longer sent more requests than it can complete",
@@ -410,13 +426,20 @@ impl ProblemKind {
     }
 }
 
+/// A full link with a short queue delays packets too little to count as congested, and only shows as loss.
+const FULL_LINK_ADVICE: &str = "if a link is merely full, widen it or use the preset `wan`";
+
 /// QUIC needs 1,200 bytes of UDP payload, to which IPv6 and UDP add 48.
 pub(super) const MTU_ADVICE: &str = "check that the MTU is at least 1,248 bytes on the whole path";
 
 /// Returns the reason for failed dials to a member that answers probes. Only silence suggests that large packets
 /// are lost.
 pub(super) fn explain_dial_error(error: LinkError) -> String {
-    if error == LinkError::TimedOut { MTU_ADVICE.to_owned() } else { error.to_string() }
+    if error == LinkError::TimedOut {
+        format!("{MTU_ADVICE}; {FULL_LINK_ADVICE}")
+    } else {
+        error.to_string()
+    }
 }
 
 fn join(addrs: &[impl ToString]) -> String {
