@@ -62,12 +62,12 @@ impl Invariant for AuditBound {
         let can_learn_from =
             crashed.max(observer.paused_until).max(observer.joined.unwrap_or(observation.at));
         let is_answered = observation.at.since(can_learn_from)
-            <= snapshot.params.check_duration() * snapshot.truth.slowdown;
+            <= snapshot.params.check_duration() * snapshot.truth.cpu_slowdown;
 
         let generation =
             Wall::from_unix_millis(view.member(member).map_or(0, |member| member.generation));
         let age = snapshot.world.clocks(observation.observer).wall.since(generation);
-        if !is_answered && age > JUST_STARTED * snapshot.truth.slowdown {
+        if !is_answered && age > JUST_STARTED * snapshot.truth.cpu_slowdown {
             let detail = format!(
                 "member {} reports member {subject} up {:.1?} after it crashed",
                 observation.observer,
@@ -79,6 +79,10 @@ impl Invariant for AuditBound {
 }
 
 fn bound(snapshot: &WorldSnapshot<'_>) -> Duration {
-    let members = snapshot.world.len() as u32;
-    snapshot.params.audit_bound(members, snapshot.world.has_packets()) * snapshot.truth.slowdown
+    let WorldSnapshot { world, truth, params, .. } = *snapshot;
+
+    // The greater of the two slowdowns applies, not their product.
+    let congestion = truth.congestion_slowdown(snapshot.now()).div_ceil(truth.cpu_slowdown);
+    params.audit_bound_with(congestion, world.len() as u32, world.has_packets())
+        * truth.cpu_slowdown
 }

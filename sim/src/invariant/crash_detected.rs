@@ -8,7 +8,7 @@
 //! A member that left or was revoked needs no monitor. During a partition, a revocation only
 //! applies on the sides that have the revocation list (R18).
 //!
-//! If CPU time is limited, the bound grows with the highest slowdown of any member (R25).
+//! If the scenario limits CPU time or causes congestion, the bound grows with the slowdown (R25).
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, WorldSnapshot};
@@ -28,7 +28,7 @@ impl Invariant for CrashDetected {
         // exited.
         let bound = |subject| {
             if has_crashed(subject) {
-                snapshot.params.detection * truth.slowdown
+                snapshot.params.detection * truth.slowdown(snapshot.now())
             } else {
                 snapshot.bound()
             }

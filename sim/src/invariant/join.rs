@@ -9,7 +9,7 @@
 //! not part of the join, and may wait up to 5 s for a reprobe. `stays-listed` bounds it instead, and so does
 //! `recovery` where it applies.
 //!
-//! If CPU time is limited, both bounds grow with the slowdown (R25). Without packets, a liveness check needs a
+//! If the scenario limits CPU time or causes congestion, both bounds grow with the slowdown (R25). Without packets, a liveness check needs a
 //! dial, which may have to wait a second after a dial to an old address (R24).
 //!
 //! A member has synced once it has a note for the current generation of every correct member that
@@ -92,7 +92,7 @@ impl Invariant for Join {
         let truth = snapshot.truth;
         let backoff =
             if snapshot.world.has_packets() { Duration::ZERO } else { DEMAND_DIAL_INTERVAL };
-        let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.slowdown;
+        let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.slowdown(now);
 
         self.newcomers.retain(|newcomer, Newcomer { synced, removed }| {
             // A sync needs links that deliver. `recovery` bounds the time to replace them.
@@ -108,7 +108,7 @@ impl Invariant for Join {
                 Some(synced) => synced.fault(snapshot, *newcomer, removed),
                 None => {
                     *synced = Synced::find(snapshot, *newcomer);
-                    let since = now - snapshot.params.detection * truth.slowdown;
+                    let since = now - snapshot.params.detection * truth.slowdown(now);
                     let is_late = synced.is_none() && start < since;
                     if !is_late {
                         return true;

@@ -47,7 +47,7 @@ fn check(
     findings: &mut Findings,
 ) {
     let truth = snapshot.truth;
-    let since = snapshot.now() - snapshot.bound() * truth.slowdown;
+    let since = snapshot.now() - snapshot.bound() * truth.slowdown(snapshot.now());
     let has_run = |member: usize| {
         let fact = &truth.facts[member];
         let has_restarted = fact.last_epoch > 0 && fact.started >= Some(since);

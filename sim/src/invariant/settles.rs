@@ -1,16 +1,16 @@
 //! The cluster settles (R36): a [fixed time](crate::world::snapshot::settling::bound) after the scenario has last
 //! stressed it, nothing remains of that stress, even behind a slow link.
 //!
-//! - The members send at most [`TRAFFIC_FACTOR`] times as much as before the first stress.
+//! - Without a workload, the members send at most [`TRAFFIC_FACTOR`] times as much as before the first stress.
 //! - Each member sees exactly the running members as live.
 //! - No member is slowed down or has drained itself, and every problem that has opened since the first stress has
 //!   closed.
 //!
-//! This applies to up to 100 members. A link that is not [wide enough](crate::world::snapshot::settling::is_wide) is a
+//! This applies to up to 100 members. A link that is not [wide enough](crate::world::snapshot::settling::LinkRule) is a
 //! lasting stress.
 
 use super::{Findings, Invariant, lost::is_connected, recovery::MEMBERS_MAX};
-use crate::world::snapshot::WorldSnapshot;
+use crate::world::snapshot::{MemberFacts, WorldSnapshot};
 use core::time::Duration;
 use ifrit_core::Mono;
 use ifrit_node::ProblemKind;
@@ -44,12 +44,19 @@ impl Invariant for Settles {
         if snapshot.world.len() > MEMBERS_MAX {
             return;
         }
+
+        // A workload's traffic is not the members' own, and its values may have to wait for their budget.
+        let is_busy = |until: Mono| snapshot.now() < until + snapshot.values_delay_max();
+        if snapshot.truth.busy_until.is_some_and(is_busy) || has_costly_absence(snapshot) {
+            self.window = None;
+        }
+
         let Some(stressed_until) = snapshot.truth.stressed_until else {
             return self.measure_before(snapshot);
         };
 
         let after = snapshot.now().since(stressed_until);
-        if after < snapshot.truth.settling_time {
+        if snapshot.truth.is_settling(snapshot.now()) {
             self.window = None;
             return;
         }
@@ -68,7 +75,7 @@ impl Invariant for Settles {
 
 impl Settles {
     fn measure_before(&mut self, snapshot: &WorldSnapshot<'_>) {
-        self.rate_before = self.rate(snapshot).unwrap_or_default();
+        self.rate_before = self.rate(snapshot).unwrap_or(self.rate_before);
 
         let problems =
             |member| snapshot.world.problems(member).map(move |it| (member, it.problem.kind()));
@@ -88,7 +95,7 @@ impl Settles {
     /// Returns the bytes per member and second in the current measurement, once that has lasted for [`WINDOW`].
     fn rate(&mut self, snapshot: &WorldSnapshot<'_>) -> Option<f64> {
         let total = sent(snapshot);
-        let (start, at_start) = *self.window.get_or_insert((snapshot.now(), total));
+        let (start, at_start) = *self.window.get_or_insert_with(|| (snapshot.now(), total));
 
         let elapsed = snapshot.now().since(start);
         let running = snapshot.world.running().len().max(1);
@@ -127,6 +134,12 @@ impl Settles {
             problems.find(|it| !self.problems_before.contains(&(member, it.problem.kind())))?;
         is_connected(snapshot, member, None).then(|| format!("reports that {}", open.problem))
     }
+}
+
+/// Returns `true` if a member is absent on a transport without packets, on which looking for it costs handshakes.
+fn has_costly_absence(snapshot: &WorldSnapshot<'_>) -> bool {
+    let is_absent = |fact: &MemberFacts| fact.started.is_some() && !fact.is_present();
+    !snapshot.world.has_packets() && snapshot.truth.facts.iter().any(is_absent)
 }
 
 fn present(snapshot: &WorldSnapshot<'_>) -> impl Iterator<Item = usize> {

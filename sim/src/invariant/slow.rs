@@ -1,5 +1,8 @@
 //! A member reports when all of its pings take longer than half the gossip time (R5). Without this
 //! report, there would be no indication of why members go down.
+//!
+//! A member reports congestion only if the scenario has delayed the responses of several members (R25). Crashes,
+//! pauses, loss and a single attacker must not slow it down.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};
@@ -15,9 +18,23 @@ pub(super) struct Slow {
 }
 
 impl Invariant for Slow {
-    fn on_notice(&mut self, _: &WorldSnapshot<'_>, observation: &Observation, _: &mut Findings) {
-        if let Notification::Slow { .. } = observation.notice {
-            self.reported.insert(observation.observer, observation.at);
+    fn on_notice(
+        &mut self,
+        snapshot: &WorldSnapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
+        let Observation { observer, at, ref notice } = *observation;
+        if let Notification::Slow { .. } = notice {
+            self.reported.insert(observer, at);
+        }
+
+        if let Notification::Congested { .. } = notice
+            && snapshot.truth.facts[observer].correct
+            && snapshot.truth.congestion_slowdown(at) == 1
+        {
+            let detail = format!("member {observer} reports congestion, which no fault explains");
+            findings.violation(Some(observer), detail);
         }
     }
 

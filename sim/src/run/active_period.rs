@@ -53,6 +53,10 @@ impl Interceptor for ActivePeriod {
             ctx.wake_at(self.from);
         } else if self.is_open(ctx) {
             self.inner.on_wake(ctx);
+        } else {
+            // These effects would otherwise outlast the attack.
+            ctx.drop_packets(0);
+            ctx.delay_packets(Duration::ZERO);
         }
     }
 

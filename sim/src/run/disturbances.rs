@@ -6,14 +6,14 @@ use crate::{
     world::{
         Capacity, Cpu, World,
         net::{Impairment, Latency, PathEffect, PathFault},
-        snapshot::{GroundTruth, MemberConditions, MemberFacts, Period, settling},
+        snapshot::{
+            GroundTruth, MemberConditions, MemberFacts, Period,
+            settling::{self, LinkRule},
+        },
     },
 };
 use core::time::Duration;
-use ifrit_core::{
-    Mono,
-    params::{Params, Preset},
-};
+use ifrit_core::{Mono, params::Params};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -74,7 +74,7 @@ pub(super) struct Disturbances {
     limits: HostLimits,
     /// Maximum clock skew in milliseconds.
     max_clock_skew: u64,
-    preset: Preset,
+    link_rule: Option<LinkRule>,
     params: Params,
     /// Whether some site has a link that is too narrow for the cluster to settle.
     has_narrow_site: bool,
@@ -127,19 +127,17 @@ struct Ended {
 impl Disturbances {
     pub(super) fn new(scenario: &Scenario, members: usize, params: &Params) -> Self {
         let cpu_share = if let Some(Cpu::Share(share)) = scenario.cpu { Some(share) } else { None };
-        let is_narrow = |site: &Site| {
-            let pairs = site.ids().len() * members.saturating_sub(site.ids().len());
-            site.links().any(|(_, link)| !settling::is_wide(link, pairs, scenario.preset))
-        };
+        let link_rule = LinkRule::of(scenario.preset, params);
+        let are_sites_wide = link_rule.is_some_and(|rule| are_wide(&scenario.site, members, rule));
 
         Self {
             latency: scenario.links.latency,
             loss: scenario.links.loss,
             limits: HostLimits { cpu_share, bandwidth: scenario.links.bandwidth },
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
-            preset: scenario.preset,
+            link_rule,
             params: *params,
-            has_narrow_site: scenario.site.iter().any(is_narrow),
+            has_narrow_site: !scenario.site.is_empty() && !are_sites_wide,
             active: BTreeMap::new(),
             begun: 0,
             ended: vec![Ended { disturbance: Mono::ORIGIN, partition: Mono::ORIGIN }; members],
@@ -254,7 +252,7 @@ impl Disturbances {
     pub(super) fn is_stressful(&self) -> bool {
         let is_wide = |rate| {
             let peers = self.ended.len() - 1;
-            settling::is_wide(Capacity::of_host(rate), peers, self.preset)
+            self.link_rule.is_some_and(|rule| rule.is_wide(Capacity::of_host(rate), peers))
         };
         let is_tolerated = |kind: &DisturbanceKind| match kind {
             DisturbanceKind::Bandwidth(rate) => is_wide(*rate),
@@ -270,9 +268,14 @@ impl Disturbances {
     }
 
     /// Returns an upper bound on any round trip, apart from queues and reordering.
-    pub(super) fn longest_round_trip(&self) -> Duration {
+    fn longest_round_trip(&self) -> Duration {
         let added: Duration = self.impairments().map(|impairment| impairment.delay).sum();
         (self.latency.maximum() + added) * 2
+    }
+
+    /// Returns the most by which a round trip can exceed the shortest one, apart from queues and reordering.
+    pub(super) fn delay_variation(&self) -> Duration {
+        self.longest_round_trip() - self.latency.minimum() * 2
     }
 
     /// Returns the most that each steady loss or delay does to a packet.
@@ -467,4 +470,19 @@ impl Disturbances {
             }
         }
     }
+}
+
+/// Returns `true` if the links of all sites are wide enough for a cluster of `members` to settle.
+fn are_wide(sites: &[Site], members: usize, rule: LinkRule) -> bool {
+    let is_wide = |site: &Site| {
+        let pairs = site.ids().len() * members.saturating_sub(site.ids().len());
+        site.links().all(|(_, link)| rule.is_wide(link, pairs))
+    };
+
+    // A round trip passes the queues of at most two sites.
+    let queues = |site: &Site| site.links().map(|(_, link)| link.queue).sum::<Duration>();
+    let mut queues = Vec::from_iter(sites.iter().map(queues));
+    queues.sort_unstable();
+
+    sites.iter().all(is_wide) && queues.iter().rev().take(2).sum::<Duration>() <= rule.queues_max
 }

@@ -251,12 +251,13 @@ impl Stats {
 
     /// Finishes the run and returns the crashes that were not detected in time.
     pub(super) fn end(&mut self, truth: &GroundTruth, now: Mono) -> &[Undetected] {
+        let bound = truth.grace * truth.congestion_slowdown(now);
         for (member, crash) in &self.crashes {
             let waiting = Vec::from_iter(self.waiting(*member, truth, now));
             self.history[crash.index].missed_by = waiting.len() as u64;
 
             // Members cannot be expected to have detected a very recent crash.
-            let late = waiting.iter().filter(|delay| delay.waited >= truth.grace);
+            let late = waiting.iter().filter(|delay| delay.waited >= bound);
             let observers: Vec<_> = late.map(|delay| delay.observer).collect();
             if !observers.is_empty() {
                 self.undetected.push(Undetected { member: *member, at: crash.at, observers });

@@ -26,7 +26,7 @@ pub const BUNDLED: &[Bundled] = bundle! {
     "public incidents": "split-sites", "failing-switch", "lossy-gateway", "mass-reboot", "starved-hosts";
     "crashes and pauses": "crash", "crash-half", "pauses", "churn-study";
     "operations": "leave", "restart", "rolling-restart";
-    "network faults": "partition-alone", "one-bad-link", "outages", "bursts", "two-regions";
+    "network faults": "partition-alone", "one-bad-link", "outages", "bursts", "two-regions", "edge-site";
     "clocks": "skew", "ca-clock-jump";
     "attacks": "liar", "surrounded", "no-gossip", "flipped-bits";
     "application traffic": "messages", "values";

@@ -464,6 +464,16 @@ impl Scenario {
         !is_limited && !has_fault && self.adversary.is_empty() && self.links.loss <= 0.05
     }
 
+    /// Returns `true` if a lease or a certificate may end during the run, at least on some clock.
+    pub(crate) fn may_forget(&self, params: &params::Params) -> bool {
+        let ends_validity = |at: &At| {
+            matches!(at.action, ScenarioAction::Skew { .. } | ScenarioAction::Certificate { .. })
+        };
+        self.until >= params.lease / 2
+            || self.changes_identities()
+            || self.at.iter().any(ends_validity)
+    }
+
     /// Returns `true` if the rate of some link is limited throughout the run.
     pub(crate) fn has_limited_links(&self) -> bool {
         self.links.bandwidth.is_some() || !self.site.is_empty()

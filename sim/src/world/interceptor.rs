@@ -115,6 +115,7 @@ pub(crate) enum Effect {
     Dial(MemberId),
     CloseLink(MemberId),
     DropPackets { ppm: u32 },
+    DelayPackets(Duration),
     Crash,
 }
 
@@ -147,6 +148,11 @@ impl AdversaryCtx<'_> {
     /// Starts dropping `ppm` parts per million of the member's incoming and outgoing packets.
     pub fn drop_packets(&mut self, ppm: u32) {
         self.actions.push(AdversaryAction::Effect(Effect::DropPackets { ppm }));
+    }
+
+    /// Starts delaying the member's outgoing packets, including its transport's acknowledgements.
+    pub fn delay_packets(&mut self, delay: Duration) {
+        self.actions.push(AdversaryAction::Effect(Effect::DelayPackets(delay)));
     }
 
     /// Crashes the member's process.

@@ -774,6 +774,7 @@ impl World {
                 self.deliver_event(node, CoreInput::LinkDown { member: to });
             }
             Effect::DropPackets { ppm } => self.net.conditions.adversary_loss_ppm[node] = ppm,
+            Effect::DelayPackets(delay) => self.net.conditions.adversary_delay[node] = delay,
             Effect::Crash => {
                 self.crashed_adversaries.push((self.now(), node));
                 self.crash(node);

@@ -15,13 +15,17 @@ use ifrit_sim::{
 use std::ops::Range;
 
 fn assert_recovery(theme: &str, seeds: Range<u64>) {
+    assert_holds("recovery", theme, seeds);
+}
+
+fn assert_holds(invariant: &str, theme: &str, seeds: Range<u64>) {
     let mut failed = Vec::new();
     for seed in seeds {
         let name = generated_name(Some(theme), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).unwrap();
 
-        assert!(!outcome.not_exercised.contains(&"recovery".to_owned()), "{name}");
+        assert!(!outcome.not_exercised.contains(&invariant.to_owned()), "{name}");
         if !outcome.passed() {
             failed.push((run_command(&name, seed, scenario.settings()), outcome.violations));
         }
@@ -43,6 +47,11 @@ fn cores_without_packets_recover() {
 #[ignore = "slow; run by .ci/run"]
 fn large_clusters_of_cores_recover() {
     assert_recovery("recovery-at-scale", 0..2);
+}
+
+#[test]
+fn sites_settle() {
+    assert_holds("settles", "sites", 0..12);
 }
 
 #[test]

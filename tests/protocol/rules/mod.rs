@@ -5,6 +5,7 @@
 mod accusations;
 mod accused;
 mod audits;
+mod congestion;
 mod crash;
 mod first_hand;
 mod flapping;

@@ -17,6 +17,12 @@ fn bit_flipper() {
     assert!(world.run_until_condition(s(600), is_blamed).is_some());
 }
 
+#[test]
+fn congestion_faker() {
+    let world = run_attack("congestion-faker", "", s(60));
+    assert!(count_notifications(&world, |it| matches!(it, Notification::Congested { .. })) > 0);
+}
+
 /// Each file in `strategies/` must have a test named after its strategy.
 #[test]
 fn every_strategy_has_matching_test() {

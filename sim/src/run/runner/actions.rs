@@ -149,7 +149,7 @@ impl Runner<'_> {
             ScenarioAction::Tamper(selector) => {
                 self.each(selector, occurrence, |runner, member, _| {
                     runner.state.world.tamper_with(member);
-                    runner.has_lasting_fault = true;
+                    runner.is_tampered = true;
                     runner.chooser.release(member);
                     true
                 })?

@@ -129,8 +129,8 @@ pub(crate) struct Runner<'a> {
     lists: u64,
     /// Whether the CA has rotated its root.
     is_rotated: bool,
-    /// Whether CPU time is limited, or an attacker tampers with packets.
-    has_lasting_fault: bool,
+    /// Whether an attacker tampers with packets.
+    is_tampered: bool,
     /// Number of values published so far, which makes each a new one.
     publications: u64,
     events_before: u64,
@@ -169,6 +169,7 @@ impl<'a> Runner<'a> {
         let calm = if calm.is_zero() { Mono::ORIGIN } else { origin + calm };
         let mut truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
         truth.is_healthy = scenario.is_healthy();
+        truth.may_forget = scenario.may_forget(&params);
 
         let mut runner = Self {
             scenario,
@@ -197,7 +198,7 @@ impl<'a> Runner<'a> {
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
-            has_lasting_fault: scenario.cpu.is_some(),
+            is_tampered: false,
             publications: 0,
             events_before: world.journal().events_handled(),
             meter: Meter::start(),
@@ -535,10 +536,10 @@ impl<'a> Runner<'a> {
 
         let RunState { world, truth, .. } = &mut self.state;
         self.disturbances.record_starvation(world, truth);
-        truth.slowdown = (0..world.len())
+        truth.cpu_slowdown = (0..world.len())
             .filter(|member| !world.cpu_time(*member).is_zero())
-            .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))
-            .fold(truth.slowdown, u32::max);
+            .filter_map(|member| Some(world.running_member(member)?.view().params().cpu_slowdown))
+            .fold(truth.cpu_slowdown, u32::max);
 
         self.check_invariants(|invariant, snapshot, findings| {
             invariant.on_second(snapshot, findings)
@@ -608,9 +609,10 @@ impl<'a> Runner<'a> {
 
     /// Updates the disturbances, the ground truth and the expected views after a change.
     fn refresh(&mut self) {
+        let has_lasting_fault = self.has_lasting_fault() || self.scenario.has_limited_links();
         let RunState { world, truth, .. } = &mut self.state;
         self.disturbances.apply(world, truth);
-        truth.has_fault |= self.has_lasting_fault || self.scenario.has_limited_links();
+        truth.has_fault |= has_lasting_fault;
         truth.spread_lists();
 
         self.record_stress();

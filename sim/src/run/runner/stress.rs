@@ -1,9 +1,19 @@
 //! Records when the scenario stresses the cluster. Only stress excuses a saturated link, or a cluster that has not
 //! settled, so nothing here depends on what the members do.
 
-use super::{RunState, Runner};
-use crate::scenario::{Adversary, NO_STRATEGY, ScenarioAction, Start};
+use super::{RunState, Runner, SECOND};
+use crate::{
+    scenario::{Adversary, CallKind, NO_STRATEGY, ScenarioAction, Start},
+    world::Capacity,
+};
 use core::time::Duration;
+
+/// Bytes that a call, a message or a value needs in addition to its contents.
+const OVERHEAD: f64 = 300.0;
+/// Bytes that one member's greetings need, including their handshakes.
+const GREETINGS: f64 = 64_000.0;
+/// Size of a full packet, for which even the shortest queue has room.
+const PACKET: u64 = 1500;
 
 impl Runner<'_> {
     /// Records the stress that is in progress. This is called after each change, and every second.
@@ -19,49 +29,128 @@ impl Runner<'_> {
         let is_starting = self.scenario.start == Start::Bootstrap && elapsed.is_zero();
 
         if is_starting
-            || self.has_lasting_fault
+            || self.has_lasting_fault()
             || self.disturbances.is_stressful()
             || self.scenario.adversary.iter().any(is_attacking)
         {
             self.state.truth.record_stress(now);
         }
+        if self.delays_responses() {
+            self.state.truth.delayed_at = Some(now);
+        }
+    }
+
+    /// Returns `true` if CPU time is limited throughout the run, or an attacker tampers with packets.
+    pub(super) fn has_lasting_fault(&self) -> bool {
+        self.scenario.cpu.is_some() || self.is_tampered
+    }
+
+    /// Returns `true` if injected latency, two attackers, tampering or a limit on CPU time can make the responses of
+    /// several members late (R25).
+    fn delays_responses(&self) -> bool {
+        let RunState { world, params, .. } = &self.state;
+        let attackers = world.net.conditions.adversary_delay.iter().filter(|it| !it.is_zero());
+
+        // Only a limit on CPU time can overload a member.
+        let recently = Some(world.now() - SECOND * 2);
+        let is_overloaded = |member| world.overloaded_at(member) >= recently;
+
+        self.disturbances.delay_variation() > params.slow_rtt()
+            || attackers.count() >= 2
+            || self.is_tampered
+            || (0..world.len()).any(is_overloaded)
     }
 
     /// Records the stress of an action, which has affected `groups`.
     pub(super) fn record_action(&mut self, action: &ScenarioAction, groups: &[Vec<usize>]) {
-        let duration = match action {
-            ScenarioAction::Pause { span, .. } => *span,
-            ScenarioAction::Load(load) => load.span + load.timeout(),
+        let callers = groups.first().map_or(0, Vec::len) as f64;
+        let pairs = groups.iter().map(Vec::len).product::<usize>() as f64;
+        let everybody = self.state.world.len() as f64;
+
+        match action {
             ScenarioAction::Send { bytes, count, .. } => {
-                let pairs: usize = groups.iter().map(Vec::len).product();
-                self.transfer_time(pairs as f64 * *bytes as f64 * f64::from(*count))
+                self.record_workload(pairs * f64::from(*count) * (*bytes as f64 + OVERHEAD), None);
             }
+            ScenarioAction::Publish { bytes, .. } => {
+                self.record_workload(callers * everybody * (*bytes as f64 + OVERHEAD), None);
+            }
+            ScenarioAction::Greet(_) => self.record_workload(callers * GREETINGS, None),
+            ScenarioAction::Load(load) => {
+                let workload = load.workload();
+                let flows =
+                    if load.call == CallKind::Broadcast { callers * everybody } else { pairs };
+                let rounds =
+                    1.0 + load.span.as_secs_f64() / workload.interval.as_secs_f64().max(1e-6);
+                let size = (load.bytes + load.response_bytes) as f64 + OVERHEAD;
+
+                let bytes = flows * workload.concurrency as f64 * rounds * size;
+                self.record_workload(bytes, Some(load.span + load.timeout()));
+            }
+            ScenarioAction::Pause { span, .. } => self.record_stress_for(*span),
             // The copy keeps running.
-            ScenarioAction::Twin(_) => self.scenario.until,
-            _ => Duration::ZERO,
-        };
+            ScenarioAction::Twin(_) => self.record_stress_for(self.scenario.until),
+            _ => self.record_stress_for(Duration::ZERO),
+        }
+    }
+
+    fn record_stress_for(&mut self, duration: Duration) {
         self.state.truth.record_stress(self.state.world.now() + duration);
     }
 
-    /// Returns the time that the narrowest link needs for `bytes`, if half of its rate is overhead.
-    fn transfer_time(&self, bytes: f64) -> Duration {
+    /// Records a workload of this many `bytes`, which ends after `span` or else once they have been sent. It is a
+    /// stress only if it can keep the narrowest link half full.
+    fn record_workload(&mut self, bytes: f64, span: Option<Duration>) {
+        let narrowest = self.limited_links().map(|link| link.rate).min();
+        let seconds = narrowest.map_or(0.0, |rate| 2.0 * bytes / rate as f64);
+        let transfer =
+            Duration::from_secs_f64(seconds.min(2.0 * self.scenario.until.as_secs_f64()));
+
+        let duration = span.unwrap_or(transfer);
+        if transfer >= span.unwrap_or_else(|| self.state.params.slow_rtt()) {
+            self.record_stress_for(duration);
+        }
+
+        let RunState { world, truth, .. } = &mut self.state;
+        truth.busy_until = truth.busy_until.max(Some(world.now() + duration));
+    }
+
+    /// Returns the links whose rate the scenario limits at some time.
+    fn limited_links(&self) -> impl Iterator<Item = Capacity> {
         let scenario = self.scenario;
-        let shared = scenario.site.iter().flat_map(|site| site.links()).map(|(_, link)| link.rate);
         let temporary = scenario.at.iter().filter_map(|at| match at.action {
             ScenarioAction::Bandwidth { rate, .. } => Some(rate),
             _ => None,
         });
 
-        let narrowest = shared.chain(temporary).chain(scenario.links.bandwidth).min();
-        let seconds = narrowest.map_or(0.0, |rate| 2.0 * bytes / rate as f64);
-        Duration::from_secs_f64(seconds.min(scenario.until.as_secs_f64()))
+        // A round trip passes the uplinks of two hosts.
+        let own = temporary.chain(scenario.links.bandwidth).min().map(Capacity::of_host);
+        let shared = scenario.site.iter().flat_map(|site| site.links()).map(|(_, link)| link);
+        shared.chain(own).chain(own)
     }
 
-    /// Tells the ground truth which links have been saturated.
+    /// Tells the ground truth which links have been saturated. That excuses something only while the cluster is stressed
+    /// or settling. At any other time, the members themselves have filled the link.
     pub(super) fn record_saturation(&mut self) {
         let RunState { world, truth, .. } = &mut self.state;
+        let mut latest = None;
         for (member, at) in world.net.saturated() {
-            truth.record_saturation(member, at);
+            if truth.is_settling(at) {
+                truth.history.record_saturation(member, at);
+                latest = latest.max(Some(at));
+            }
+        }
+        let Some(at) = latest else { return };
+
+        let queue =
+            |link: Capacity| link.queue.max(Duration::from_millis(PACKET * 1000 / link.rate));
+        let delay =
+            self.limited_links().map(queue).sum::<Duration>() + self.disturbances.delay_variation();
+
+        // Records may have to pass through a saturated link.
+        let RunState { truth, params, .. } = &mut self.state;
+        truth.slow_until = truth.slow_until.max(at);
+        if delay > params.slow_rtt() {
+            truth.delayed_at = truth.delayed_at.max(latest);
         }
     }
 }

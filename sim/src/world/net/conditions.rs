@@ -127,6 +127,8 @@ pub struct Conditions {
     pub adversary_loss_ppm: Vec<u32>,
     /// Per member, the extra latency of its packets in both directions.
     pub member_delay: Vec<Duration>,
+    /// Per member, the time by which its adversary delays its outgoing packets.
+    pub adversary_delay: Vec<Duration>,
     /// Packet duplication rate, in ppm. Only full nodes see duplicates: simulated links drop them,
     /// as QUIC does.
     pub duplicate_ppm: u32,
@@ -157,6 +159,7 @@ impl Conditions {
             member_loss_ppm: vec![0; members],
             adversary_loss_ppm: vec![0; members],
             member_delay: vec![Duration::ZERO; members],
+            adversary_delay: vec![Duration::ZERO; members],
             duplicate_ppm: 0,
             reorder_ppm: 0,
             is_ordered: false,
@@ -255,6 +258,7 @@ impl Conditions {
         let extra = if is_reordered { draw(!n) + self.latency.mean() * 2 } else { Duration::ZERO };
         let added = self.member_delay[source]
             + self.member_delay[destination]
+            + self.adversary_delay[source]
             + self.path_faults.impairment(source, destination).delay;
         draw(n) + extra + added
     }

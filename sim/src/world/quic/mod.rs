@@ -49,6 +49,7 @@ impl fmt::Display for Stack {
 pub const SENDING_STRATEGIES: &[&str] = &[
     "false-accuser",
     "chain-accuser",
+    "congestion-faker",
     "equivocator",
     "epoch-pumper",
     "flooder",

@@ -161,7 +161,7 @@ impl ConditionHistory {
     }
 
     /// Records the last time at which the uplink of `member` was saturated.
-    pub(super) fn record_saturation(&mut self, member: usize, at: Mono) {
+    pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
         self.saturated_at[member] = self.saturated_at[member].max(Some(at));
     }
 

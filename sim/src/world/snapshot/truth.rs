@@ -3,7 +3,7 @@
 
 use super::{ConditionHistory, Excuse, ledger::Ledger, settling};
 use core::time::Duration;
-use ifrit_core::{Mono, Wall, params::Params};
+use ifrit_core::{Mono, Wall, internals::CONGESTION_SLOWDOWN, params::Params};
 use std::collections::BTreeMap;
 
 /// The ground truth about one member.
@@ -136,10 +136,12 @@ pub struct GroundTruth {
     pub last_disturbance: Mono,
     /// Time at which a fault last began or ended so far, or at which the run started.
     pub last_fault: Mono,
-    /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a workload or a link that
-    /// is too narrow.
+    /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a link that is too narrow,
+    /// or a workload that can fill a link.
     pub stressed_until: Option<Mono>,
-    /// Time after that within which the cluster must settle.
+    /// Time until which any workload has caused traffic so far.
+    pub busy_until: Option<Mono>,
+    /// Time after the stress within which the cluster must settle.
     pub settling_time: Duration,
     /// Time at which links were last severed.
     pub severed: Option<Mono>,
@@ -150,8 +152,13 @@ pub struct GroundTruth {
     pub is_healthy: bool,
     /// Time until which messages may take longer than the gossip time.
     pub slow_until: Mono,
-    /// The highest slowdown (R25) so far among members with limited CPU time, or 1.
-    pub slowdown: u32,
+    /// The highest slowdown (R25) that a limit on CPU time has caused so far, or 1.
+    pub cpu_slowdown: u32,
+    /// Last time at which the scenario has delayed the responses of several members enough to look like congestion.
+    pub delayed_at: Option<Mono>,
+    congestion_memory: Duration,
+    /// Whether members may forget each other, because the scenario lets leases or certificates end.
+    pub may_forget: bool,
     /// The commands that the real CA has acknowledged, which must take effect.
     pub(crate) ledger: Ledger,
 }
@@ -199,12 +206,16 @@ impl GroundTruth {
             last_disturbance,
             last_fault: now,
             stressed_until: None,
+            busy_until: None,
             settling_time: settling::bound(params),
             severed: None,
             has_fault: false,
             is_healthy: false,
             slow_until: Mono::ORIGIN,
-            slowdown: 1,
+            cpu_slowdown: 1,
+            delayed_at: None,
+            congestion_memory: params.congestion_memory(),
+            may_forget: true,
             ledger: Ledger::default(),
         }
     }
@@ -214,14 +225,21 @@ impl GroundTruth {
         self.stressed_until = self.stressed_until.max(Some(until));
     }
 
-    /// Records that a link of `member` was saturated at `at`. That excuses something only while the cluster is stressed
-    /// or settling. At any other time, the members themselves have filled the link.
-    pub(crate) fn record_saturation(&mut self, member: usize, at: Mono) {
-        if self.stressed_until.is_some_and(|until| at < until + self.settling_time) {
-            self.history.record_saturation(member, at);
-            // Records may have to pass through this member.
-            self.slow_until = self.slow_until.max(at);
-        }
+    /// Returns `true` if the cluster was stressed at `at`, or still had time to settle.
+    pub(crate) fn is_settling(&self, at: Mono) -> bool {
+        self.stressed_until.is_some_and(|until| at < until + self.settling_time)
+    }
+
+    /// Returns the slowdown that the scenario may have caused through congestion (R25), or 1. It applies until the
+    /// members have forgotten the congestion, and for one more detection bound.
+    pub fn congestion_slowdown(&self, now: Mono) -> u32 {
+        let is_recent = |at: Mono| now < at + self.congestion_memory + self.grace;
+        if self.delayed_at.is_some_and(is_recent) { CONGESTION_SLOWDOWN } else { 1 }
+    }
+
+    /// Returns the factor by which bounds grow, because the scenario limits CPU time or causes congestion.
+    pub fn slowdown(&self, now: Mono) -> u32 {
+        self.cpu_slowdown.max(self.congestion_slowdown(now))
     }
 
     /// Returns `true` if `member` is disturbed, or was disturbed less than the detection bound ago.

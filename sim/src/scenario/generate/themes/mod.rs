@@ -79,6 +79,7 @@ const WEIGHTS: &[(usize, Theme)] = &[
     (1, recovery::without_packets),
     (1, recovery::clients),
     (2, late_rebuttals),
+    (2, sites::sites),
 ];
 
 /// Returns the themes in turn, so that a sweep has each in its exact share. A random choice can miss the rare ones.

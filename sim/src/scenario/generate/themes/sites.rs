@@ -1,7 +1,7 @@
 //! The theme `sites`: some members share slow links with deep queues, and are shaken until they must settle.
 
 use super::{Draft, deployments::group, line};
-use crate::world::snapshot::settling;
+use crate::world::snapshot::settling::{self, LinkRule};
 use ifrit_core::params::{ClusterSpec, Params, Preset};
 
 /// Time of the first fault. The traffic before it is the level to which the cluster must return.
@@ -15,6 +15,10 @@ pub(super) fn sites(draft: &mut Draft) {
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Wan]);
     draft.spec = ClusterSpec { members: draft.rng.pick(&[50, 1000]), ..ClusterSpec::default() };
     line(&mut draft.keys, format_args!("stack = \"client\""));
+
+    if draft.rng.below(5) == 0 {
+        line(&mut draft.keys, format_args!("start = \"bootstrap\""));
+    }
 
     let inside = 1 + draft.rng.below(draft.members / 2);
     let outside = draft.members - inside;
@@ -41,14 +45,17 @@ pub(super) fn sites(draft: &mut Draft) {
 
 /// Adds links that are wide enough for `pairs` of members, often only just.
 fn add_site(draft: &mut Draft, pairs: u64) {
-    let narrowest = settling::narrowest(pairs as usize, draft.preset).expect("preset has a rule");
+    let params = Params::derive(&draft.cluster());
+    let rule = LinkRule::of(draft.preset, &params).expect("the preset has a rule");
     let limited: &[&str] =
         draft.rng.pick(&[&["uplink"][..], &["uplink"], &["downlink"], &["uplink", "downlink"]]);
 
     line(&mut draft.tables, format_args!("\n[[site]]\nmembers = {SITE}"));
     for link in limited {
-        let rate = narrowest.rate * draft.rng.pick(&[1, 1, 2, 4]);
-        let queue_ms = narrowest.queue.as_millis() / draft.rng.pick(&[1, 1, 2, 4, 20]);
+        let rate = rule.rate_min(pairs as usize) * draft.rng.pick(&[1, 1, 2, 4]);
+        let longest_ms = rule.queues_max.as_millis() as u64 / limited.len() as u64;
+        let queue_ms = longest_ms / draft.rng.pick(&[1, 1, 2, 4, 20]);
+        let queue_ms = queue_ms.max((settling::BUFFER_MIN * 1000).div_ceil(rate));
         line(
             &mut draft.tables,
             format_args!("{link} = {{ rate = {rate}, queue = \"{queue_ms}ms\" }}"),
