@@ -546,4 +546,9 @@ impl World {
     pub fn take_crashed_adversaries(&mut self) -> Vec<(Mono, usize)> {
         core::mem::take(&mut self.crashed_adversaries)
     }
+
+    /// Returns the members that have failed to start at their scheduled time since the last call.
+    pub(crate) fn take_failed_starts(&mut self) -> Vec<usize> {
+        core::mem::take(&mut self.failed_starts)
+    }
 }

@@ -267,6 +267,8 @@ pub struct World {
     observations: Vec<Observation>,
     /// Adversaries that crashed their own processes, with the crash times.
     crashed_adversaries: Vec<(Mono, usize)>,
+    /// Members that failed to start at their scheduled time.
+    failed_starts: Vec<usize>,
     journal: Journal,
     pub(crate) steps: Arc<StepLog>,
     pub(crate) greetings: Greetings,
@@ -335,6 +337,7 @@ impl World {
             quic_origin,
             observations: Vec::new(),
             crashed_adversaries: Vec::new(),
+            failed_starts: Vec::new(),
             journal: Journal::default(),
             steps: Arc::default(),
             greetings: Greetings::default(),

@@ -79,6 +79,9 @@ impl World {
             EventKind::Start => {
                 self.schedule.charge(cpu::START);
                 self.start(node);
+                if !self.has_process(node) {
+                    self.failed_starts.push(node);
+                }
             }
             EventKind::Stop => self.stop(node),
             EventKind::Resume => self.resume(node),

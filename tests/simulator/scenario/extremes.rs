@@ -132,3 +132,24 @@ proptest! {
         _ = run(&scenario.unwrap(), seed);
     }
 }
+
+#[test]
+fn member_that_fails_to_start_in_a_bootstrap_is_not_an_observer() {
+    let text = r#"
+        format = 1
+        name = "x"
+        members = 2
+        until = "3s"
+        start = "bootstrap"
+
+        [[at]]
+        t = "0s"
+        do = { skew = { members = { ids = [1] }, by = "-87600h" } }
+
+        [[at]]
+        t = "0s"
+        do = { crash = { ids = [0] } }
+    "#;
+    let outcome = run(&Scenario::parse("x.toml", text, None).unwrap(), 1).unwrap();
+    assert!(outcome.passed(), "{:#?}", outcome.violations);
+}

@@ -464,19 +464,22 @@ impl Runner<'_> {
 
     pub(super) fn start(&mut self, member: usize, now: Mono) {
         self.set_wanted(member, true);
-        let RunState { world, truth, .. } = &mut self.state;
-        world.start(member);
-        if world.running_member(member).is_none() {
-            let fact = &mut truth.facts[member];
-            fact.refused = Some(FailedStart {
-                at: now,
-                has_expired: fact.expires.is_some_and(|at| at <= world.wall()),
-                is_skewed: world.clocks(member).wall != world.wall(),
-            });
-            return;
+        self.state.world.start(member);
+        match self.state.world.running_member(member) {
+            Some(_) => self.on_started(member, now),
+            None => self.on_failed_start(member, now),
         }
+    }
 
-        self.on_started(member, now);
+    /// Records that a member's node has not started.
+    pub(super) fn on_failed_start(&mut self, member: usize, now: Mono) {
+        let RunState { world, truth, .. } = &mut self.state;
+        let fact = &mut truth.facts[member];
+        fact.refused = Some(FailedStart {
+            at: now,
+            has_expired: fact.expires.is_some_and(|at| at <= world.wall()),
+            is_skewed: world.clocks(member).wall != world.wall(),
+        });
     }
 
     /// Records that a member's node is running.

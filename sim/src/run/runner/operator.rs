@@ -77,6 +77,16 @@ impl Runner<'_> {
     /// Brings the ground truth up to date with members that have started late, or stopped by themselves.
     pub(super) fn follow_processes(&mut self) {
         let now = self.state.world.now();
+
+        // The ground truth counts the members of a bootstrap as running from the beginning.
+        for member in self.state.world.take_failed_starts() {
+            self.on_failed_start(member, now);
+            if self.state.truth.facts[member].is_running() {
+                self.on_exit(member, now);
+                self.refresh_views();
+            }
+        }
+
         for member in 0..self.state.truth.ledger.members.len() {
             let fact = self.state.truth.facts[member];
             let view = self.state.world.running_member(member).map(|real| real.view());
