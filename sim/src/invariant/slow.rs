@@ -2,7 +2,7 @@
 //! report, there would be no indication of why members go down.
 //!
 //! A member reports congestion only if the scenario has delayed the responses of several members (R25). Crashes,
-//! pauses, loss and a single attacker must not slow it down.
+//! separate pauses, loss and a single attacker must not slow it down.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};

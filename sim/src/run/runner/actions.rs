@@ -388,6 +388,8 @@ impl Runner<'_> {
 
     /// Records that a member has stopped without leaving.
     pub(super) fn on_exit(&mut self, member: usize, now: Mono) {
+        self.stalls.remove(&member);
+
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].crashed = Some(now);
         truth.facts[member].last_crash = Some(now);
@@ -621,6 +623,7 @@ impl Runner<'_> {
         let until = self.state.world.now() + span;
         for member in &paused {
             self.state.truth.facts[*member].paused_until = until;
+            self.record_pause(*member, span);
         }
 
         if span > self.state.params.patience {

@@ -41,7 +41,7 @@ use crate::{
 };
 use core::time::Duration;
 use ifrit_core::{Mono, Notification, params::Params};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of violations recorded per invariant.
 const VIOLATIONS_MAX: usize = 20;
@@ -131,6 +131,8 @@ pub(crate) struct Runner<'a> {
     is_rotated: bool,
     /// Whether an attacker tampers with packets.
     is_tampered: bool,
+    /// Each running member's latest pause that could delay a response.
+    stalls: BTreeMap<usize, stress::Stall>,
     /// Number of values published so far, which makes each a new one.
     publications: u64,
     events_before: u64,
@@ -199,6 +201,7 @@ impl<'a> Runner<'a> {
             lists: 0,
             is_rotated: false,
             is_tampered: false,
+            stalls: BTreeMap::new(),
             publications: 0,
             events_before: world.journal().events_handled(),
             meter: Meter::start(),

@@ -7,6 +7,7 @@ use crate::{
     world::Capacity,
 };
 use core::time::Duration;
+use ifrit_core::Mono;
 
 /// Bytes that a call, a message or a value needs in addition to its contents.
 const OVERHEAD: f64 = 300.0;
@@ -14,6 +15,14 @@ const OVERHEAD: f64 = 300.0;
 const GREETINGS: f64 = 64_000.0;
 /// Size of a full packet, for which even the shortest queue has room.
 const PACKET: u64 = 1500;
+
+/// A pause that can delay a response.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stall {
+    until: Mono,
+    /// Whether it follows another so closely that there may be no prompt response in between.
+    is_repeated: bool,
+}
 
 impl Runner<'_> {
     /// Records the stress that is in progress. This is called after each change, and every second.
@@ -45,20 +54,36 @@ impl Runner<'_> {
         self.scenario.cpu.is_some() || self.is_tampered
     }
 
-    /// Returns `true` if injected latency, two attackers, tampering or a limit on CPU time can make the responses of
-    /// several members late (R25).
+    /// Returns `true` if injected latency, two attackers or stalled members, tampering or a limit on CPU time can make
+    /// the responses of several members late (R25).
     fn delays_responses(&self) -> bool {
         let RunState { world, params, .. } = &self.state;
-        let attackers = world.net.conditions.adversary_delay.iter().filter(|it| !it.is_zero());
+        let is_delaying = |member: &usize| {
+            let stall = self.stalls.get(member);
+            !world.net.conditions.adversary_delay[*member].is_zero()
+                || stall.is_some_and(|stall| stall.is_repeated && world.now() <= stall.until)
+        };
 
         // Only a limit on CPU time can overload a member.
         let recently = Some(world.now() - SECOND * 2);
         let is_overloaded = |member| world.overloaded_at(member) >= recently;
 
         self.disturbances.delay_variation() > params.slow_rtt()
-            || attackers.count() >= 2
+            || (0..world.len()).filter(is_delaying).count() >= 2
             || self.is_tampered
             || (0..world.len()).any(is_overloaded)
+    }
+
+    /// Records that a member pauses for `span`. A short pause makes no response late, and a long one is like a crash.
+    pub(super) fn record_pause(&mut self, member: usize, span: Duration) {
+        let RunState { world, params, .. } = &self.state;
+        if span <= params.slow_rtt() || span > params.congestion_memory() {
+            return;
+        }
+
+        let previous = self.stalls.get(&member);
+        let is_repeated = previous.is_some_and(|it| world.now() < it.until + params.slow_rtt());
+        self.stalls.insert(member, Stall { until: world.now() + span, is_repeated });
     }
 
     /// Records the stress of an action, which has affected `groups`.
