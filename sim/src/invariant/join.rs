@@ -9,8 +9,8 @@
 //! not part of the join, and may wait up to 5 s for a reprobe. `stays-listed` bounds it instead, and so does
 //! `recovery` where it applies.
 //!
-//! If the scenario limits CPU time or causes congestion, both bounds grow with the slowdown (R25). Without packets, a liveness check needs a
-//! dial, which may have to wait a second after a dial to an old address (R24).
+//! If the scenario limits CPU time or causes congestion, both bounds grow with the slowdown (R25). Without packets,
+//! a liveness check needs a dial, which may have to wait a second after a dial to an old address (R24).
 //!
 //! A member has synced once it has a note for the current generation of every correct member that
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
