@@ -350,6 +350,11 @@ impl Shedder {
     pub(super) fn review(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
         self.pools.retain(|_, pool| {
             pool.0.retain(|_, flow| now < flow.until);
+
+            // The last flow would otherwise share a limit with an excluded one again, as soon as the exclusion ends.
+            if pool.members().nth(1).is_none() && pool.0.values().any(Starved::is_excluded) {
+                pool.0.retain(|_, flow| flow.is_excluded());
+            }
             !pool.0.is_empty()
         });
         self.flows.retain(|_, flow| {
