@@ -287,6 +287,9 @@ pub(crate) const BODY_WINDOWS_TOTAL: u64 = 64 * BODY_WINDOW_MAX;
 pub const SEND_WINDOW: u64 = 256 * 1024;
 /// Size to which that limit follows the congestion window. It allows 40 MB/s at a round-trip time of 100 ms.
 pub(crate) const SEND_WINDOW_MAX: u64 = SEND_WINDOW + 4 * STREAM_WINDOW_MAX;
+/// Bytes per second that this limit allows at the shortest round trip. More data would only wait in the peer's socket,
+/// ahead of small requests.
+pub(crate) const SEND_RATE_MAX: u64 = 1_000_000_000;
 /// Bytes that one flow may write to a link whose send window is full, before it is the next flow's turn. Sixteen
 /// flows thus get a turn in each round trip.
 pub(crate) const SEND_QUANTUM: usize = SEND_WINDOW as usize / 16;

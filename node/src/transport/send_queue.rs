@@ -13,7 +13,7 @@
 
 use crate::{
     limits::{
-        SEND_QUANTUM, SEND_WINDOW, SEND_WINDOW_MAX, SMALL_RESERVE,
+        SEND_QUANTUM, SEND_RATE_MAX, SEND_WINDOW, SEND_WINDOW_MAX, SMALL_RESERVE,
         fair::{RoundRobin, Usage, has_share},
     },
     types::flow::{Flow, Size},
@@ -118,7 +118,10 @@ impl SendQueue {
     ///
     /// The window does not shrink with the congestion window, because no flow would get a turn until the excess was sent.
     fn update_window(&mut self, conn: &mut Connection) {
-        let useful = conn.congestion_state().window().saturating_mul(2);
+        // On a short path, nothing is lost, so the congestion window grows far beyond what the path holds.
+        let path_max = (SEND_RATE_MAX as f64 * conn.min_rtt().as_secs_f64()) as u64;
+        let useful = conn.congestion_state().window().saturating_mul(2).min(path_max);
+
         self.window = self.window.max(useful).min(SEND_WINDOW_MAX);
         conn.set_send_window(self.window);
     }

@@ -1,7 +1,7 @@
 //! Tests under loss and congestion.
 
 use super::world::*;
-use crate::transport::LinkEvent;
+use crate::{limits::SEND_WINDOW, transport::LinkEvent};
 use ifrit_core::Lane;
 use std::time::Duration;
 
@@ -69,4 +69,24 @@ fn urgent_frames_overtake_bulk_data() {
     world.until(|world| world.end(2).frames.iter().any(|frame| frame.lane == Lane::Urgent));
     assert!(world.now.since(before) <= RTT * 2, "{:?}", world.now.since(before));
     assert!(world.end(2).frames.len() < 21, "bulk data should still be in flight");
+}
+
+#[test]
+fn send_window_grows_only_on_a_long_path() {
+    for (rtt, grows) in [(Duration::from_micros(200), false), (Duration::from_millis(20), true)] {
+        let mut world = World::new(2);
+        world.rtt = rtt;
+        world.dial(1, 2);
+        world.until(|world| world.linked(1, 2));
+
+        for batch in 1..=20 {
+            (0..16).for_each(|_| world.frame(1, 2, Lane::Sync, &[7; 30_000]));
+            world.until(|world| world.end(2).frames.len() == 16 * batch);
+        }
+
+        let transport = &mut world.end(1).transport;
+        let key = transport.open_stream(&id(2)).expect("link is up").link;
+        let window = transport.connections.by_key(key).expect("link is up").send_queue().0.window();
+        assert_eq!(window > SEND_WINDOW, grows, "{window} at {rtt:?}");
+    }
 }
