@@ -257,23 +257,29 @@ pub(crate) const ACK_RESERVE: u64 = 2 * MTU as u64;
 pub(crate) const MTU: u16 = 1200;
 /// Number of received packets after which an acknowledgement is overdue (RFC 9000, section 13.2.2).
 pub(crate) const ACK_THRESHOLD: u8 = 2;
-/// QUIC receive window of each stream; all streams of a link use the same value. It is 25 % larger
-/// than [`STREAM_WINDOW_MAX`], because quinn only sends a window update once an eighth of the
-/// window has been freed.
-pub const STREAM_WINDOW: u32 = 1280 * 1024;
+/// QUIC receive window of each stream; all streams of a link use the same value.
+pub const STREAM_WINDOW: u32 = quic_window(STREAM_WINDOW_MAX) as u32;
 /// Initial window of a message stream. An unread stream buffers no more than this.
 pub(crate) const STREAM_INITIAL_WINDOW: u64 = 64 * 1024;
-/// Maximum window of a message stream, reached once the application has read that many bytes.
-/// Allows 10 MB/s at a round-trip time of 100 ms.
-pub const STREAM_WINDOW_MAX: u64 = 1024 * 1024;
+/// Size to which the window of a message stream grows on any path, as the application reads. It covers the delays
+/// between the threads on a fast path. On a slow path, more would only wait in the bottleneck's queue, ahead of probes.
+pub(crate) const STREAM_BASE_WINDOW: u64 = STREAM_INITIAL_WINDOW + 512 * 1024;
+/// Maximum window of a message stream. It fills 100 Mbit/s at a round-trip time of 100 ms and 1 % loss.
+pub const STREAM_WINDOW_MAX: u64 = 4 * 1024 * 1024;
+/// Number of round trips of data that a larger window holds in addition to the data in flight: one for each of two
+/// retransmissions, and two so that the rate can grow quickly.
+pub(crate) const STREAM_SLACK_ROUND_TRIPS: u32 = 4;
+/// Upper bound of that slack. Without loss, the slack waits in the bottleneck's queue, where it delays probes.
+pub(crate) const STREAM_SLACK_MAX: Duration = Duration::from_millis(750);
 /// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all message streams of one peer.
-pub(crate) const STREAM_EXTRA_WINDOW_PER_PEER: u64 = 16 * STREAM_WINDOW_MAX;
+pub(crate) const STREAM_EXTRA_WINDOW_PER_PEER: u64 = 4 * STREAM_WINDOW_MAX;
 /// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all peers. Once this is exhausted,
 /// windows stop growing.
-pub(crate) const STREAM_EXTRA_WINDOW_TOTAL: u64 = 64 * STREAM_WINDOW_MAX;
-/// Maximum number of lanes that get a dedicated [`STREAM_WINDOW`] while the core is not reading
-/// them (80 MiB in total). Without it, a blocked lane would stall the other lanes of its link.
-pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = 64;
+pub(crate) const STREAM_EXTRA_WINDOW_TOTAL: u64 = 16 * STREAM_WINDOW_MAX;
+/// Receive window that a link gains for a lane that the core is not reading, so that the lane cannot block the others.
+pub(crate) const LANE_EXTRA_WINDOW: u64 = quic_window(STREAM_WINDOW as u64);
+/// Maximum number of lanes that have such a window: as many as fit into 80 MiB.
+pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = (80 * 1024 * 1024 / LANE_EXTRA_WINDOW) as usize;
 /// Base receive window of a link, excluding `LANE_EXTRA_WINDOWS_MAX` and the credit granted to
 /// message streams. It exceeds [`SEND_WINDOW`] plus three times `LANE_RESERVE`, so that
 /// lower-priority lanes cannot fill it.
@@ -286,7 +292,7 @@ pub(crate) const BODY_WINDOWS_TOTAL: u64 = 64 * BODY_WINDOW_MAX;
 /// Initial limit on the unacknowledged bytes across the streams of a link.
 pub const SEND_WINDOW: u64 = 256 * 1024;
 /// Size to which that limit follows the congestion window. It allows 40 MB/s at a round-trip time of 100 ms.
-pub(crate) const SEND_WINDOW_MAX: u64 = SEND_WINDOW + 4 * STREAM_WINDOW_MAX;
+pub(crate) const SEND_WINDOW_MAX: u64 = SEND_WINDOW + STREAM_WINDOW_MAX;
 /// Bytes per second that this limit allows at the shortest round trip. More data would only wait in the peer's socket,
 /// ahead of small requests.
 pub(crate) const SEND_RATE_MAX: u64 = 1_000_000_000;
@@ -382,6 +388,12 @@ pub(crate) const OFFENDERS_MAX: usize = 32;
 /// Maximum bytes of trace data waiting to be written: enough for a disk that stalls for seconds
 /// under full load. Exceeding it leaves a gap in the trace.
 pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
+
+/// Returns the QUIC window that always has credit for `bytes` of unread data. quinn sends a window update only once an
+/// eighth of the window has been freed.
+const fn quic_window(bytes: u64) -> u64 {
+    bytes.div_ceil(7) * 8
+}
 
 /// Limits that each member can configure independently, because no other member relies on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -433,9 +433,8 @@ impl Link {
     /// Updates quinn's receive window after a lane gains or loses its extra window.
     pub(super) fn apply_receive_window(&mut self) {
         let wide_lanes = self.lanes_in.iter().flatten().filter(|lane| lane.wide).count() as u64;
-        let size = self
-            .receive_window
-            .set_needed(self.base_window + wide_lanes * u64::from(STREAM_WINDOW));
+        let size =
+            self.receive_window.set_needed(self.base_window + wide_lanes * LANE_EXTRA_WINDOW);
         self.conn.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
     }
 

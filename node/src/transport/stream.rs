@@ -9,6 +9,7 @@ use crate::types::flow::Flow;
 use bytes::Bytes;
 use quinn_proto::{Chunks, ReadError, VarInt, WriteError};
 use std::ops::Range;
+use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
@@ -240,6 +241,11 @@ impl<'a> FlowControl<'a> {
     /// Records that `bytes` of requests or responses have been read, which may grow the receive window.
     pub(crate) fn on_bodies_read(&mut self, bytes: usize) {
         self.connections.on_bodies_read(self.link, bytes);
+    }
+
+    /// Returns the shortest round trip that the link has seen.
+    pub(crate) fn min_round_trip(&mut self) -> Option<Duration> {
+        self.connections.by_key(self.link).map(|link| link.min_round_trip())
     }
 }
 

@@ -9,6 +9,9 @@
 //! id (u64, big-endian) and the total number of bytes that may be written to that stream (u64,
 //! big-endian). A peer that exceeds its credit blocks only its own link and uses no additional
 //! memory, because the link's window is the sum of all grants.
+//!
+//! Every window grows to [`STREAM_BASE_WINDOW`]. It grows further only if the stream is fast and its path is long, so
+//! that a stream on a slow path neither fills a deep queue nor uses up the budget of other streams.
 
 use crate::{
     app::{
@@ -20,8 +23,8 @@ use crate::{
     transport::{LinkKey, Read, Reset, StreamKey},
     types::flow::Flow,
 };
-use ifrit_core::MemberId;
-use std::collections::BTreeMap;
+use ifrit_core::{MemberId, Mono};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Size of an encoded grant, in bytes.
 const GRANT_LEN: usize = 16;
@@ -51,6 +54,7 @@ pub(crate) struct Window {
     /// Size of the receive window: the number of bytes by which the peer may be ahead of the
     /// reader.
     size: u64,
+    read_rate: ReadRate,
 }
 
 impl Default for Window {
@@ -61,6 +65,7 @@ impl Default for Window {
             granted: STREAM_INITIAL_WINDOW,
             read: 0,
             size: STREAM_INITIAL_WINDOW,
+            read_rate: ReadRate::default(),
         }
     }
 }
@@ -81,13 +86,77 @@ impl Window {
     pub(crate) fn on_written(&mut self, bytes: usize) {
         self.written += bytes as u64;
     }
+
+    /// Returns the size that the receive window needs: what the application reads in a round trip, plus some slack.
+    fn target(&self, round_trip: Duration) -> u64 {
+        let slack = (round_trip * STREAM_SLACK_ROUND_TRIPS).min(STREAM_SLACK_MAX);
+        let useful = self.read_rate.get() * (round_trip + slack).as_secs_f64();
+        (useful as u64).clamp(STREAM_BASE_WINDOW, STREAM_WINDOW_MAX)
+    }
+
+    /// Returns the part of the receive window that counts against the budgets.
+    fn extra(&self) -> Extra {
+        Extra {
+            all: self.size - STREAM_INITIAL_WINDOW,
+            large: self.size.saturating_sub(STREAM_BASE_WINDOW),
+        }
+    }
+}
+
+/// The rate at which the application reads a stream, sampled once per window.
+#[derive(Clone, Copy, Debug, Default)]
+struct ReadRate {
+    /// Start of the current sample, and the bytes that have been read since.
+    current: (Mono, u64),
+    /// The last two samples, in bytes per second.
+    samples: [f64; 2],
+}
+
+impl ReadRate {
+    fn on_read(&mut self, bytes: u64, window: u64, now: Mono) {
+        let (start, read) = &mut self.current;
+        *read += bytes;
+
+        if *read >= window {
+            self.samples = [self.samples[1], *read as f64 / now.since(*start).as_secs_f64()];
+            self.current = (now, 0);
+        }
+    }
+
+    /// Returns the last sample, but at most twice the one before. After a pause, the application reads a window in an
+    /// instant, so a low sample is followed by one that is far too high.
+    fn get(&self) -> f64 {
+        self.samples[1].min(2.0 * self.samples[0])
+    }
+}
+
+/// Bytes by which receive windows have grown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Extra {
+    /// The growth beyond [`STREAM_INITIAL_WINDOW`].
+    all: u64,
+    /// The part of `all` that is beyond [`STREAM_BASE_WINDOW`].
+    large: u64,
+}
+
+impl Extra {
+    /// Replaces one summand of this sum.
+    fn replace(&mut self, old: Self, new: Self) {
+        self.all = self.all - old.all + new.all;
+        self.large = self.large - old.large + new.large;
+    }
+}
+
+/// Returns the bytes that a peer may still take, given what it and all peers have taken from a budget.
+fn available(by_peer: u64, by_all: u64, peer_max: u64, total_max: u64) -> u64 {
+    peer_max.min((total_max - by_all).div_ceil(2)).saturating_sub(by_peer)
 }
 
 /// Flow control state of one link.
 #[derive(Debug, Default)]
 struct LinkCredit {
-    /// Total bytes granted to the link's streams in excess of [`STREAM_INITIAL_WINDOW`] each.
-    extra: u64,
+    /// The growth of the link's streams.
+    extra: Extra,
     /// Grants that have not been sent yet.
     pending: BTreeMap<StreamKey, u64>,
     send_stream: Option<StreamKey>,
@@ -100,27 +169,31 @@ struct LinkCredit {
 #[derive(Debug, Default)]
 pub(crate) struct Credit {
     links: BTreeMap<LinkKey, LinkCredit>,
-    /// Total bytes granted to all streams in excess of [`STREAM_INITIAL_WINDOW`] each.
-    extra: u64,
+    /// The growth of all streams.
+    extra: Extra,
 }
 
 impl Credit {
-    /// Returns the number of bytes by which a window of the given size may grow.
-    fn max_growth(&self, link: LinkKey, size: u64) -> u64 {
-        let peer_extra = self.links.get(&link).map_or(0, |share| share.extra);
-        let left = STREAM_EXTRA_WINDOW_TOTAL - self.extra;
-        let share = STREAM_EXTRA_WINDOW_PER_PEER.min(left.div_ceil(2));
-        size.min(STREAM_WINDOW_MAX - size).min(share.saturating_sub(peer_extra))
+    /// Returns the size up to which the budgets let a window grow.
+    ///
+    /// An idle stream keeps its window, so growth beyond the base window may use only half of each budget.
+    fn max_size(&self, link: LinkKey, size: u64) -> u64 {
+        let peer = self.links.get(&link).map(|share| share.extra).unwrap_or_default();
+        let (peer_max, total_max) = (STREAM_EXTRA_WINDOW_PER_PEER, STREAM_EXTRA_WINDOW_TOTAL);
+
+        let all = available(peer.all, self.extra.all, peer_max, total_max);
+        let large = available(peer.large, self.extra.large, peer_max / 2, total_max / 2);
+        (size + all).min(size.max(STREAM_BASE_WINDOW) + large)
     }
 
     pub(crate) fn remove_link(&mut self, link: LinkKey) {
         if let Some(share) = self.links.remove(&link) {
-            self.extra -= share.extra;
+            self.extra.replace(share.extra, Extra::default());
         }
     }
 
-    /// Records that the application has read `read` bytes. Once half of the window is consumed,
-    /// grows the window and grants the peer more credit.
+    /// Records that the application has read `read` bytes. Once an eighth of the window is consumed, grows the window
+    /// and grants the peer more credit. The rest of the window keeps the peer sending until the grant arrives.
     pub(crate) fn grant(
         &mut self,
         to: MemberId,
@@ -130,33 +203,38 @@ impl Credit {
         io: &mut Io<'_>,
     ) {
         window.read += read as u64;
-        if window.granted.saturating_sub(window.read) > window.size / 2 {
+        window.read_rate.on_read(read as u64, window.size, io.now.mono);
+
+        let consumed = window.read + window.size - window.granted;
+        if consumed < window.size / 8 {
             return;
         }
 
-        let growth = self.max_growth(key.link, window.size);
-        window.size += growth;
+        // The window at most triples per round trip, which keeps it ahead of slow start. It never shrinks.
+        let round_trip = io.transport.flow_control(key.link).min_round_trip().unwrap_or_default();
+        let target = window.target(round_trip).min(self.max_size(key.link, window.size));
+        let before = window.extra();
+        window.size = target.clamp(window.size, window.size + 2 * consumed);
         window.granted = window.read + window.size;
 
         // The stream's link is still open, so this never recreates the entry of a closed link.
         let share = self.links.entry(key.link).or_default();
-        share.extra += growth;
-        self.extra += growth;
+        share.extra.replace(before, window.extra());
+        self.extra.replace(before, window.extra());
         share.pending.insert(key, window.granted);
 
-        io.uses.set_extra_window(key.link, share.extra, io.transport);
+        io.uses.set_extra_window(key.link, share.extra.all, io.transport);
         self.send(to, key.link, io);
     }
 
     /// Releases the credit of a closed stream for use by other streams.
     pub(crate) fn release(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
         let Some(share) = self.links.get_mut(&key.link) else { return };
-        let extra = window.size - STREAM_INITIAL_WINDOW;
         share.pending.remove(&key);
-        share.extra -= extra;
-        self.extra -= extra;
+        share.extra.replace(window.extra(), Extra::default());
+        self.extra.replace(window.extra(), Extra::default());
 
-        io.uses.set_extra_window(key.link, share.extra, io.transport);
+        io.uses.set_extra_window(key.link, share.extra.all, io.transport);
     }
 
     /// Sends a link's pending grants, unless earlier ones are still queued. Discards them if the peer has stopped

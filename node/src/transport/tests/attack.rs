@@ -4,7 +4,8 @@ use super::world::*;
 use crate::{
     limits::{
         ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_GRACE, HALF_OPEN_MAX, MIGRATION_REFILL,
-        MIGRATIONS_BURST, RETRY_TOKEN_LIFETIME, UNVALIDATED_BURST, UNVALIDATED_REFILL,
+        MIGRATIONS_BURST, RETRY_TOKEN_LIFETIME, STREAM_WINDOW, UNVALIDATED_BURST,
+        UNVALIDATED_REFILL,
     },
     transport::LinkEvent,
 };
@@ -228,6 +229,22 @@ fn backpressured_lane_does_not_block_other_lanes() {
         "lane's enlarged window should be reclaimed"
     );
     assert!(!world.end(1).saw(&LinkEvent::Down { member: id(2) }));
+}
+
+#[test]
+fn full_lane_does_not_block_window_updates() {
+    let mut world = World::pair();
+    world.end(2).blocked_lanes.insert(Lane::Records);
+    let frame = vec![3; 30_000];
+
+    let frames = STREAM_WINDOW as usize / frame.len() + 2;
+    for lane in [Lane::Records, Lane::Sync] {
+        for _ in 0..frames {
+            world.frame(1, 2, lane, &frame);
+            world.run(Duration::from_millis(100));
+        }
+    }
+    world.until(|world| world.end(2).frames.len() == frames);
 }
 
 /// Returns a world in which peers without a valid certificate occupy all half-open slots with

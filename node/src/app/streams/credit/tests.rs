@@ -11,6 +11,15 @@ use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(30);
 
+/// Connects two members over a path with a round trip of 100 ms.
+fn long_path() -> World {
+    let mut world = World::new(2);
+    world.rtt = Duration::from_millis(100);
+    world.dial(1, 2);
+    world.until(|world| world.linked(1, 2));
+    world
+}
+
 /// Opens a stream from member 1 to member 2, waits until it is accepted, and returns the id on each
 /// side.
 fn open_and_accept(world: &mut World) -> (StreamId, StreamId) {
@@ -73,25 +82,80 @@ fn extra_credit(app: &mut App) -> u64 {
         app.parts.messages.window(*id).map(|window| window.size - STREAM_INITIAL_WINDOW)
     });
     let total = windows.sum();
-    assert_eq!(total, app.parts.messages.credit.extra);
+    assert_eq!(total, app.parts.messages.credit.extra.all);
     assert_eq!(
         total,
-        app.parts.messages.credit.links.values().map(|share| share.extra).sum::<u64>()
+        app.parts.messages.credit.links.values().map(|share| share.extra.all).sum::<u64>()
     );
     total
 }
 
 #[test]
 fn single_stream_saturates_wide_area_link() {
-    let mut world = World::pair();
-    world.rtt = Duration::from_millis(100);
+    let mut world = long_path();
     let stream = open_and_accept(&mut world);
     // Let QUIC's slow start finish.
     transfer(&mut world, stream, 16_000_000);
     let rate = transfer(&mut world, stream, 50_000_000);
     println!("{:.1} MB/s at an RTT of {:?}", rate / 1e6, world.rtt);
-    assert!(rate > 5e6, "{rate}");
+    assert!(rate > 25e6, "{rate}");
     assert_eq!(extra_credit(&mut world.end(2).app), STREAM_WINDOW_MAX - STREAM_INITIAL_WINDOW);
+}
+
+#[test]
+fn window_of_a_slow_stream_stays_small() {
+    let mut world = long_path();
+    let stream = open_and_accept(&mut world);
+
+    for _ in 0..50 {
+        transfer(&mut world, stream, 100_000);
+        world.run(Duration::from_millis(100));
+    }
+    assert_eq!(extra_credit(&mut world.end(2).app), STREAM_BASE_WINDOW - STREAM_INITIAL_WINDOW);
+}
+
+#[test]
+fn idle_streams_with_large_windows_leave_credit_for_others() {
+    let mut world = long_path();
+    for _ in 0..16 {
+        let stream = open_and_accept(&mut world);
+        transfer(&mut world, stream, 8_000_000);
+
+        let window = world.end(2).app.parts.messages.window(stream.1).expect("stream is open");
+        assert!(window.size >= STREAM_BASE_WINDOW, "{window:?}");
+    }
+    assert!(extra_credit(&mut world.end(2).app) > 3 * STREAM_WINDOW_MAX);
+}
+
+#[test]
+fn idle_streams_with_base_windows_leave_credit_for_a_large_one() {
+    let mut world = long_path();
+    for _ in 0..16 {
+        let stream = open_and_accept(&mut world);
+        transfer(&mut world, stream, 400_000);
+    }
+
+    let stream = open_and_accept(&mut world);
+    transfer(&mut world, stream, 16_000_000);
+    let window = world.end(2).app.parts.messages.window(stream.1).expect("stream is open");
+    assert_eq!(window.size, STREAM_WINDOW_MAX);
+}
+
+#[test]
+fn burst_after_a_pause_hardly_raises_the_read_rate() {
+    const CHUNK: u64 = 1000;
+    let (mut rate, mut now) = (ReadRate::default(), Mono::ORIGIN);
+
+    // A window has eight chunks. The reader takes one chunk per second, but pauses at each position in turn.
+    for position in 0..8 {
+        let delays = [1; 16].into_iter().chain([1].repeat(position)).chain([8]).chain([0; 7]);
+        for delay in delays {
+            now = now + Duration::from_secs(delay);
+            rate.on_read(CHUNK, 8 * CHUNK, now);
+            assert!(rate.get() <= 1.5 * CHUNK as f64, "{rate:?}");
+        }
+    }
+    assert!(rate.get() > 0.0);
 }
 
 #[test]
@@ -200,7 +264,7 @@ fn closed_link_leaves_no_credit_state() {
         |parts: &mut Parts, io: &mut Io<'_>| parts.messages.read_grants(credit_stream, 100, io);
     assert_eq!(end.session(now).with(read), 0);
     let credit = &end.app.parts.messages.credit;
-    assert!(credit.links.is_empty() && credit.extra == 0);
+    assert!(credit.links.is_empty() && credit.extra == Extra::default());
 }
 
 #[test]
