@@ -9,10 +9,10 @@
 //! - **Acknowledgements.** If both ends fill their windows at once, each withholds the acknowledgement that the
 //!   other needs, and the link stalls until a probe timeout.
 
-use crate::limits::WINDOW_FLOOR;
+use crate::limits::{MTU, WINDOW_FLOOR};
 use quinn_proto::{
     Connection, RttEstimator,
-    congestion::{Controller, ControllerFactory, Cubic, CubicConfig},
+    congestion::{Controller, ControllerFactory, Cubic},
 };
 use std::{
     any::Any,
@@ -24,13 +24,17 @@ use std::{
 };
 
 /// Factory for congestion controllers that have a [`Bypass`].
-#[derive(Debug, Default)]
-pub(super) struct BypassFactory(Arc<CubicConfig>);
+#[derive(Debug)]
+pub(super) struct BypassFactory;
 
 impl ControllerFactory for BypassFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
-        let inner = Box::new(Cubic::new(self.0.clone(), now, current_mtu));
-        Box::new(BypassController { inner, bypass: Bypass::default(), acked: None })
+        Box::new(BypassController {
+            cubic: Cubic::new(Arc::default(), now, current_mtu),
+            started: now,
+            bypass: Bypass::default(),
+            acked: None,
+        })
     }
 }
 
@@ -65,8 +69,11 @@ pub(super) fn last_acked(connection: &Connection) -> Option<Acked> {
     BypassController::of(connection)?.acked
 }
 
+#[derive(Clone)]
 struct BypassController {
-    inner: Box<dyn Controller>,
+    cubic: Cubic,
+    /// Time at which CUBIC was started, which happens again after each outage.
+    started: Instant,
     bypass: Bypass,
     /// The newest acknowledged packet.
     acked: Option<Acked>,
@@ -81,7 +88,7 @@ impl BypassController {
 
 impl Controller for BypassController {
     fn on_sent(&mut self, now: Instant, bytes: u64, last_packet_number: u64) {
-        self.inner.on_sent(now, bytes, last_packet_number);
+        self.cubic.on_sent(now, bytes, last_packet_number);
     }
 
     fn on_ack(
@@ -95,7 +102,8 @@ impl Controller for BypassController {
         if self.acked.is_none_or(|newest| newest.sent < sent) {
             self.acked = Some(Acked { sent, round_trip: now.saturating_duration_since(sent) });
         }
-        self.inner.on_ack(now, sent, bytes, app_limited, rtt);
+
+        self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
     fn on_end_acks(
@@ -105,7 +113,7 @@ impl Controller for BypassController {
         app_limited: bool,
         largest_acked: Option<u64>,
     ) {
-        self.inner.on_end_acks(now, in_flight, app_limited, largest_acked);
+        self.cubic.on_end_acks(now, in_flight, app_limited, largest_acked);
     }
 
     fn on_congestion_event(
@@ -115,28 +123,36 @@ impl Controller for BypassController {
         persistent: bool,
         lost_bytes: u64,
     ) {
-        self.inner.on_congestion_event(now, sent, persistent, lost_bytes);
+        // quinn reports an outage in several parts. A later part would end the new slow start at once.
+        if sent < self.started {
+            return;
+        }
+
+        // An outage says nothing about the path's capacity, so the link starts over, like a new one.
+        if persistent {
+            self.cubic = Cubic::new(Arc::default(), now, MTU);
+            self.started = now;
+            return;
+        }
+
+        self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
-        self.inner.on_mtu_update(new_mtu);
+        self.cubic.on_mtu_update(new_mtu);
     }
 
     fn window(&self) -> u64 {
         let excess = self.bypass.0.load(Ordering::Relaxed);
-        self.inner.window().max(WINDOW_FLOOR).saturating_add(excess)
+        self.cubic.window().max(WINDOW_FLOOR).saturating_add(excess)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self {
-            inner: self.inner.clone_box(),
-            bypass: self.bypass.clone(),
-            acked: self.acked,
-        })
+        Box::new(self.clone())
     }
 
     fn initial_window(&self) -> u64 {
-        self.inner.initial_window()
+        self.cubic.initial_window()
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
