@@ -1,5 +1,5 @@
-//! Congestion control that lets single packets exceed the window. The controller also tracks the newest
-//! acknowledged packet, which quinn-proto does not otherwise expose.
+//! quinn's CUBIC behind the [loss filter](super::loss_filter), with a window that single packets may exceed. The
+//! controller also tracks the newest acknowledged packet, which quinn-proto does not otherwise expose.
 //!
 //! While it has anything but acknowledgements to send, quinn-proto checks `in_flight + 1200 < window` before each
 //! packet. Two kinds of packet must not wait for that:
@@ -9,6 +9,7 @@
 //! - **Acknowledgements.** If both ends fill their windows at once, each withholds the acknowledgement that the
 //!   other needs, and the link stalls until a probe timeout.
 
+use super::loss_filter::{Cause, LossFilter};
 use crate::limits::{MTU, WINDOW_FLOOR};
 use quinn_proto::{
     Connection, RttEstimator,
@@ -32,6 +33,7 @@ impl ControllerFactory for BypassFactory {
         Box::new(BypassController {
             cubic: Cubic::new(Arc::default(), now, current_mtu),
             started: now,
+            loss_filter: LossFilter::new(now),
             bypass: Bypass::default(),
             acked: None,
         })
@@ -74,6 +76,7 @@ struct BypassController {
     cubic: Cubic,
     /// Time at which CUBIC was started, which happens again after each outage.
     started: Instant,
+    loss_filter: LossFilter,
     bypass: Bypass,
     /// The newest acknowledged packet.
     acked: Option<Acked>,
@@ -103,6 +106,7 @@ impl Controller for BypassController {
             self.acked = Some(Acked { sent, round_trip: now.saturating_duration_since(sent) });
         }
 
+        self.loss_filter.on_ack(now, sent, bytes, rtt.get(), rtt.min());
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
@@ -132,10 +136,16 @@ impl Controller for BypassController {
         if persistent {
             self.cubic = Cubic::new(Arc::default(), now, MTU);
             self.started = now;
+            self.loss_filter = LossFilter::new(now);
             return;
         }
 
-        self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
+        let is_ecn_mark = lost_bytes == 0;
+        if is_ecn_mark
+            || self.loss_filter.on_loss(lost_bytes, self.cubic.window()) == Cause::Congestion
+        {
+            self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
+        }
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {

@@ -32,6 +32,7 @@ mod lanes;
 mod lifecycle;
 mod link;
 mod log;
+mod loss_filter;
 mod peers;
 mod probe;
 mod queues;
