@@ -9,6 +9,7 @@ mod draining;
 mod gossip;
 mod load;
 mod overload;
+mod paths;
 mod promises;
 mod restarts;
 
