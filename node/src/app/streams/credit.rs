@@ -94,6 +94,15 @@ impl Window {
         (useful as u64).clamp(STREAM_BASE_WINDOW, STREAM_WINDOW_MAX)
     }
 
+    /// Moves the size towards `target`, but not above `max`. `consumed` bytes have been read since the last grant.
+    fn resize(&mut self, target: u64, max: u64, consumed: u64) {
+        // The rate fluctuates, so the window shrinks only if it is twice too large.
+        let wanted = self.size.clamp(target, 2 * target).min(max);
+
+        // Credit cannot be taken back. Tripling per round trip keeps the window ahead of slow start.
+        self.size = wanted.clamp(self.size.saturating_sub(consumed), self.size + 2 * consumed);
+    }
+
     /// Returns the part of the receive window that counts against the budgets.
     fn extra(&self) -> Extra {
         Extra {
@@ -192,7 +201,7 @@ impl Credit {
         }
     }
 
-    /// Records that the application has read `read` bytes. Once an eighth of the window is consumed, grows the window
+    /// Records that the application has read `read` bytes. Once an eighth of the window is consumed, resizes the window
     /// and grants the peer more credit. The rest of the window keeps the peer sending until the grant arrives.
     pub(crate) fn grant(
         &mut self,
@@ -210,11 +219,9 @@ impl Credit {
             return;
         }
 
-        // The window at most triples per round trip, which keeps it ahead of slow start. It never shrinks.
         let round_trip = io.transport.flow_control(key.link).min_round_trip().unwrap_or_default();
-        let target = window.target(round_trip).min(self.max_size(key.link, window.size));
         let before = window.extra();
-        window.size = target.clamp(window.size, window.size + 2 * consumed);
+        window.resize(window.target(round_trip), self.max_size(key.link, window.size), consumed);
         window.granted = window.read + window.size;
 
         // The stream's link is still open, so this never recreates the entry of a closed link.

@@ -115,6 +115,23 @@ fn window_of_a_slow_stream_stays_small() {
 }
 
 #[test]
+fn window_follows_the_rate_down_and_up_again() {
+    let mut world = long_path();
+    let stream = open_and_accept(&mut world);
+
+    for _ in 0..2 {
+        transfer(&mut world, stream, 20_000_000);
+        assert_eq!(extra_credit(&mut world.end(2).app), STREAM_WINDOW_MAX - STREAM_INITIAL_WINDOW);
+
+        for _ in 0..150 {
+            transfer(&mut world, stream, 100_000);
+            world.run(Duration::from_millis(100));
+        }
+        assert!(extra_credit(&mut world.end(2).app) < 2 * STREAM_BASE_WINDOW);
+    }
+}
+
+#[test]
 fn idle_streams_with_large_windows_leave_credit_for_others() {
     let mut world = long_path();
     for _ in 0..16 {
