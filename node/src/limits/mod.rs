@@ -256,11 +256,8 @@ pub(crate) const QUEUE_DELAY_DIVISOR: u32 = 4;
 /// Loss that is not taken for congestion on a path without a queue, as a percentage of the acknowledged bytes. Flows
 /// that share a very short queue cause slightly more loss than this.
 pub(crate) const LOSS_BUDGET_PERCENT: u64 = 4;
-/// Bytes by which loss may exceed that budget, because random losses sometimes cluster.
-pub(crate) const LOSS_BURST: u64 = 16 * MTU as u64;
-/// The burst is at least the congestion window divided by this, because quinn reports losses in larger batches on a
-/// faster path.
-pub(crate) const LOSS_BURST_DIVISOR: u64 = 32;
+/// Bytes by which loss may exceed that budget, because a radio link loses packets in bursts.
+pub(crate) const LOSS_BURST: u64 = 64 * MTU as u64;
 /// Bytes by which packets with an overdue acknowledgement may exceed the congestion window. Two packets allow for
 /// one that is still in flight, and keep the link responsive to congestion.
 pub(crate) const ACK_RESERVE: u64 = 2 * MTU as u64;

@@ -141,9 +141,7 @@ impl Controller for BypassController {
         }
 
         let is_ecn_mark = lost_bytes == 0;
-        if is_ecn_mark
-            || self.loss_filter.on_loss(lost_bytes, self.cubic.window()) == Cause::Congestion
-        {
+        if is_ecn_mark || self.loss_filter.on_loss(lost_bytes) == Cause::Congestion {
             self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
         }
     }

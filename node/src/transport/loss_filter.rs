@@ -10,7 +10,7 @@
 //!
 //! Delete this file once quinn has a maintained BBRv3 that is deterministic and passes `tests/library/paths.rs`.
 
-use crate::limits::{LOSS_BUDGET_PERCENT, LOSS_BURST, LOSS_BURST_DIVISOR, QUEUE_DELAY_DIVISOR};
+use crate::limits::{LOSS_BUDGET_PERCENT, LOSS_BURST, QUEUE_DELAY_DIVISOR};
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,11 +53,10 @@ impl LossFilter {
         self.lost = self.lost.saturating_sub(bytes * LOSS_BUDGET_PERCENT / 100);
     }
 
-    /// Counts lost bytes, given the congestion window, and returns the cause of the loss.
-    pub(super) fn on_loss(&mut self, bytes: u64, window: u64) -> Cause {
-        let burst = LOSS_BURST.max(window / LOSS_BURST_DIVISOR);
-        let exceeds_budget = self.lost + bytes > burst;
-        self.lost = burst.min(self.lost + bytes);
+    /// Counts lost bytes, and returns the cause of the loss.
+    pub(super) fn on_loss(&mut self, bytes: u64) -> Cause {
+        let exceeds_budget = self.lost + bytes > LOSS_BURST;
+        self.lost = LOSS_BURST.min(self.lost + bytes);
 
         if self.has_queue || exceeds_budget { Cause::Congestion } else { Cause::Random }
     }

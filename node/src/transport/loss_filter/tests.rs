@@ -17,7 +17,7 @@ impl Path {
         Self { filter: LossFilter::new(now), now, ack_delay: Duration::ZERO }
     }
 
-    /// Sends 2,000 packets, of which one in `lost_one_in` is lost, and the others have these round trips in turn.
+    /// Sends 10,000 packets, of which one in `lost_one_in` is lost, and the others have these round trips in turn.
     /// Returns `true` if a loss in the second half was taken for congestion.
     fn is_congested(&mut self, lost_one_in: usize, round_trips_ms: &[u64]) -> bool {
         let mut round_trips = round_trips_ms.iter().copied().map(Duration::from_millis).cycle();
@@ -25,11 +25,11 @@ impl Path {
         let smoothed = Duration::from_millis(mean);
         let mut is_congested = false;
 
-        for packet in 0..2000 {
+        for packet in 0..10_000 {
             self.now += Duration::from_millis(1);
             if packet % lost_one_in == 0 {
-                let cause = self.filter.on_loss(PACKET, 100 * PACKET);
-                is_congested |= cause == Cause::Congestion && packet >= 1000;
+                let cause = self.filter.on_loss(PACKET);
+                is_congested |= cause == Cause::Congestion && packet >= 5000;
             } else {
                 let sent =
                     self.now - round_trips.next().expect("the cycle is endless") - self.ack_delay;
@@ -70,7 +70,7 @@ fn delayed_acknowledgements_are_not_a_queue() {
 }
 
 #[test]
-fn tolerated_burst_grows_with_the_window() {
-    assert_eq!(Path::new().filter.on_loss(30 * PACKET, 100 * PACKET), Cause::Congestion);
-    assert_eq!(Path::new().filter.on_loss(30 * PACKET, 1000 * PACKET), Cause::Random);
+fn only_a_long_burst_of_loss_is_congestion() {
+    assert_eq!(Path::new().filter.on_loss(40 * PACKET), Cause::Random);
+    assert_eq!(Path::new().filter.on_loss(100 * PACKET), Cause::Congestion);
 }
