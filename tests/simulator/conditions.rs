@@ -65,7 +65,7 @@ fn jitter_lowers_the_throughput_only_with_reordering() {
             net.set_reordering(true);
         }
 
-        net.set_delay(Duration::from_millis(10), Duration::from_millis(12));
+        net.set_delay(Duration::from_millis(10), Duration::from_millis(20));
         let members = start(&mut net);
         latency(&mut net, &members[1], &members[0], 1_000_000).unwrap()
     });
