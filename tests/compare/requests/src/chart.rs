@@ -1,39 +1,37 @@
-//! Prints results, and draws them as line charts side by side.
+//! Prints results, and draws them as line charts, two in each row.
 
 use anyhow::Result;
 use plotters::prelude::*;
 
-const COLOURS: [RGBColor; 4] =
-    [RGBColor(0, 114, 178), RGBColor(213, 94, 0), RGBColor(86, 180, 233), RGBColor(230, 159, 0)];
+const COLOURS: [RGBColor; 3] = [RGBColor(0, 114, 178), RGBColor(213, 94, 0), RGBColor(0, 158, 115)];
 
 /// One chart, with a value of each series for each label.
 pub struct Panel {
-    title: &'static str,
+    title: String,
     labels: Vec<String>,
     series: Vec<(String, Vec<f64>)>,
 }
 
 impl Panel {
-    pub fn new(title: &'static str, labels: impl Into<Vec<String>>) -> Self {
-        let labels = labels.into();
-        println!("{title}: {}", labels.join(", "));
-        Self { title, labels, series: Vec::new() }
+    pub fn new(title: &str, labels: impl Into<Vec<String>>) -> Self {
+        Self { title: title.to_owned(), labels: labels.into(), series: Vec::new() }
     }
 
     pub fn add(&mut self, name: &str, values: Vec<f64>) {
-        println!("  {name}: {values:.2?}");
+        println!("{}; {name}: {values:.2?} at {}", self.title, self.labels.join(", "));
         self.series.push((name.to_owned(), values));
     }
 }
 
 /// Writes an SVG file. `axes` describes the horizontal and the vertical axis, which ends at `top`.
 pub fn draw(file: &str, axes: (&str, &str), top: f64, panels: &[Panel]) -> Result<()> {
-    let root = SVGBackend::new(file, (880, 340)).into_drawing_area();
+    let rows = panels.len().div_ceil(2);
+    let root = SVGBackend::new(file, (880, 340 * u32::try_from(rows)?)).into_drawing_area();
     root.fill(&WHITE)?;
 
-    for (area, panel) in root.split_evenly((1, panels.len())).iter().zip(panels) {
+    for (area, panel) in root.split_evenly((rows, 2)).iter().zip(panels) {
         let mut chart = ChartBuilder::on(area)
-            .caption(panel.title, ("sans-serif", 20))
+            .caption(&panel.title, ("sans-serif", 20))
             .margin(20)
             .x_label_area_size(40)
             .y_label_area_size(50)

@@ -6,8 +6,10 @@ use crate::{
 };
 use anyhow::Result;
 use bytes::{Buf, BufMut, Bytes};
-use std::{net::SocketAddr, time::Duration};
-use tokio::net::TcpListener;
+use hyper_util::rt::TokioIo;
+use nix::sys::socket::{setsockopt, sockopt};
+use std::{io, net::SocketAddr, time::Duration};
+use tokio::net::TcpSocket;
 use tokio_stream::{StreamExt, wrappers::TcpListenerStream};
 use tonic::{
     Request, Response, Status, Streaming,
@@ -18,6 +20,52 @@ use tonic::{
 };
 
 include!(concat!(env!("OUT_DIR"), "/compare.Peer.rs"));
+
+/// The names of the tuned stacks.
+pub const WITH_CUBIC: &str = "tonic with CUBIC";
+pub const WITH_BBR: &str = "tonic with BBR";
+/// HTTP/2 window and socket buffer of a tuned stack: twice the largest window of an Ifrit stream.
+const TUNED_WINDOW: u32 = 8 * 1024 * 1024;
+
+/// The settings of tonic and its socket.
+#[derive(Clone, Copy)]
+pub enum Tuning {
+    /// The defaults of tonic and of this machine.
+    Default,
+    /// One of the kernel's congestion control algorithms, with windows that suit a long path. This needs root.
+    LongPath(&'static str),
+}
+
+impl Tuning {
+    /// Returns the settings of the stack with this name.
+    pub fn of(stack: &str) -> Self {
+        match stack {
+            WITH_CUBIC => Self::LongPath("cubic"),
+            WITH_BBR => Self::LongPath("bbr"),
+            _ => Self::Default,
+        }
+    }
+
+    fn window(self) -> Option<u32> {
+        matches!(self, Self::LongPath(_)).then_some(TUNED_WINDOW)
+    }
+
+    /// Creates a socket, whose options an accepted connection inherits.
+    fn socket(self) -> io::Result<TcpSocket> {
+        let socket = TcpSocket::new_v4()?;
+        // This is tonic's default, but only for sockets of its own.
+        socket.set_nodelay(true)?;
+
+        if let Self::LongPath(algorithm) = self {
+            setsockopt(&socket, sockopt::TcpCongestion, &algorithm.into()).map_err(|error| {
+                io::Error::other(format!("cannot use {algorithm} ({error}): load tcp_{algorithm}"))
+            })?;
+            setsockopt(&socket, sockopt::SndBufForce, &(TUNED_WINDOW as usize))?;
+            setsockopt(&socket, sockopt::RcvBufForce, &(TUNED_WINDOW as usize))?;
+        }
+        Ok(socket)
+    }
+}
 
 /// Codec that passes bytes through unchanged.
 #[derive(Debug, Default)]
@@ -89,30 +137,33 @@ fn tls(certs: &Certs) -> (Certificate, Identity) {
     (Certificate::from_pem(&certs.root), Identity::from_pem(&certs.certificate, &certs.key))
 }
 
-pub async fn serve(bind: SocketAddr, certs: &Certs) -> Result<SocketAddr> {
-    let (root, identity) = tls(certs);
-    let listener = TcpListener::bind(bind).await?;
-    let addr = listener.local_addr()?;
-    let server = ServerTlsConfig::new().identity(identity).client_ca_root(root);
-    let server =
-        Server::builder().tls_config(server)?.add_service(peer_server::PeerServer::new(Echo));
+pub async fn serve(bind: SocketAddr, tuning: Tuning, certs: &Certs) -> Result<SocketAddr> {
+    let socket = tuning.socket()?;
+    socket.bind(bind)?;
+    let addr = socket.local_addr()?;
+    let incoming = TcpListenerStream::new(socket.listen(1)?);
 
-    // This is tonic's default, but only for listeners of its own.
-    let incoming = TcpListenerStream::new(listener).map(|socket| {
-        let socket = socket?;
-        socket.set_nodelay(true).map(|()| socket)
-    });
+    let (root, identity) = tls(certs);
+    let server = Server::builder()
+        .tls_config(ServerTlsConfig::new().identity(identity).client_ca_root(root))?
+        .initial_stream_window_size(tuning.window())
+        .initial_connection_window_size(tuning.window())
+        .add_service(peer_server::PeerServer::new(Echo));
+
     tokio::spawn(server.serve_with_incoming(incoming));
     Ok(addr)
 }
 
-pub async fn connect(addr: SocketAddr, certs: &Certs) -> Result<Grpc> {
+pub async fn connect(addr: SocketAddr, tuning: Tuning, certs: &Certs) -> Result<Grpc> {
     let (root, identity) = tls(certs);
     let client =
         ClientTlsConfig::new().identity(identity).ca_certificate(root).domain_name(certs::NAME);
-    let channel =
-        Endpoint::from_shared(format!("https://{addr}"))?.tls_config(client)?.connect().await?;
-    Ok(Grpc(peer_client::PeerClient::new(channel)))
+    let connector = tower::service_fn(move |_| async move {
+        tuning.socket()?.connect(addr).await.map(TokioIo::new)
+    });
+
+    let endpoint = Endpoint::from_shared(format!("https://{addr}"))?.tls_config(client)?;
+    Ok(Grpc(peer_client::PeerClient::new(endpoint.connect_with_connector(connector).await?)))
 }
 
 impl Contender for Grpc {

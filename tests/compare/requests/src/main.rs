@@ -6,7 +6,7 @@
 //! cargo run --release --manifest-path tests/compare/Cargo.toml --bin requests -- [ROUNDS [STACK]...]
 //! ```
 //!
-//! With the argument `overload` or `throughput`, it runs a comparison of [`wan`] instead, which needs root.
+//! With the argument `overload`, `throughput` or `sharing`, it runs a comparison of [`wan`] instead, which needs root.
 
 mod bare;
 mod certs;
@@ -21,6 +21,7 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use certs::Certs;
 use comfy_table::Table;
+use grpc::Tuning;
 use nix::unistd::Pid;
 use std::{
     env,
@@ -58,7 +59,7 @@ impl Stack {
                 Self::Ours(ours::connect(bind, server, name == "ifrit").await?)
             }
             "quinn" => Self::Bare(bare::connect(server, certs).await?),
-            _ => Self::Grpc(grpc::connect(server, certs).await?),
+            _ => Self::Grpc(grpc::connect(server, Tuning::of(name), certs).await?),
         })
     }
 
@@ -94,7 +95,7 @@ async fn serve(name: &str, bind: SocketAddr) -> Result<()> {
             (member.local_addr(), Some(member))
         }
         "quinn" => (bare::serve(&certs)?, None),
-        _ => (grpc::serve(bind, &certs).await?, None),
+        _ => (grpc::serve(bind, Tuning::of(name), &certs).await?, None),
     };
     println!("{}", path::mirror(addr));
 
@@ -133,6 +134,7 @@ async fn main() -> Result<()> {
         [SERVE, name, bind] => return serve(name, bind.parse()?).await,
         ["overload"] => return wan::overload(&certs::make()?).await,
         ["throughput"] => return wan::throughput(&certs::make()?).await,
+        ["sharing"] => return wan::sharing(&certs::make()?).await,
         [] => (ROUNDS, &STACKS[..]),
         [rounds] => (rounds.parse()?, &STACKS[..]),
         [rounds, ref names @ ..] => (rounds.parse()?, names),

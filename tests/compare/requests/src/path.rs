@@ -8,7 +8,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr, SocketAddrV4},
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicU8, AtomicUsize, Ordering},
         mpsc,
     },
     thread,
@@ -17,23 +17,33 @@ use std::{
 use tun_rs::{DeviceBuilder, SyncDevice};
 
 const MTU: u16 = 1500;
+/// The number of TCP in the IP header.
+const TCP: u8 = 6;
 const SERVER_PORT: u16 = 7001;
 const CLIENT_PORT: u16 = 7002;
-/// The bottleneck drops packets that would wait for longer than this.
-const QUEUE: Duration = Duration::from_millis(50);
 
-/// The properties of a path. Loss and rate apply to each direction.
+/// The properties of a path. Loss, rate and queue apply to each direction.
 #[derive(Clone, Copy)]
 pub struct Shape {
     pub round_trip: Duration,
     pub loss: f64,
     pub bytes_per_second: f64,
+    /// The bottleneck drops packets that would wait for longer than this.
+    pub queue: Duration,
 }
 
-/// The addresses to which the two ends of a path bind.
+/// A path, with the addresses to which its two ends bind. A UDP stack and a TCP stack can share them.
 pub struct Path {
     pub server: SocketAddr,
     pub client: SocketAddr,
+    carried: Arc<Carried>,
+}
+
+/// The bytes that have passed the bottleneck towards the server.
+#[derive(Default)]
+struct Carried {
+    tcp: AtomicUsize,
+    udp: AtomicUsize,
 }
 
 impl Path {
@@ -44,9 +54,16 @@ impl Path {
 
         let device = DeviceBuilder::new().ipv4(ip, 24, None).mtu(MTU).build_sync();
         let device = Arc::new(device.context("cannot create a TUN device: run this as root")?);
-        thread::spawn(move || forward(&device, shape));
+        let carried = Arc::new(Carried::default());
+        let counters = Arc::clone(&carried);
+        thread::spawn(move || forward(&device, shape, &counters));
 
-        Ok(Self { server: (ip, SERVER_PORT).into(), client: (ip, CLIENT_PORT).into() })
+        Ok(Self { server: (ip, SERVER_PORT).into(), client: (ip, CLIENT_PORT).into(), carried })
+    }
+
+    /// Returns the bytes of TCP and of UDP that the path has carried to the server since the last call.
+    pub fn take_carried(&self) -> (usize, usize) {
+        (self.carried.tcp.swap(0, Ordering::Relaxed), self.carried.udp.swap(0, Ordering::Relaxed))
     }
 }
 
@@ -60,7 +77,7 @@ pub fn mirror(addr: SocketAddr) -> SocketAddr {
     }
 }
 
-fn forward(device: &Arc<SyncDevice>, shape: Shape) {
+fn forward(device: &Arc<SyncDevice>, shape: Shape, carried: &Carried) {
     let mut uplink = Direction::new(Arc::clone(device), shape);
     let mut downlink = Direction::new(Arc::clone(device), shape);
 
@@ -69,15 +86,17 @@ fn forward(device: &Arc<SyncDevice>, shape: Shape) {
         let len = device.recv(&mut packet).expect("cannot read from the TUN device");
         packet.truncate(len);
 
-        // Only IPv4 without options has its addresses at 12 and 16, and the destination port at 22.
+        // Only IPv4 without options has its protocol at 9, its addresses at 12 and 16, and the destination port at 22.
         if packet[0] != 0x45 {
             continue;
         }
         packet[12..20].rotate_left(4);
 
-        match packet[22..24] == SERVER_PORT.to_be_bytes() {
-            true => uplink.send(packet),
-            false => downlink.send(packet),
+        let counter = if packet[9] == TCP { &carried.tcp } else { &carried.udp };
+        if packet[22..24] != SERVER_PORT.to_be_bytes() {
+            downlink.send(packet);
+        } else if uplink.send(packet) {
+            counter.fetch_add(len, Ordering::Relaxed);
         }
     }
 }
@@ -102,10 +121,11 @@ impl Direction {
         Self { shape, idle_at: Instant::now(), in_flight }
     }
 
-    fn send(&mut self, packet: Vec<u8>) {
+    /// Returns `false` if the packet is dropped.
+    fn send(&mut self, packet: Vec<u8>) -> bool {
         let now = Instant::now();
-        if self.idle_at > now + QUEUE || fastrand::f64() < self.shape.loss {
-            return;
+        if self.idle_at > now + self.shape.queue || fastrand::f64() < self.shape.loss {
+            return false;
         }
 
         let duration = Duration::from_secs_f64(packet.len() as f64 / self.shape.bytes_per_second);
@@ -113,5 +133,6 @@ impl Direction {
 
         let arrival = self.idle_at + self.shape.round_trip / 2;
         self.in_flight.send((arrival, packet)).expect("the writer has panicked");
+        true
     }
 }

@@ -1,14 +1,15 @@
-//! Compares Ifrit with tonic under overload, and on long and lossy paths. Both stacks have their default settings.
+//! Compares Ifrit with tonic under overload, and on long and lossy paths.
 
 use crate::{
     Stack,
     certs::Certs,
     chart::{self, Panel},
+    grpc::{WITH_BBR, WITH_CUBIC},
     path::{Path, Shape},
     spawn_server,
     workloads::{self, Contender, MESSAGE, WORK, WORK_TIME, WORKERS},
 };
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use std::{
     process::Child,
@@ -16,7 +17,6 @@ use std::{
 };
 use tokio::{task::JoinSet, time};
 
-const STACKS: [&str; 2] = ["ifrit", "tonic"];
 const IMAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/images");
 
 /// The offered loads, as multiples of the capacity.
@@ -25,15 +25,26 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Only the requests that start in the last part of a run count. At 110 %, the queue reaches the timeout after 20 s.
 const WARM_UP: Duration = Duration::from_secs(25);
 const STEADY: Duration = Duration::from_secs(10);
-const NARROW: Shape =
-    Shape { round_trip: Duration::from_millis(20), loss: 0.0, bytes_per_second: 1.25e6 };
+const NARROW: Shape = Shape {
+    round_trip: Duration::from_millis(20),
+    loss: 0.0,
+    bytes_per_second: 1.25e6,
+    queue: Duration::from_millis(50),
+};
 
 const ROUND_TRIPS_MS: [u64; 3] = [0, 20, 100];
 const WIDE: Shape = Shape { bytes_per_second: 12.5e6, ..NARROW };
-/// A transfer is doubled until it takes this long.
-const TRANSFER_TIME: Duration = Duration::from_secs(4);
+/// Time during which uploads start. A stream is doubled until it takes this long.
+const TRANSFER_TIME: Duration = Duration::from_secs(8);
 /// Enough uploads to fill the longest path.
-const UPLOADS: usize = 32;
+const UPLOADS: usize = 64;
+
+/// The path that Ifrit shares with a CUBIC flow, and the lengths of its queue.
+const SHARED: Shape =
+    Shape { round_trip: Duration::from_millis(50), bytes_per_second: 2.5e6, ..NARROW };
+const QUEUES_MS: [u64; 4] = [100, 50, 25, 10];
+/// CUBIC takes many seconds to converge.
+const SHARING_TIME: Duration = Duration::from_secs(60);
 
 /// A client, and its server at the other end of a path.
 struct Pair {
@@ -42,8 +53,7 @@ struct Pair {
 }
 
 impl Pair {
-    async fn start(name: &str, shape: Shape, certs: &Certs) -> Result<Self> {
-        let path = Path::open(shape)?;
+    async fn start(name: &str, path: &Path, certs: &Certs) -> Result<Self> {
         let (server, addr) = spawn_server(name, path.server, certs)?;
         Ok(Self { client: Stack::connect(name, path.client, addr, certs).await?, server })
     }
@@ -54,7 +64,7 @@ impl Pair {
     }
 }
 
-/// Measures the requests that complete in time against the offered load.
+/// Measures the requests that complete in time against the offered load. Both stacks have their default settings.
 pub async fn overload(certs: &Certs) -> Result<()> {
     let upload = workloads::upload();
     let link_capacity = NARROW.bytes_per_second / upload.len() as f64;
@@ -66,11 +76,11 @@ pub async fn overload(certs: &Certs) -> Result<()> {
         ("A handler for 100 requests/s", WORK, handler_capacity),
     ] {
         let mut panel = Panel::new(title, LOADS.map(|load| format!("{load}×")));
-        for name in STACKS {
+        for name in ["ifrit", "tonic"] {
             // These runs need little CPU time, and each has its own path.
             let mut runs = Vec::new();
             for load in LOADS {
-                let pair = Pair::start(name, NARROW, certs).await?;
+                let pair = Pair::start(name, &Path::open(NARROW)?, certs).await?;
                 runs.push(tokio::spawn(completed(pair, body.clone(), load * capacity)));
             }
 
@@ -107,34 +117,74 @@ async fn completed(pair: Pair, body: Bytes, rate: f64) -> Result<f64> {
 
 /// Measures the throughput of a stream and of requests against the round trip.
 pub async fn throughput(certs: &Certs) -> Result<()> {
+    let labels = ROUND_TRIPS_MS.map(|ms| format!("{ms} ms"));
+
     let mut panels = Vec::new();
-    for (title, loss) in [("No loss", 0.0), ("1 % loss in each direction", 0.01)] {
-        let mut panel = Panel::new(title, ROUND_TRIPS_MS.map(|ms| format!("{ms} ms")));
-        for name in STACKS {
+    for (conditions, loss) in [("no loss", 0.0), ("1 % loss in each direction", 0.01)] {
+        let mut stream_panel = Panel::new(&format!("A stream, {conditions}"), labels.clone());
+        let mut requests_panel = Panel::new(&format!("Requests, {conditions}"), labels.clone());
+
+        for name in ["ifrit", WITH_CUBIC, WITH_BBR] {
             let mut streams = Vec::new();
             let mut requests = Vec::new();
 
             for round_trip in ROUND_TRIPS_MS.map(Duration::from_millis) {
-                let pair = Pair::start(name, Shape { round_trip, loss, ..WIDE }, certs).await?;
-                requests.push(uploads(&pair.client).await?);
+                let path = Path::open(Shape { round_trip, loss, ..WIDE })?;
+                let pair = Pair::start(name, &path, certs).await?;
                 streams.push(stream(&pair.client).await?);
+                requests.push(uploads(pair.client.clone(), TRANSFER_TIME).await?);
                 pair.stop()?;
             }
 
-            panel.add(&format!("{name}, stream"), streams);
-            panel.add(&format!("{name}, requests"), requests);
+            stream_panel.add(name, streams);
+            requests_panel.add(name, requests);
         }
-        panels.push(panel);
+        panels.extend([stream_panel, requests_panel]);
     }
 
     let axes = ("round trip", "MB/s, of 12.5");
     chart::draw(&format!("{IMAGES}/throughput.svg"), axes, 13.0, &panels)
 }
 
-/// Returns the MB/s of concurrent uploads.
-async fn uploads(client: &Stack) -> Result<f64> {
+/// Measures the share of a bottleneck that a TCP connection with CUBIC keeps beside Ifrit.
+pub async fn sharing(certs: &Certs) -> Result<()> {
+    // The second stack does not see the path without a queue.
+    for order in [["ifrit", WITH_CUBIC], [WITH_CUBIC, "ifrit"]] {
+        let mut runs = Vec::new();
+        for queue in QUEUES_MS.map(Duration::from_millis) {
+            runs.push((queue, Path::open(Shape { queue, ..SHARED })?));
+        }
+
+        let (mut pairs, mut transfers) = (Vec::new(), JoinSet::new());
+        for name in order {
+            for (_, path) in &runs {
+                let pair = Pair::start(name, path, certs).await?;
+                transfers.spawn(uploads(pair.client.clone(), Duration::MAX));
+                pairs.push(pair);
+            }
+            time::sleep(SHARING_TIME / 4).await;
+        }
+
+        runs.iter().for_each(|(_, path)| _ = path.take_carried());
+        time::sleep(SHARING_TIME).await;
+        ensure!(transfers.try_join_next().is_none(), "an upload has failed");
+
+        for (queue, path) in &runs {
+            let (tcp, udp) = path.take_carried();
+            let share = 100 * tcp / (tcp + udp);
+            println!("queue of {queue:?}, {} first: CUBIC has {share} %", order[0]);
+        }
+
+        transfers.shutdown().await;
+        pairs.into_iter().try_for_each(Pair::stop)?;
+    }
+    Ok(())
+}
+
+/// Returns the MB/s of the concurrent uploads that start during `span`.
+async fn uploads(client: Stack, span: Duration) -> Result<f64> {
     let upload = workloads::upload();
-    let rate = workloads::requests(client, upload.clone(), UPLOADS, TRANSFER_TIME * 2).await?;
+    let rate = workloads::requests(&client, upload.clone(), UPLOADS, span).await?;
     Ok(rate * upload.len() as f64 / 1e6)
 }
 
