@@ -419,7 +419,8 @@ impl Simulation {
     }
 
     /// Sets whether a packet with a short [delay](Self::set_delay) overtakes earlier packets between the same
-    /// members. By default, it waits for them. QUIC takes reordering for loss, so this lowers the throughput.
+    /// members. By default, it waits for them. A packet that is overtaken by more than an eighth of a round trip counts
+    /// as lost, which can lower the throughput.
     pub fn set_reordering(&mut self, reorders: bool) {
         self.world.net.conditions.is_ordered = !reorders;
     }

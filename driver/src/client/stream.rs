@@ -19,8 +19,8 @@ use std::{
 /// A bidirectional message stream to another member. Messages arrive whole and in order. Each
 /// direction is closed independently.
 ///
-/// A receiver that stops reading applies back-pressure to the peer's [`StreamSender::send`], and affects nothing
-/// else. An idle stream stays open for as long as the link between the two members, possibly for hours. A stream
+/// A receiver that stops reading applies back-pressure to the peer's [`StreamSender::send`], and blocks no other
+/// stream. An idle stream stays open for as long as the link between the two members, possibly for hours. A stream
 /// does not keep the member running.
 ///
 /// If either side drops the stream without having called [`finish`](Self::finish), the peer receives
