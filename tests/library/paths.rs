@@ -73,10 +73,10 @@ impl Cluster {
         self.net.run(async {
             match work {
                 Work::Stream => {
-                    let mut stream = from.open_stream(to).await.unwrap();
+                    let mut stream = from.open_stream(to).await.expect("the peer is live");
                     tokio::spawn(async move {
                         loop {
-                            stream.send(body.clone()).await.unwrap();
+                            stream.send(body.clone()).await.expect("the stream stays open");
                         }
                     });
                 }
@@ -103,7 +103,7 @@ impl Cluster {
             let mut latencies = Vec::new();
             for _ in 0..21 {
                 let sent = Instant::now();
-                from.request(to, "").timeout(SECOND * 60).await.unwrap();
+                from.request(to, "").timeout(SECOND * 60).await.expect("the peer responds");
                 latencies.push(sent.elapsed());
                 sleep(MILLISECOND * 50).await;
             }
@@ -115,16 +115,18 @@ impl Cluster {
 
     /// Returns the bytes of the packets that member 0 has sent, and of those that its peers have received.
     fn traffic(&mut self) -> (f64, f64) {
-        let mut counters =
-            self.members.iter().map(|member| self.net.run(member.sample()).unwrap().node.transport);
-        let sent = counters.next().unwrap().bytes_out;
+        let mut counters = self
+            .members
+            .iter()
+            .map(|member| self.net.run(member.sample()).expect("the member runs").node.transport);
+        let sent = counters.next().expect("member 0 exists").bytes_out;
         (sent as f64, counters.map(|peer| peer.bytes_in).sum::<u64>() as f64)
     }
 }
 
 async fn upload(from: Client, to: MemberId, body: Bytes) {
     loop {
-        from.request(to, body.clone()).timeout(SECOND * 600).await.unwrap();
+        from.request(to, body.clone()).timeout(SECOND * 600).await.expect("the peer responds");
     }
 }
 
