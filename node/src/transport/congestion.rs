@@ -10,7 +10,7 @@
 //!   other needs, and the link stalls until a probe timeout.
 
 use super::loss_filter::{Cause, LossFilter};
-use crate::limits::{MTU, WINDOW_FLOOR};
+use crate::limits::{ACK_DELAY, MTU, WINDOW_FLOOR};
 use quinn_proto::{
     Connection, RttEstimator,
     congestion::{Controller, ControllerFactory, Cubic},
@@ -33,6 +33,8 @@ impl ControllerFactory for BypassFactory {
         Box::new(BypassController {
             cubic: Cubic::new(Arc::default(), now, current_mtu),
             started: now,
+            last_ack: now,
+            silence_ended: now,
             loss_filter: LossFilter::new(now),
             bypass: Bypass::default(),
             acked: None,
@@ -76,6 +78,9 @@ struct BypassController {
     cubic: Cubic,
     /// Time at which CUBIC was started, which happens again after each outage.
     started: Instant,
+    last_ack: Instant,
+    /// Time at which acknowledgements last resumed after a gap. A busy link has no gap of more than one round trip.
+    silence_ended: Instant,
     loss_filter: LossFilter,
     bypass: Bypass,
     /// The newest acknowledged packet.
@@ -106,6 +111,11 @@ impl Controller for BypassController {
             self.acked = Some(Acked { sent, round_trip: now.saturating_duration_since(sent) });
         }
 
+        if now.saturating_duration_since(self.last_ack) > 2 * rtt.get() + ACK_DELAY {
+            self.silence_ended = now;
+        }
+        self.last_ack = now;
+
         self.loss_filter.on_ack(now, sent, bytes, rtt.get(), rtt.min());
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
@@ -132,18 +142,21 @@ impl Controller for BypassController {
             return;
         }
 
-        // An outage says nothing about the path's capacity, so the link starts over, like a new one.
-        if persistent {
-            self.cubic = Cubic::new(Arc::default(), now, MTU);
-            self.started = now;
-            self.loss_filter = LossFilter::new(now);
+        let is_ecn_mark = lost_bytes == 0;
+        if !is_ecn_mark && self.loss_filter.on_loss(lost_bytes) == Cause::Random {
             return;
         }
 
-        let is_ecn_mark = lost_bytes == 0;
-        if is_ecn_mark || self.loss_filter.on_loss(lost_bytes) == Cause::Congestion {
-            self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
+        // quinn misses an outage if the first acknowledgement after it is for an old packet, and inflates the round trip.
+        let is_outage = persistent || sent < self.silence_ended;
+        if !is_outage {
+            return self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
         }
+
+        // An outage says nothing about the path's capacity, so the link starts over, like a new one.
+        self.cubic = Cubic::new(Arc::default(), now, MTU);
+        self.started = now;
+        self.loss_filter = LossFilter::new(now);
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
