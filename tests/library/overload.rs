@@ -1,12 +1,17 @@
-//! Too much load never becomes no throughput.
+//! Overload: what queues shed, and what they must not shed.
 
-use futures_util::future::{join, join_all, pending};
-use ifrit_driver::{
-    Bytes, Client, Code, Failure, Handlers, Limits, MemberId, Problem,
-    error::{MessageError, RequestError, SendError},
+use futures_util::{
+    FutureExt,
+    future::{join, join_all, pending, select},
 };
+use ifrit_driver::{
+    Bytes, Client, Code, Failure, Handlers, Limits, MemberId,
+    error::{HandlerError, MessageError, RequestError, SendError},
+};
+use ifrit_node::ProblemKind;
 use ifrit_sim::app::Simulation;
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -15,7 +20,7 @@ use std::{
 };
 use tokio::{
     sync::Semaphore,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -39,8 +44,13 @@ fn cluster(
     (net, members)
 }
 
-/// Returns a handler that completes about 20 requests a second. Its queue is invisible to the library.
+/// Returns a handler that completes about 20 requests a second, and says so.
 fn slow_handler() -> Handlers {
+    unlimited_slow_handler().concurrency(2)
+}
+
+/// Returns the same handler without a concurrency limit. Its queue is invisible to the library.
+fn unlimited_slow_handler() -> Handlers {
     let permits = Arc::new(Semaphore::new(2));
     Handlers::new().on_request(move |_, _| {
         let permits = permits.clone();
@@ -50,6 +60,16 @@ fn slow_handler() -> Handlers {
             Ok("")
         }
     })
+}
+
+fn limit_outgoing(net: &mut Simulation, member: &Client, limit: usize) {
+    let topic = member.topic("").expect("the topic is short");
+    net.run(topic.set_concurrency(limit)).expect("the member runs");
+}
+
+fn problems(net: &mut Simulation, member: &Client) -> Vec<ProblemKind> {
+    let open = net.run(member.problems()).expect("the member runs");
+    open.iter().map(|open| open.problem.kind()).collect()
 }
 
 /// Offers `rate` requests a second for 20 s. Returns the results of the last 10 s.
@@ -123,6 +143,7 @@ fn uplink_to_many_members_keeps_its_throughput() {
     let (mut net, members) =
         cluster(13, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
     net.set_member_bandwidth(0, Some(4 * SIZE as u64));
+    limit_outgoing(&mut net, &members[0], 2);
 
     let body = Bytes::from(vec![0; SIZE]);
     for rate in [5, 40] {
@@ -145,6 +166,7 @@ fn overload_uplink(
     let (mut net, members) =
         cluster(1 + recipients, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
     net.set_member_bandwidth(0, Some(u64::from(capacity) * size as u64));
+    limit_outgoing(&mut net, &members[0], 2);
 
     let (body, rate) = (Bytes::from(vec![0; size]), 3 * capacity);
     let calls = (0..seconds * rate).zip(members[1..].iter().cycle()).map(async |(number, to)| {
@@ -155,7 +177,7 @@ fn overload_uplink(
 }
 
 #[test]
-fn occasional_timeouts_exclude_no_flow_from_a_shared_limit() {
+fn narrow_uplink_to_many_members_keeps_its_throughput() {
     // Headers and probes take a tenth of so narrow an uplink.
     assert_graceful(&overload_uplink(12, 16 * 1024, 4, 240), 4 * 120 * 9 / 10);
 }
@@ -166,10 +188,10 @@ fn small_uploads_to_many_members_keep_their_throughput() {
 }
 
 #[test]
-fn recipient_that_ignores_some_requests_does_not_keep_a_shared_limit_low() {
+fn recipient_that_ignores_some_requests_does_not_get_others_shed() {
     const SIZE: usize = 64 * 1024;
 
-    // The recipient of the marked bodies sends three responses for each timeout, which make up for its penalty.
+    // The recipient of the marked bodies ignores every fourth.
     let (mut net, members) = cluster(7, 20, || {
         let calls = Arc::new(AtomicUsize::new(0));
         Handlers::new().on_request(move |_, body| {
@@ -182,6 +204,7 @@ fn recipient_that_ignores_some_requests_does_not_keep_a_shared_limit_low() {
     let load = || join(offer_to_all(me, healthy, &plain, 10), offer_to_all(me, faulty, &marked, 2));
 
     net.set_member_bandwidth(0, Some(4 * SIZE as u64));
+    limit_outgoing(&mut net, me, 3);
     let (to_healthy, to_faulty) = net.run(load());
     assert_graceful(&[to_healthy, to_faulty].concat(), 4 * 60);
 
@@ -225,7 +248,7 @@ fn members_on_narrow_links_shed_no_requests_to_others() {
         assert!(matches!(round, [Ok(_), Err(_), Err(_)]));
     }
 
-    // One of them recovers, although it has shared a limit with the other.
+    // One of them recovers.
     net.run_for(SECOND * 80);
     let call = |to: &Client| members[0].request(to.id(), "").timeout(TIMEOUT);
     assert!(net.run(join_all(members[2..].iter().map(call))).iter().all(Result::is_err));
@@ -239,12 +262,6 @@ fn members_on_narrow_links_shed_no_requests_to_others() {
 fn overloaded_handler_keeps_its_throughput_and_recovers() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let me = &members[0];
-    let has_problem = |net: &mut Simulation| {
-        net.run(me.problems())
-            .unwrap()
-            .iter()
-            .any(|open| matches!(open.problem, Problem::RequestsShed { .. }))
-    };
 
     for (to, rate) in [(members[1].id(), 25), (members[1].id(), 200), (me.id(), 200)] {
         let other_flow = async {
@@ -253,25 +270,273 @@ fn overloaded_handler_keeps_its_throughput_and_recovers() {
         };
         let (results, echoes) = net.run(join(offer(me, to, &Bytes::new(), rate), other_flow));
         assert_graceful(&results, 20 * 10);
-        assert!(echoes.iter().all(Result::is_ok) && has_problem(&mut net));
+        assert!(echoes.iter().all(Result::is_ok));
 
         // A burst that can finish in time is not shed.
         net.run_for(SECOND * 5);
         let burst = net.run(join_all((0..32).map(|_| me.request(to, "").timeout(TIMEOUT))));
-        assert!(burst.iter().all(Result::is_ok) && !has_problem(&mut net));
+        assert!(burst.iter().all(Result::is_ok) && problems(&mut net, me).is_empty());
     }
 }
 
 #[test]
-fn slight_overload_times_out_only_once() {
+fn slight_overload_times_nothing_out() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let results = net.run(join_all((0..80 * 22).map(async |number| {
         sleep(SECOND * number / 22).await;
         members[0].request(members[1].id(), "").timeout(TIMEOUT).await
     })));
 
-    assert!(results.contains(&Err(RequestError::Timeout)));
-    assert!(!results[40 * 22..].contains(&Err(RequestError::Timeout)));
+    assert!(results.contains(&Err(RequestError::Busy)));
+    assert!(!results.contains(&Err(RequestError::Timeout)));
+}
+
+#[test]
+fn overload_without_a_limit_is_reported_and_not_shed() {
+    let (mut net, members) = cluster(2, 20, unlimited_slow_handler);
+    let mut load = |rate| {
+        let results = net.run(offer(&members[0], members[1].id(), &Bytes::new(), rate));
+        assert!(!results.contains(&Err(RequestError::Busy)));
+        [&members[0], &members[1]].map(|member| problems(&mut net, member))
+    };
+
+    for _ in 0..2 {
+        assert_eq!(load(40), [[ProblemKind::OutgoingTimeouts], [ProblemKind::IncomingTimeouts]]);
+        assert_eq!(load(10), [[], []]);
+    }
+}
+
+#[test]
+fn hedged_requests_are_not_reported() {
+    let (mut net, members) = cluster(3, 20, slow_handler);
+    let request = |to: usize| members[0].request(members[to].id(), "");
+
+    for round in 0..200 {
+        let (first, second) = (request(1 + round % 2), request(2 - round % 2));
+        let hedge = async {
+            sleep(MILLISECOND * 50).await;
+            second.await
+        };
+        assert!(net.run(select(pin!(first), pin!(hedge))).factor_first().0.is_ok());
+    }
+    assert!(members.iter().all(|member| problems(&mut net, member).is_empty()));
+}
+
+#[test]
+fn dropped_calls_count_like_timeouts() {
+    let (mut net, members) = cluster(2, 20, slow_handler);
+    let results = net.run(join_all((0..20 * 40).map(async |number| {
+        sleep(SECOND * number / 40).await;
+        timeout(SECOND, members[0].request(members[1].id(), "")).await
+    })));
+
+    let succeeded = results.iter().filter(|result| matches!(result, Ok(Ok(_)))).count();
+    assert!(succeeded >= 20 * 20 * 9 / 10, "{succeeded}");
+}
+
+#[test]
+fn pool_of_workers_loses_nothing_once_the_period_after_a_stall_is_over() {
+    let (mut net, members) = cluster(2, 20, slow_handler);
+    let (me, to) = (&members[0], members[1].id());
+
+    // The workers wait for 40 % of their timeout. Further callers overload the handler twice, for 5 s.
+    let failures = net.run(async {
+        let began = Instant::now();
+        let worker = async |from: u32, until: u32| {
+            sleep(SECOND * from).await;
+            let mut failures = Vec::new();
+            while began.elapsed() < SECOND * until {
+                let at = began.elapsed().as_secs();
+                failures.extend(me.request(to, "").timeout(TIMEOUT).await.err().map(|_| at));
+            }
+            failures
+        };
+
+        let spans = [[(0, 80); 16].as_slice(), &[(10, 15); 50], &[(45, 50); 50]].concat();
+        join_all(spans.into_iter().map(|(from, until)| worker(from, until))).await.concat()
+    });
+
+    // The period lasts for at most seven timeouts after the last call of the overload has ended.
+    let periods = [9..15 + 16, 44..50 + 16];
+    assert!(periods.iter().all(|period| failures.iter().any(|at| period.contains(at))));
+    assert!(failures.iter().all(|at| periods.iter().any(|period| period.contains(at))));
+}
+
+#[test]
+fn occasional_dropped_call_gets_no_requests_of_a_pool_shed() {
+    let (mut net, members) = cluster(2, 20, slow_handler);
+    let request = || members[0].request(members[1].id(), "").timeout(TIMEOUT);
+
+    // The workers wait for 40 % of their timeout. Other calls are dropped during that wait, or just after it.
+    let workers = join_all((0..16).map(async |_| {
+        for _ in 0..40 {
+            request().await.expect("the handler is not overloaded");
+        }
+    }));
+    let dropped = async {
+        for patience in (100..800).step_by(50) {
+            sleep(SECOND * 2).await;
+            _ = timeout(MILLISECOND * patience, request()).await;
+        }
+    };
+    net.run(join(workers, dropped));
+}
+
+#[test]
+fn large_uploads_keep_their_throughput_after_the_recipient_has_run_out_of_memory() {
+    const SIZE: usize = 1024 * 1024;
+
+    // The handler stalls at first, so that the recipient makes requests wait with their bodies.
+    let (mut net, members) = cluster(2, 20, || {
+        let calls = Arc::new(AtomicUsize::new(0));
+        Handlers::new().on_request(move |_, _| {
+            let stalls = calls.fetch_add(1, Ordering::Relaxed) < 30;
+            sleep(SECOND * 4 * u32::from(stalls)).map(|()| Ok(""))
+        })
+    });
+    net.set_member_bandwidth(0, Some(8 * SIZE as u64));
+
+    let body = Bytes::from(vec![0; SIZE]);
+    let results = net.run(join_all((0..25 * 16).map(async |number| {
+        sleep(SECOND * number / 16).await;
+        members[0].request(members[1].id(), body.clone()).timeout(SECOND * 5).await
+    })));
+    assert_graceful(&results[15 * 16..], 10 * 7);
+}
+
+#[test]
+fn member_that_cancels_gets_no_requests_of_others_shed() {
+    let (mut net, members) = cluster(3, 20, slow_handler);
+    let to = members[0].id();
+
+    let impatient = join_all((0..1000).map(async |number| {
+        sleep(MILLISECOND * 10 * number).await;
+        _ = timeout(SECOND, members[1].request(to, "")).await;
+    }));
+    let burst = async {
+        sleep(SECOND * 3).await;
+        join_all((0..12).map(|_| members[2].request(to, "").timeout(TIMEOUT))).await
+    };
+    assert!(net.run(join(impatient, burst)).1.iter().all(Result::is_ok));
+}
+
+#[test]
+fn member_that_acknowledges_nothing_does_not_hold_all_permits() {
+    let (mut net, members) = cluster(3, 20, || {
+        Handlers::new().on_request(|_, _| async { Ok(vec![0; 100_000]) }).concurrency(2)
+    });
+    let to = members[0].id();
+    net.set_member_delay(0, MILLISECOND * 20);
+
+    let withheld = Vec::from_iter((0..10).map(|_| members[1].request(to, "")));
+    net.run(async {
+        tokio::spawn(join_all(withheld));
+        sleep(MILLISECOND * 10).await;
+    });
+    net.pause(1, SECOND * 3 / 2);
+    net.run_for(MILLISECOND * 100);
+
+    assert!(net.run(members[2].request(to, "").timeout(SECOND)).is_ok());
+}
+
+#[test]
+fn permits_return_when_callers_cancel_or_crash_during_a_download() {
+    let (mut net, members) = cluster(5, 20, || {
+        Handlers::new().on_request(|_, _| async { Ok(vec![0; 100_000]) }).concurrency(2)
+    });
+    net.set_member_bandwidth(0, Some(200_000));
+    let download = |from: usize| members[from].request(members[0].id(), "");
+
+    for _ in 0..3 {
+        let cancelled = [1, 2].map(|from| download(from).timeout(MILLISECOND * 200));
+        assert!(net.run(join_all(cancelled)).iter().all(Result::is_err));
+        assert!(net.run(download(4)).is_ok());
+    }
+
+    net.run(async {
+        tokio::spawn(join_all([1, 2].map(download)));
+        sleep(MILLISECOND * 200).await;
+    });
+    net.crash(1);
+    net.crash(2);
+    assert!(net.run(download(4)).is_ok());
+}
+
+#[test]
+fn uplink_to_many_members_keeps_some_throughput_without_a_limit() {
+    let (mut net, members) =
+        cluster(13, 10, || Handlers::new().on_request(|_, _| async { Ok("") }));
+    net.set_member_bandwidth(0, Some(530_000));
+
+    let results = net.run(offer_to_all(&members[0], &members[1..], &vec![0; 50_000].into(), 20));
+    let succeeded = results.iter().filter(|result| result.is_ok()).count();
+    assert!(succeeded >= 10 * 60 * 35 / 100, "{succeeded}");
+}
+
+#[test]
+fn limits_cover_local_and_remote_requests_together() {
+    for (handler_limit, outgoing_limit) in [(3, 100), (100, 3)] {
+        let peak = Arc::new(AtomicUsize::new(0));
+        let (mut net, members) = cluster(2, 2, {
+            let (running, peak) = (Arc::new(AtomicUsize::new(0)), peak.clone());
+            move || {
+                let (running, peak) = (running.clone(), peak.clone());
+                let handler = move |_, _| {
+                    peak.fetch_max(running.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
+                    let running = running.clone();
+                    async move {
+                        sleep(MILLISECOND * 50).await;
+                        running.fetch_sub(1, Ordering::Relaxed);
+                        Ok("")
+                    }
+                };
+                Handlers::new().on_request(handler).concurrency(handler_limit)
+            }
+        });
+        limit_outgoing(&mut net, &members[0], outgoing_limit);
+
+        // Either both members call member 0, or member 0 calls both.
+        let ends = |n: usize| if handler_limit == 3 { (n % 2, 0) } else { (0, n % 2) };
+        let calls = (0..40).map(ends).map(|(from, to)| members[from].request(members[to].id(), ""));
+        assert!(net.run(join_all(calls)).iter().all(Result::is_ok));
+        assert_eq!(peak.load(Ordering::Relaxed), 3);
+    }
+}
+
+#[test]
+fn limit_without_a_request_handler_is_refused() {
+    let (mut net, members) = cluster(1, 2, Handlers::new);
+    let result = net.run(members[0].register(Handlers::for_topic("x").concurrency(1)));
+    assert_eq!(result, Err(HandlerError::NeedsRequestHandler));
+}
+
+#[test]
+fn abandoned_response_is_not_sent() {
+    let (mut net, members) =
+        cluster(2, 2, || Handlers::new().on_request(|_, _| async { Ok(vec![0; 250_000]) }));
+    net.set_member_bandwidth(1, Some(100_000));
+    let received =
+        |net: &mut Simulation| net.run(members[0].sample()).unwrap().node.transport.bytes_in;
+
+    let before = received(&mut net);
+    net.run(members[0].request(members[1].id(), "").timeout(MILLISECOND * 100)).unwrap_err();
+    net.run_for(SECOND * 5);
+    assert!(received(&mut net) - before < 100_000);
+}
+
+#[test]
+fn queued_requests_fail_when_their_recipient_is_down() {
+    let (mut net, members) = cluster(3, 20, slow_handler);
+    limit_outgoing(&mut net, &members[0], 20);
+    net.crash(1);
+
+    let began = net.now();
+    let calls =
+        (0..50).map(|_| members[0].request(members[1].id(), vec![0; 20_000]).timeout(SECOND * 60));
+    let results = net.run(join_all(calls));
+
+    assert!(results[1..].iter().all(|result| matches!(result, Err(RequestError::Unreachable(_)))));
+    assert!(net.now() - began < SECOND * 10);
 }
 
 #[test]
@@ -349,14 +614,16 @@ fn periodic_batches_are_shed() {
     // The handler completes 20 requests a second, and cannot cancel its work.
     let (mut net, members) = cluster(2, 20, || {
         let worker = Arc::new(Semaphore::new(1));
-        Handlers::new().on_request(move |_, _| {
-            let worker = worker.clone();
-            let work = tokio::spawn(async move {
-                let _permit = worker.acquire().await;
-                sleep(MILLISECOND * 49).await;
-            });
-            async { Ok(work.await.map(|()| "")?) }
-        })
+        Handlers::new()
+            .on_request(move |_, _| {
+                let worker = worker.clone();
+                let work = tokio::spawn(async move {
+                    let _permit = worker.acquire().await;
+                    sleep(MILLISECOND * 49).await;
+                });
+                async { Ok(work.await.map(|()| "")?) }
+            })
+            .concurrency(1)
     });
 
     let batches = net.run(join_all((0..20).map(async |number| {
@@ -385,7 +652,7 @@ fn backlog_is_refused_when_its_recipient_leaves() {
 }
 
 #[test]
-fn handler_timeout_counts_as_overload() {
+fn wait_for_a_permit_does_not_count_against_the_handler_timeout() {
     let mut net = Simulation::new(1);
     let mut limits = Limits::default();
     limits.handler_timeout = SECOND / 2;
@@ -527,6 +794,7 @@ fn forwarded_failure_keeps_its_code() {
             let me = context.client()?;
             match &body[..] {
                 b"forward" => Ok(me.request(me.id(), "").await?),
+                b"busy" => Err(RequestError::Busy.into()),
                 b"nowhere" => Ok(me.topic("nowhere")?.request(me.id(), "").await?),
                 _ => Err(Failure::new(404, "missing")),
             }
@@ -536,6 +804,7 @@ fn forwarded_failure_keeps_its_code() {
 
     assert_eq!(request("forward"), RequestError::Remote(Failure::new(404, "missing")));
     assert!(request("nowhere").may_have_run(), "the forwarding handler has run");
+    assert!(request("busy").may_have_run(), "the forwarding handler has run");
 
     let boxed: Box<dyn std::error::Error + Send + Sync> = Failure::new(404, "missing").into();
     assert_eq!(Failure::from(boxed).code, Code::from(404));

@@ -177,6 +177,21 @@ fn long_and_lossy_path_is_filled() {
 }
 
 #[test]
+fn large_uploads_fill_a_long_and_lossy_path() {
+    let mut cluster = Cluster::start(Path { loss: 0.01, ..WIDE }, 1);
+    let (from, to) = (cluster.members[0].clone(), cluster.members[1].id());
+    cluster.net.run(async {
+        for _ in 0..16 {
+            tokio::spawn(upload(from.clone(), to, Bytes::from(vec![7; 4 * BODY])));
+        }
+    });
+    cluster.throughput(4);
+
+    let throughput = cluster.throughput(6);
+    assert!(throughput >= 9.5, "{throughput:.2} MB/s");
+}
+
+#[test]
 fn reordering_is_not_loss() {
     let mut cluster = Cluster::start(Path { round_trip_ms: 20, ..NARROW }, 1);
     cluster.net.set_reordering(true);

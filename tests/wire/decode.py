@@ -337,6 +337,7 @@ def stream(r):
         r.text(r.number(1, "length"), "topic")
     if kind.endswith(("request", "gossip", "echo")):
         size = r.number(4, "size")
+        r.number(4, "time")
         if size < 1 << 31:
             r.take(size, "content")
     elif kind == "broadcast":

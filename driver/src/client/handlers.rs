@@ -38,6 +38,7 @@ pub struct Handlers {
     topic: Result<Topic, TopicTooLong>,
     client: ClientSlot,
     list: Vec<Registration>,
+    concurrency: Option<usize>,
 }
 
 impl Handlers {
@@ -50,14 +51,19 @@ impl Handlers {
     /// Creates an empty group for the requests, streams and broadcasts addressed to `topic`, which
     /// must be a valid [`Topic`].
     pub fn for_topic(topic: impl Into<String>) -> Self {
-        Self { topic: Topic::new(topic), client: ClientSlot::default(), list: Vec::new() }
+        Self {
+            topic: Topic::new(topic),
+            client: ClientSlot::default(),
+            list: Vec::new(),
+            concurrency: None,
+        }
     }
 
     /// Sets the handler for requests from other members.
     ///
     /// The handler receives a [`Context`], which identifies the sender, and the body of the request. It returns the
-    /// response or a [`Failure`]. Each call runs in its own task. Once the member runs as many handlers as
-    /// [`Limits::handlers`](super::Limits::handlers) allows, further requests [wait](Client#back-pressure).
+    /// response or a [`Failure`]. Each call runs in its own task. Set the handler's
+    /// [concurrency](Self::concurrency), or it can collapse under overload.
     ///
     /// ```
     /// use ifrit_driver::{Bytes, Context, Failure, Handlers};
@@ -69,7 +75,7 @@ impl Handlers {
     ///         b"count" => Ok(others.to_string()),
     ///         _ => Err(Failure::new(400, "unknown request")),
     ///     }
-    /// });
+    /// }).concurrency(64);
     /// ```
     ///
     /// Do not capture a [`Client`] in the handler, because that client would keep the member running. Use
@@ -91,7 +97,32 @@ impl Handlers {
         Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
         Reply: Into<Bytes> + 'static,
     {
-        self.list.push(Registration::Request(self.topic(), self.responding(handler)));
+        self.list.push(Registration::Request(self.topic(), self.responding(handler), None));
+        self
+    }
+
+    /// Limits the number of concurrent calls to this group's [request handler](Self::on_request), from all members
+    /// together, including the local one.
+    ///
+    /// Further requests wait, and fail with [`Busy`](super::error::RequestError::Busy) if they wait too long. A large
+    /// response [normally](Client#what-one-member-can-do-to-others) counts until the caller has received it.
+    /// [Overload](Client#overload) says how to choose the limit.
+    ///
+    /// By default, the handler has only its share of [`Limits::handlers`](super::Limits::handlers), which is in the
+    /// thousands. This limit replaces that share.
+    ///
+    /// ```
+    /// use ifrit_driver::Handlers;
+    ///
+    /// // The database has eight connections.
+    /// let handlers = Handlers::for_topic("query").on_request(|_, _| async { Ok("row") }).concurrency(8);
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if `limit` is 0.
+    pub fn concurrency(mut self, limit: usize) -> Self {
+        assert!(limit > 0, "the concurrency limit must be at least 1");
+        self.concurrency = Some(limit);
         self
     }
 
@@ -223,7 +254,7 @@ impl Handlers {
 
     /// Validates the group. Returns its handlers, and the slot to fill before any of them is
     /// called.
-    pub(super) fn into_parts(self) -> Result<(Vec<Registration>, ClientSlot), HandlerError> {
+    pub(super) fn into_parts(mut self) -> Result<(Vec<Registration>, ClientSlot), HandlerError> {
         let unnamed_kind = self.list.iter().find_map(|handler| match handler {
             Registration::Message(_) => Some("message"),
             Registration::Gossip(_) | Registration::GossipReply(_) => Some("gossip"),
@@ -237,6 +268,16 @@ impl Handlers {
             && let Some(kind) = unnamed_kind
         {
             return Err(HandlerError::NeedsDefaultTopic(kind));
+        }
+
+        let request_limit = self.list.iter_mut().find_map(|handler| match handler {
+            Registration::Request(_, _, limit) => Some(limit),
+            _ => None,
+        });
+        match request_limit {
+            Some(limit) => *limit = self.concurrency,
+            None if self.concurrency.is_some() => return Err(HandlerError::NeedsRequestHandler),
+            None => {}
         }
         Ok((self.list, self.client))
     }

@@ -90,6 +90,33 @@ impl TopicClient {
         })
     }
 
+    /// Limits this member's concurrent requests on this topic, to all members together, including the local one. The
+    /// limit applies to every handle for the topic. The default topic is `client.topic("")`.
+    ///
+    /// Further requests wait, and fail with [`RequestError::Busy`] if they wait too long. Set a limit if you upload to
+    /// many members over one narrow link; see [Overload](Client#overload). A request to a member that does not respond
+    /// keeps its place until it times out.
+    ///
+    /// ```
+    /// # async fn example(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let backups = me.topic("backup")?;
+    /// backups.set_concurrency(4).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if `limit` is 0.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the limit may still be set.
+    pub async fn set_concurrency(&self, limit: usize) -> Result<(), Stopped> {
+        assert!(limit > 0, "the concurrency limit must be at least 1");
+        let topic = self.topic.clone();
+        self.client
+            .apply(move |node, now| node.requests(now).set_outgoing_concurrency(topic, limit))
+            .await
+    }
+
     /// See [`Client::request_each`].
     pub fn request_each(
         &self,

@@ -33,10 +33,38 @@ pub(super) struct HandlerPool {
     jobs: BTreeMap<JobId, (Source, JobState)>,
     /// The jobs that have a task. A cancelled job keeps its slot until its task has ended; otherwise a peer
     /// could pile up tasks on a busy runtime by cancelling each request.
-    slots: Budget<Option<Topic>, MemberId>,
+    slots: Slots,
     /// The jobs that wait for a slot. The node bounds their number, because it counts a request until the request
     /// is answered or cancelled.
     waiting: RoundRobin<Source, JobId>,
+}
+
+/// Counts the running tasks against their topic's own limit, or else against the shared one.
+struct Slots {
+    shared: Budget<Option<Topic>, MemberId>,
+    /// The free slots of each topic that has its own limit. The node enforces that limit too, but cannot know when a
+    /// cancelled task ends.
+    free: BTreeMap<Option<Topic>, usize>,
+}
+
+impl Slots {
+    fn admits(&self, (topic, from): &Source) -> bool {
+        self.free.get(topic).map_or_else(|| self.shared.admits(topic, from), |free| *free > 0)
+    }
+
+    fn take(&mut self, (topic, from): &Source) {
+        match self.free.get_mut(topic) {
+            Some(free) => *free -= 1,
+            None => self.shared.take(topic, from, 1),
+        }
+    }
+
+    fn release(&mut self, (topic, from): &Source) {
+        match self.free.get_mut(topic) {
+            Some(free) => *free += 1,
+            None => self.shared.release(topic, from, 1),
+        }
+    }
 }
 
 enum JobState {
@@ -51,9 +79,14 @@ impl HandlerPool {
         Self {
             timeout: limits.handler_timeout,
             jobs: BTreeMap::new(),
-            slots: Budget::new(limits.handlers.max(1)),
+            slots: Slots { shared: Budget::new(limits.handlers.max(1)), free: BTreeMap::new() },
             waiting: RoundRobin::default(),
         }
+    }
+
+    /// Gives a topic its own limit. The topic must not have had a job yet.
+    pub(super) fn set_limit(&mut self, topic: Topic, limit: usize) {
+        self.slots.free.insert(Some(topic), limit);
     }
 
     /// Returns the number of jobs that are running or waiting.
@@ -70,7 +103,7 @@ impl HandlerPool {
         let (peer, _) = &job.message;
         let source = (job.topic.clone(), peer.id);
 
-        if self.admits(&source) && self.waiting.first_of(&source).is_none() {
+        if self.slots.admits(&source) && self.waiting.first_of(&source).is_none() {
             self.spawn(tasks, source, job);
         } else if let JobId::Request(_) = job.id {
             self.waiting.push(source.clone(), job.id);
@@ -81,13 +114,9 @@ impl HandlerPool {
         }
     }
 
-    fn admits(&self, (topic, from): &Source) -> bool {
-        self.slots.admits(topic, from)
-    }
-
     /// Starts as many of one source's waiting jobs as its share allows.
     fn resume_source<R: Runtime>(&mut self, tasks: &Tasks<R>, source: &Source) {
-        while let Some(id) = self.waiting.first_of(source).filter(|_| self.admits(source)) {
+        while let Some(id) = self.waiting.first_of(source).filter(|_| self.slots.admits(source)) {
             self.waiting.remove(source, id);
             self.resume(tasks, id);
         }
@@ -103,7 +132,7 @@ impl HandlerPool {
         let Job { id, handler, message, .. } = job;
 
         let (cancel, cancelled) = oneshot::channel();
-        self.slots.take(&source.0, &source.1, 1);
+        self.slots.take(&source);
         self.jobs.insert(id, (source, JobState::Running(cancel)));
 
         let runtime = tasks.runtime.clone();
@@ -144,11 +173,10 @@ impl HandlerPool {
     /// Records that a job's task has ended, and gives its slot to a waiting job.
     pub(super) fn on_finished<R: Runtime>(&mut self, tasks: &Tasks<R>, id: JobId) {
         let Some((source, _)) = self.jobs.remove(&id) else { return };
-        self.slots.release(&source.0, &source.1, 1);
+        self.slots.release(&source);
 
-        while !self.slots.is_full()
-            && let Some((_, id)) =
-                self.waiting.next_admitted(|(topic, from)| self.slots.admits(topic, from))
+        while !self.slots.shared.is_full()
+            && let Some((_, id)) = self.waiting.next_admitted(|source| self.slots.admits(source))
         {
             self.resume(tasks, id);
         }
@@ -285,11 +313,26 @@ mod tests {
             pool.start(&tasks, stuck(id, "", 0));
             pool.cancel(request(id));
         }
-        assert_eq!((pool.slots.used(), pool.len()), (2, 2));
+        assert_eq!((pool.slots.shared.used(), pool.len()), (2, 2));
 
         pool.start(&tasks, stuck(100, "", 0));
         pool.on_finished(&tasks, request(0));
         assert!(is_running(&pool, 100), "the waiting job takes over the slot");
+    }
+
+    #[test]
+    fn own_limit_replaces_the_shared_one_and_covers_cancelled_tasks() {
+        let (tasks, _results) = Tasks::immediate();
+        let mut pool = pool(1);
+        pool.set_limit(Topic::default(), 2);
+        for id in 0..3 {
+            pool.start(&tasks, stuck(id, "", 0));
+        }
+
+        pool.cancel(request(0));
+        assert!(is_running(&pool, 1) && !is_running(&pool, 2));
+        pool.on_finished(&tasks, request(0));
+        assert!(is_running(&pool, 2));
     }
 
     #[test]

@@ -99,7 +99,8 @@ pub(crate) type Message = (Peer, Bytes);
 /// An application handler, and what it handles.
 #[derive(Clone)]
 pub(crate) enum Registration {
-    Request(Topic, AsyncFn<Message, HandlerResult>),
+    /// A request handler, with its concurrency limit.
+    Request(Topic, AsyncFn<Message, HandlerResult>, Option<usize>),
     Stream(Topic, StreamHandler),
     Broadcast(Topic, AsyncFn<Broadcast>),
     Message(AsyncFn<Message>),
@@ -124,6 +125,11 @@ pub enum HandlerError {
     /// Messages and gossip are not addressed to a topic.
     #[error("a {0} handler cannot have a topic: register it with `Handlers::new`")]
     NeedsDefaultTopic(&'static str),
+    /// The group has a concurrency limit, but no request handler to which it could apply.
+    #[error(
+        "`Handlers::concurrency` applies only to requests: add it to the group that has `on_request`"
+    )]
+    NeedsRequestHandler,
     /// The topic is too long.
     #[error(transparent)]
     Topic(#[from] TopicTooLong),

@@ -32,8 +32,8 @@ pub struct Limits {
     /// Maximum bytes of broadcasts stored for forwarding to other members, and buffered per subscriber.
     /// Each broadcast counts 512 bytes beyond its body. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests that are handled concurrently (at least one). Further requests wait. Defaults to
-    /// 8192.
+    /// Maximum number of requests that are handled concurrently (at least one), on the topics that have no
+    /// [limit of their own](crate::Handlers::concurrency). Further requests wait. Defaults to 8192.
     ///
     /// One topic can use half of the limit, and one sender's requests to one topic can use a third. Beyond those
     /// shares, each sender can still have one running handler per topic. The last sixteenth of the limit is

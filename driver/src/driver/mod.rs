@@ -256,7 +256,7 @@ impl<R: Runtime> Driver<R> {
 
     /// Runs the event loop until a client stops it or the last client is dropped. Then fires `closed`.
     pub(crate) async fn run(mut self, closed: Trigger) {
-        self.update_inbox(self.now());
+        self.on_handlers_added(self.now());
 
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
@@ -612,8 +612,13 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Accepts messages once they have a handler.
-    fn update_inbox(&mut self, now: Now) {
+    /// Applies the handlers' concurrency limits, and accepts messages once they have a handler.
+    fn on_handlers_added(&mut self, now: Now) {
+        for (topic, limit) in std::mem::take(&mut self.registry.new_limits) {
+            self.handlers.set_limit(topic.clone(), limit);
+            self.node.requests(now).set_handler_concurrency(topic, limit);
+        }
+
         let inbox = if self.registry.messages.is_some() { Inbox::Manual } else { Inbox::Closed };
         self.node.set_inbox(now, inbox);
     }
@@ -749,7 +754,7 @@ impl<R: Runtime> Driver<R> {
                 self.tasks.drop_on_application_runtime(handlers);
 
                 self.registry.run_broadcast_handlers(&self.tasks);
-                self.update_inbox(now);
+                self.on_handlers_added(now);
             }
             Call::WaitFor(condition, interval, met) => {
                 self.conditions.add(condition, interval, met)

@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Registry {
     taken: BTreeSet<Key>,
     pub(super) requests: BTreeMap<Topic, AsyncFn<Message, HandlerResult>>,
+    /// The concurrency limits that the event loop has yet to apply.
+    pub(super) new_limits: Vec<(Topic, usize)>,
     pub(super) streams: BTreeMap<Topic, StreamHandler>,
     pub(super) broadcasts: BTreeMap<Topic, BroadcastWorker>,
     pub(super) messages: Option<MessageWorker>,
@@ -39,7 +41,10 @@ impl Registry {
 
         for handler in handlers.iter().cloned() {
             match handler {
-                Registration::Request(topic, handler) => _ = self.requests.insert(topic, handler),
+                Registration::Request(topic, handler, limit) => {
+                    self.new_limits.extend(limit.map(|limit| (topic.clone(), limit)));
+                    self.requests.insert(topic, handler);
+                }
                 Registration::Stream(topic, handler) => _ = self.streams.insert(topic, handler),
                 Registration::Broadcast(topic, handler) => {
                     let queue = broadcasts.subscribe_with_backlog(topic.clone());
@@ -81,7 +86,7 @@ struct Key {
 impl Key {
     fn of(handler: &Registration) -> Self {
         let (kind, topic) = match handler {
-            Registration::Request(topic, _) => ("request", topic.clone()),
+            Registration::Request(topic, ..) => ("request", topic.clone()),
             Registration::Stream(topic, _) => ("stream", topic.clone()),
             Registration::Broadcast(topic, _) => ("broadcast", topic.clone()),
             Registration::Message(_) => ("message", Topic::default()),

@@ -184,7 +184,7 @@ pub enum RequestError {
     #[error("the member is unreachable: {0}; the request was not sent")]
     Unreachable(LinkError),
     /// The request was sent, but the link was lost, the peer went down, or the response was
-    /// malformed or dropped at a memory limit.
+    /// malformed or dropped because it had waited too long or exceeded a memory limit.
     #[error("the response was lost; the handler may have run")]
     Lost,
     /// The request was sent, and timed out.
@@ -197,8 +197,7 @@ pub enum RequestError {
     /// in its view.
     #[error("the member refused the request; the handler did not run")]
     Refused,
-    /// The peer's handler returned an error. With [`Code::NoHandler`] or [`Code::Busy`], no handler
-    /// was started.
+    /// The peer's handler returned an error. With [`Code::NoHandler`], no handler was started.
     #[error("{}: {:?}", if self.may_have_run() { "the member's handler failed" } else { "the handler did not run" }, .0)]
     Remote(Failure),
     /// The request body exceeds [`REQUEST_MAX`].
@@ -213,10 +212,10 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member; the request was not sent")]
     UnknownMember,
-    /// The request was shed, because earlier requests to the same member and topic have timed out under overload.
+    /// The request was shed by this member or by its recipient, because the link or a concurrency limit is overloaded.
     /// A `Node` also reports this error if the recipient has used up its share of
     /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
-    #[error("the member or the link to it is overloaded; the request was not sent")]
+    #[error("the member or the link to it is overloaded; the handler did not run")]
     Busy,
     /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the
     /// node stopped.
@@ -241,7 +240,7 @@ impl RequestError {
             | Self::NotSent
             | Self::Busy
             | Self::Stopped => false,
-            Self::Remote(failure) => !matches!(failure.code, Code::NoHandler | Code::Busy),
+            Self::Remote(failure) => failure.code != Code::NoHandler,
             Self::Lost | Self::Timeout | Self::ResponseTooLarge | Self::Cancelled => true,
         }
     }

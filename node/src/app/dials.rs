@@ -111,6 +111,12 @@ impl Dials {
         self.waiting.remove(to).unwrap_or_default().into_items().collect()
     }
 
+    /// Returns `true` if an operation waits because its class has used up its share of the streams to `to`.
+    pub(super) fn is_blocked(&self, to: &MemberId, class: &Class) -> bool {
+        self.waiting.get(to).is_some_and(|waiting| waiting.first_of(class).is_some())
+            && self.open.get(to).is_some_and(|slots| !slots.admits(class))
+    }
+
     /// Removes and returns the first waiter of a class.
     pub(super) fn take_first(&mut self, to: &MemberId, class: &Class) -> Option<Waiter> {
         let waiter = self.waiting.get(to)?.first_of(class)?;

@@ -6,6 +6,7 @@ use super::{
     dials::{Dials, LinkUses},
     directory::Directory,
     event::NodeEvent,
+    requests::Dispatcher,
     stream_type::Header,
 };
 use crate::{
@@ -23,6 +24,7 @@ pub(crate) struct Io<'a> {
     pub(super) streams: &'a mut StreamTable,
     pub(super) uses: &'a mut LinkUses,
     pub(super) dials: &'a mut Dials,
+    pub(super) dispatcher: &'a mut Dispatcher,
     pub(super) events: &'a mut VecDeque<NodeEvent>,
     pub(super) counters: &'a mut AppCounters,
     pub(super) offenders: &'a mut Offenders,

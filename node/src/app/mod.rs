@@ -42,7 +42,7 @@ use self::{
     broadcast::Disseminator,
     dials::{Dials, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
-    requests::{Gossip, IncomingRequests, OutgoingRequests},
+    requests::{Dispatcher, Gossip, IncomingRequests, OutgoingRequests},
     stream_type::Header,
     streams::{Framing, LocalStreams, MessageStreams},
 };
@@ -57,11 +57,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono, Now};
-use std::{
-    collections::{BTreeMap, VecDeque},
-    fmt,
-    time::Duration,
-};
+use std::{collections::VecDeque, fmt, time::Duration};
 
 #[derive(Debug)]
 pub(crate) struct App {
@@ -70,6 +66,7 @@ pub(crate) struct App {
     streams: StreamTable,
     uses: LinkUses,
     dials: Dials,
+    dispatcher: Dispatcher,
     events: VecDeque<NodeEvent>,
     counters: AppCounters,
 }
@@ -114,8 +111,11 @@ impl Parts {
         owner.ok_or(Reset::Refused)
     }
 
-    fn fail_waiters(&mut self, waiters: Vec<Waiter>, error: LinkError, io: &mut Io<'_>) {
-        for waiter in waiters {
+    /// Fails the requests and streams to a member that have not started.
+    fn fail_waiters(&mut self, to: MemberId, error: LinkError, io: &mut Io<'_>) {
+        self.outgoing.fail_queued(to, error, io);
+
+        for waiter in io.dials.take_waiters(&to) {
             match waiter {
                 Waiter::Request(id) => {
                     self.outgoing.end(id, Err(RequestError::Unreachable(error)), io)
@@ -150,6 +150,7 @@ impl App {
             streams: StreamTable::default(),
             uses: LinkUses::default(),
             dials: Dials::default(),
+            dispatcher: Dispatcher::default(),
             events: VecDeque::new(),
             counters: AppCounters::default(),
         }
@@ -162,10 +163,21 @@ impl App {
         view: &'a dyn Directory,
         offenders: &'a mut Offenders,
     ) -> Session<'a> {
-        let Self { parts, streams, uses, dials, events, counters, .. } = self;
+        let Self { parts, streams, uses, dials, dispatcher, events, counters, .. } = self;
         Session {
             parts,
-            io: Io { now, transport, view, streams, uses, dials, events, counters, offenders },
+            io: Io {
+                now,
+                transport,
+                view,
+                streams,
+                uses,
+                dials,
+                dispatcher,
+                events,
+                counters,
+                offenders,
+            },
         }
     }
 
@@ -184,11 +196,18 @@ impl App {
 
     /// Returns the time at which [`Session::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let Parts { outgoing, messages, disseminator, gossip, .. } = &self.parts;
-        [outgoing.deadline(), messages.deadline(), disseminator.deadline(), gossip.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        let Parts { outgoing, incoming, messages, disseminator, gossip, .. } = &self.parts;
+        [
+            outgoing.deadline(),
+            incoming.deadline(),
+            self.dispatcher.deadline(),
+            messages.deadline(),
+            disseminator.deadline(),
+            gossip.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Returns `true` if a stream has data that was not read in this turn, or if a waiting stream
@@ -216,9 +235,11 @@ impl App {
         streams.take_used(|peer| transport.links_to(peer).any(|link| is_used(peer, link)))
     }
 
-    /// Returns the members whose requests have been shed for a while, each with one such topic.
-    pub(crate) fn review_shedding(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
-        self.parts.outgoing.review_shedding(now)
+    /// Drops outdated state. Returns a topic on which most outgoing requests time out, and one on which most incoming
+    /// requests do.
+    pub(crate) fn review_requests(&mut self, now: Mono) -> (Option<Topic>, Option<Topic>) {
+        self.dispatcher.forget_peers(now);
+        (self.parts.outgoing.review(now), self.parts.incoming.review(now))
     }
 
     /// Handles a view change, which may affect the ring neighbours.
@@ -381,10 +402,7 @@ impl<'a> Session<'a> {
             Ok(()) if io.transport.is_up(&member) => io.dials.set_ready(member),
             // The link has been lost in the meantime. Its `Down` event requests another link.
             Ok(()) => {}
-            Err(error) => {
-                let waiters = io.dials.take_waiters(&member);
-                parts.fail_waiters(waiters, error, io);
-            }
+            Err(error) => parts.fail_waiters(member, error, io),
         }
         self.open_ready();
     }
@@ -397,8 +415,8 @@ impl<'a> Session<'a> {
 
     /// Fails the requests and streams that have not started. A member that has left may still respond to the others.
     pub(crate) fn on_member_left(&mut self, member: MemberId) {
-        let waiters = self.io.dials.take_waiters(&member);
-        self.parts.fail_waiters(waiters, LinkError::NotLive, &mut self.io);
+        self.parts.fail_waiters(member, LinkError::NotLive, &mut self.io);
+        self.advance_queues();
     }
 
     /// Fails the requests and streams of a member that is down. After a will or a revocation, its
@@ -430,7 +448,7 @@ impl<'a> Session<'a> {
             }
         }
         for link in links {
-            parts.incoming.on_link_lost(link);
+            parts.incoming.on_link_lost(link, io);
         }
 
         self.open_ready();
@@ -448,8 +466,8 @@ impl<'a> Session<'a> {
     /// Opens QUIC streams for pending requests and message streams whose target has a link with
     /// stream credit, and resumes queued requests, responses and incoming streams.
     fn open_ready(&mut self) {
+        self.advance_queues();
         let Self { parts, io } = self;
-        parts.incoming.advance_queues(io);
         parts.messages.accept_waiting(io);
 
         while let Some(to) = io.dials.next_ready() {
@@ -467,7 +485,20 @@ impl<'a> Session<'a> {
                     break;
                 }
             }
+
+            // The next request of each flow has waited for those streams.
+            requests::advance_queues(&mut parts.outgoing, &mut parts.incoming, io);
         }
+    }
+
+    fn advance_queues(&mut self) {
+        requests::advance_queues(&mut self.parts.outgoing, &mut self.parts.incoming, &mut self.io);
+    }
+
+    /// Lets more requests and responses use a member's link, which has run out of data, or has been lost or replaced.
+    fn on_link_idle(&mut self, member: MemberId) {
+        self.parts.outgoing.on_link_idle(member, &mut self.io);
+        self.parts.incoming.on_link_idle(member, &mut self.io);
     }
 
     pub(crate) fn on_link_event(&mut self, event: &LinkEvent) {
@@ -475,6 +506,7 @@ impl<'a> Session<'a> {
         match *event {
             LinkEvent::Up { member, .. } => {
                 io.dials.set_ready(member);
+                self.on_link_idle(member);
                 self.open_ready();
 
                 self.parts.disseminator.refresh_neighbours(&self.io);
@@ -490,10 +522,15 @@ impl<'a> Session<'a> {
                 self.open_ready();
                 self.parts.disseminator.flush_to(member, &mut self.io);
             }
-            LinkEvent::Down { member } => io.dials.set_ready(member),
+            LinkEvent::Idle { member } => self.on_link_idle(member),
+            LinkEvent::Down { member } => {
+                io.dials.set_ready(member);
+                self.on_link_idle(member);
+            }
             LinkEvent::Retired { member, link } => {
                 parts.disseminator.on_link_lost(link, io);
                 io.dials.set_ready(member);
+                self.on_link_idle(member);
             }
             LinkEvent::AddrUp { token, member } => {
                 for id in io.dials.end_dial(token) {
@@ -515,7 +552,7 @@ impl<'a> Session<'a> {
             LinkEvent::Writable { stream } => self.on_writable(stream),
             LinkEvent::Finished { stream } => match io.streams.owner(stream) {
                 Some(Owner::MessageStreams(id)) => parts.messages.on_delivered(id, io),
-                None => parts.incoming.on_delivered(stream),
+                None => parts.incoming.on_delivered(stream, io),
                 Some(_) => self.on_writable(stream),
             },
             LinkEvent::Gone { link } => self.on_link_lost(link),
@@ -613,7 +650,7 @@ impl<'a> Session<'a> {
             Some(Owner::MessageStreams(id)) => parts.messages.on_writable(id, io),
             Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
             None if io.transport.stream(key).stopped().is_some() => {
-                parts.incoming.on_delivered(key)
+                parts.incoming.on_stopped(key, io)
             }
             Some(Owner::Unidentified(_)) | None => {}
         }
@@ -637,7 +674,7 @@ impl<'a> Session<'a> {
         }
 
         io.uses.remove(link);
-        parts.incoming.on_link_lost(link);
+        parts.incoming.on_link_lost(link, io);
         parts.messages.credit.remove_link(link);
         parts.disseminator.on_link_lost(link, io);
     }

@@ -2,6 +2,7 @@
 
 use crate::types::{flow::Flow, topic::Topic};
 use bytes::Bytes;
+use std::time::Duration;
 
 /// A request and its response.
 pub(super) const REQUEST: u8 = 1;
@@ -38,19 +39,21 @@ pub(super) struct Header {
     pub(super) len: usize,
     /// Whether the request's body waits for [`REPLY_CONTINUE`].
     pub(super) waits: bool,
+    /// Time until the requester gives up. It is sent in whole milliseconds.
+    pub(super) time: Duration,
 }
 
 impl Header {
     /// Returns the header of a stream that is not a request.
     pub(super) fn of(flow: Flow) -> Self {
-        Self { flow, len: 0, waits: false }
+        Self { flow, len: 0, waits: false, time: Duration::ZERO }
     }
 
     pub(super) fn encode(&self) -> Bytes {
         let Flow { stream_type, topic } = &self.flow;
         let topic = topic.as_str().as_bytes();
 
-        let mut header = Vec::with_capacity(6 + topic.len());
+        let mut header = Vec::with_capacity(10 + topic.len());
         if topic.is_empty() {
             header.push(*stream_type);
         } else {
@@ -61,6 +64,7 @@ impl Header {
         if is_request(*stream_type) {
             let flag = if self.waits { FLAG_WAITS } else { 0 };
             header.extend((self.len as u32 | flag).to_be_bytes());
+            header.extend(u32::try_from(self.time.as_millis()).unwrap_or(u32::MAX).to_be_bytes());
         }
         header.into()
     }
@@ -73,17 +77,19 @@ impl Header {
             [first, len, ..] => (first & !FLAG_TOPIC, 2 + usize::from(len)),
         };
 
-        let len = if is_request(first) { start + 4 } else { start };
+        let len = if is_request(first) { start + 8 } else { start };
         len - header.len()
     }
 
     /// Decodes a complete header. Returns `None` if the topic is invalid.
     pub(super) fn parse(header: &[u8]) -> Option<Self> {
         let stream_type = header.first()? & !FLAG_TOPIC;
-        let (start, word) = if is_request(stream_type) {
-            header.split_last_chunk().map(|(start, word)| (start, u32::from_be_bytes(*word)))?
+        let (start, size, millis) = if is_request(stream_type) {
+            let (rest, millis) = header.split_last_chunk()?;
+            let (start, size) = rest.split_last_chunk()?;
+            (start, u32::from_be_bytes(*size), u32::from_be_bytes(*millis))
         } else {
-            (header, 0)
+            (header, 0, 0)
         };
 
         let topic = Topic::new(str::from_utf8(start.get(2..).unwrap_or_default()).ok()?).ok()?;
@@ -92,8 +98,12 @@ impl Header {
             return None;
         }
 
-        let len = (word & !FLAG_WAITS) as usize;
-        Some(Self { flow: Flow { stream_type, topic }, len, waits: word & FLAG_WAITS != 0 })
+        Some(Self {
+            flow: Flow { stream_type, topic },
+            len: (size & !FLAG_WAITS) as usize,
+            waits: size & FLAG_WAITS != 0,
+            time: Duration::from_millis(millis.into()),
+        })
     }
 }
 

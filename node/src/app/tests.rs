@@ -26,7 +26,7 @@ fn stream_encodings_match_wire_md() {
     let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
     let header = |stream_type, topic, waits| {
         let flow = Flow { stream_type, topic: Topic::new(topic).expect("topic is valid") };
-        Header { flow, len: 5, waits }.encode()
+        Header { flow, len: 5, waits, time: std::time::Duration::from_secs(10) }.encode()
     };
     let request = |stream_type, topic| [&header(stream_type, topic, false)[..], b"hello"].concat();
     assert_wire_vector("stream request", &request(stream_type::REQUEST, ""));

@@ -212,6 +212,11 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
         self.flows.get(flow)?.items.first().copied()
     }
 
+    /// Returns the items of a flow, in order.
+    pub(crate) fn items_of(&self, flow: &F) -> impl DoubleEndedIterator<Item = T> + use<'_, F, T> {
+        self.flows.get(flow).into_iter().flat_map(|queue| queue.items.iter().copied())
+    }
+
     /// Returns each flow with its first item, in the order of their turns.
     pub fn heads(&self) -> impl Iterator<Item = (&F, T)> {
         self.turns.values().filter_map(|flow| Some((flow, self.first_of(flow)?)))

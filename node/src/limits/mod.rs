@@ -27,29 +27,25 @@ pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PE
 /// Number of times that a request is sent to a peer that has no capacity for it. A correct peer
 /// needs two attempts, and more only if it evicts the request.
 pub(crate) const REQUEST_ATTEMPTS_MAX: u8 = 8;
-/// An overloaded flow's requests queue for one part in this many of their spare time, which is their timeout minus
-/// their latency without a queue. The rest is a margin for varying latencies.
-pub(crate) const SHED_SPARE_TIME_SHARE: u32 = 3;
-/// A response shows a queue if it has used more than one part in this many of its spare time.
-pub(crate) const SHED_QUEUE_SHARE: u32 = 16;
-/// A request beyond its flow's limit waits for one part in this many of its timeout, and is then shed. That
-/// absorbs small bursts, and lets the limit grow before anything is shed.
-pub(crate) const SHED_HOLD_SHARE: u32 = 8;
-/// Number of timeouts for which a flow's limit outlasts its last use. Batches that are sent once per timeout would
-/// otherwise never meet it.
-pub(crate) const SHED_LIMIT_TIMEOUTS: u32 = 2;
-/// Number of timeouts for which a starved flow shares a limit with others after that was last needed, or stays excluded
-/// from it. Finding either out again costs about three timeouts.
-pub(crate) const SHED_POOL_TIMEOUTS: u32 = 32;
-/// Number of timeouts after which a flow is excluded from a shared limit. The first can occur while the link still drains.
-pub(crate) const SHED_POOL_FAILURES: u32 = 3;
-/// Number of responses that make up for one such timeout. A shared limit that grows causes a timeout now and then.
-pub(crate) const SHED_POOL_PENALTY: u32 = 3;
-/// A transfer counts as stalled only if its timeout is at least this many round trips, each with a delayed
-/// acknowledgement. Three consecutive losses take seven, because the probe timeout doubles (RFC 9002).
-pub(crate) const SHED_STALL_ROUND_TRIPS: u32 = 8;
-/// Time for which a flow must shed requests before that is reported as a problem.
-pub(crate) const SHED_PROBLEM_DELAY: Duration = Duration::from_secs(5);
+/// A queue sheds a request when one part in this many of its time is left, which is then meant to suffice for serving
+/// it. A standing queue sheds it after the same part of its time, which still absorbs small bursts.
+pub(crate) const QUEUE_TIME_DIVISOR: u32 = 8;
+/// A queue stands for this many times as long as an entry has waited in vain. Under lasting overload, the queue is then
+/// short for most of the time. After an overload, a long queue is allowed again within seven timeouts.
+pub(crate) const QUEUE_STANDING_FACTOR: u32 = 8;
+/// Bytes of headers that a request or a response adds to its body on a link.
+pub(crate) const BODY_OVERHEAD: usize = 16;
+/// Percentage of a topic's requests that must time out for a problem to be reported. It exceeds the half that hedged
+/// requests cancel.
+pub(crate) const TIMEOUTS_PERCENT: u64 = 60;
+/// Minimum duration of a sample for that percentage.
+pub(crate) const TIMEOUTS_SAMPLE_TIME: Duration = Duration::from_secs(5);
+/// Minimum number of requests in such a sample.
+pub(crate) const TIMEOUTS_SAMPLE_CALLS: u64 = 5;
+/// Time without an outcome after which a topic's samples are dropped. It exceeds the drivers' default timeout.
+pub(crate) const TIMEOUTS_IDLE: Duration = Duration::from_secs(15);
+/// Maximum number of topics that are sampled. Peers choose the topics.
+pub(crate) const TIMEOUTS_TOPICS_MAX: usize = 1024;
 /// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
 /// queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
 pub const STREAMS_PER_PEER: usize = 2048;

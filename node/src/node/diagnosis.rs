@@ -57,14 +57,17 @@ impl Node {
             self.report(Problem::SeedsUnreachable { seeds: self.seeds.describe() });
         }
 
-        let view = self.protocol.view();
-        let mut events = self.problems.review(&view, now.mono);
-        events.extend(self.problems.set_shedding(
-            &self.app.review_shedding(now.mono),
-            &view,
-            now.mono,
-        ));
-        for event in events {
+        let (outgoing, incoming) = self.app.review_requests(now.mono);
+        match outgoing {
+            Some(topic) => self.report(Problem::OutgoingTimeouts { topic: topic.as_str().into() }),
+            None => self.resolve(ProblemKind::OutgoingTimeouts),
+        }
+        match incoming {
+            Some(topic) => self.report(Problem::IncomingTimeouts { topic: topic.as_str().into() }),
+            None => self.resolve(ProblemKind::IncomingTimeouts),
+        }
+
+        for event in self.problems.review(&self.protocol.view(), now.mono) {
             self.emit(event);
         }
 

@@ -300,6 +300,7 @@ impl Node {
             | LinkEvent::Readable { .. }
             | LinkEvent::Writable { .. }
             | LinkEvent::Finished { .. }
+            | LinkEvent::Idle { .. }
             | LinkEvent::Available { .. }
             | LinkEvent::Malformed { .. }
             | LinkEvent::Gone { .. } => return Ok(()),

@@ -1,5 +1,5 @@
 //! quinn's CUBIC behind the [loss filter](super::loss_filter), with a window that single packets may exceed. The
-//! controller also tracks the newest acknowledged packet, which quinn-proto does not otherwise expose.
+//! controller also tracks the newest acknowledged packet and the lack of data, which quinn-proto does not otherwise expose.
 //!
 //! While it has anything but acknowledgements to send, quinn-proto checks `in_flight + 1200 < window` before each
 //! packet. Two kinds of packet must not wait for that:
@@ -36,6 +36,7 @@ impl ControllerFactory for BypassFactory {
             last_ack: now,
             silence_ended: now,
             loss_filter: LossFilter::new(now),
+            last_idle: None,
             bypass: Bypass::default(),
             acked: None,
         })
@@ -73,6 +74,11 @@ pub(super) fn last_acked(connection: &Connection) -> Option<Acked> {
     BypassController::of(connection)?.acked
 }
 
+/// Returns the last time at which an acknowledgement has arrived while the connection had nothing to send.
+pub(super) fn last_idle(connection: &Connection) -> Option<Instant> {
+    BypassController::of(connection)?.last_idle
+}
+
 #[derive(Clone)]
 struct BypassController {
     cubic: Cubic,
@@ -82,6 +88,7 @@ struct BypassController {
     /// Time at which acknowledgements last resumed after a gap. A busy link has no gap of more than one round trip.
     silence_ended: Instant,
     loss_filter: LossFilter,
+    last_idle: Option<Instant>,
     bypass: Bypass,
     /// The newest acknowledged packet.
     acked: Option<Acked>,
@@ -127,6 +134,9 @@ impl Controller for BypassController {
         app_limited: bool,
         largest_acked: Option<u64>,
     ) {
+        if app_limited {
+            self.last_idle = Some(now);
+        }
         self.cubic.on_end_acks(now, in_flight, app_limited, largest_acked);
     }
 

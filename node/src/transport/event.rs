@@ -40,6 +40,8 @@ pub(crate) enum LinkEvent {
     Writable { stream: StreamKey },
     /// The peer has received all data written to a stream, including the FIN.
     Finished { stream: StreamKey },
+    /// The link to a member has run out of data, although its congestion window is open.
+    Idle { member: MemberId },
     /// More streams to a member can be opened.
     Available { member: MemberId },
     /// A link is no longer active. Its streams continue.

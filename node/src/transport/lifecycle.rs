@@ -163,6 +163,9 @@ impl Transport {
         if let Some(round_trip) = self.connections.with(slot, Link::take_acked).flatten() {
             self.events.push(LinkEvent::Acked { member, round_trip });
         }
+        if self.connections.with(slot, Link::take_idle) == Some(true) {
+            self.events.push(LinkEvent::Idle { member });
+        }
     }
 
     /// Reports the bidirectional streams that the peer has opened.

@@ -1,7 +1,7 @@
 //! A single link: a QUIC connection and its state.
 
 use super::{
-    congestion::{Bypass, last_acked},
+    congestion::{Bypass, last_acked, last_idle},
     event::{CloseReason, DialToken},
     lane::{FramingError, LaneIn, LaneOut, lane_of, read},
     receive_window::ReceiveWindow,
@@ -82,6 +82,8 @@ pub(super) struct Link {
     checked: Instant,
     /// Time from which the acknowledgement of any packet is reported, once.
     pinged: Option<Instant>,
+    /// Time from which a lack of data to send is reported, once.
+    awaits_idle: Option<Instant>,
     last_received: Instant,
     /// Number of packets received since the last one was sent.
     unanswered: u8,
@@ -122,6 +124,7 @@ impl Link {
             permit_ends: None,
             checked: started,
             pinged: None,
+            awaits_idle: None,
             last_received: started,
             unanswered: 0,
             needs_prompt_ack: false,
@@ -312,6 +315,22 @@ impl Link {
 
     pub(super) fn min_round_trip(&self) -> Duration {
         self.conn.min_rtt()
+    }
+
+    pub(super) fn congestion_window(&self) -> u64 {
+        self.conn.congestion_state().window()
+    }
+
+    pub(super) fn notify_when_idle(&mut self, now: Instant) {
+        self.awaits_idle.get_or_insert(now);
+    }
+
+    /// Returns `true` once the link has run out of data after [`Link::notify_when_idle`].
+    pub(super) fn take_idle(&mut self) -> bool {
+        let is_idle = |since: &mut Instant| last_idle(&self.conn).is_some_and(|at| at > *since);
+
+        // quinn also lacks data while the send window, or the peer's credit, holds it back.
+        self.awaits_idle.take_if(|since| self.send_queue.is_empty() && is_idle(since)).is_some()
     }
 
     /// Returns the earlier of quinn's deadline and the link's own.

@@ -474,9 +474,18 @@ impl Transport {
             .is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
     }
 
-    /// Returns the shortest round trip that the link to a member has seen.
-    pub(crate) fn min_round_trip(&self, member: &MemberId) -> Option<Duration> {
-        self.active_link(member).map(Link::min_round_trip)
+    /// Returns the congestion window of the link to a member, in bytes.
+    pub(crate) fn congestion_window(&self, member: &MemberId) -> Option<usize> {
+        let window = self.active_link(member)?.congestion_window();
+        Some(usize::try_from(window).unwrap_or(usize::MAX))
+    }
+
+    /// Asks for one [`LinkEvent::Idle`] about the current link to a member.
+    pub(crate) fn notify_when_idle(&mut self, now: Now, member: &MemberId) {
+        let at = self.endpoint.instant(now.mono);
+        if let Some(link) = self.active(member).and_then(|slot| self.connections.get_mut(slot)) {
+            link.notify_when_idle(at);
+        }
     }
 
     /// Returns `true` if a member has completed a handshake with this local address, which therefore is not a

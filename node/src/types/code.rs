@@ -21,7 +21,7 @@ pub enum Code {
     Application(u32),
     /// The member has no handler for the topic.
     NoHandler,
-    /// The member has too much data in incomplete messages.
+    /// The member has shed a request before its handler ran, or has too much data in incomplete messages.
     Busy,
     /// The handler panicked.
     Panic,

@@ -125,13 +125,18 @@ pub enum Problem {
         /// The member.
         member: Member,
     },
-    /// Requests to a member have been shed for five seconds, because its handler or the link to it is overloaded.
+    /// Most of this member's requests on a topic have timed out or been cancelled for ten seconds.
     ///
-    /// Ends when no request has had to wait for the length of its timeout.
-    RequestsShed {
-        /// The recipient, which may be the local member.
-        member: Member,
-        /// The topic of one such request.
+    /// Ends when that has not been so for five seconds, or the topic has been idle for 15.
+    OutgoingTimeouts {
+        /// One such topic.
+        topic: String,
+    },
+    /// Most of the requests that this member has received on a topic have timed out or been cancelled for ten seconds.
+    ///
+    /// Ends like [`Problem::OutgoingTimeouts`].
+    IncomingTimeouts {
+        /// One such topic.
         topic: String,
     },
     /// No seed responds, apart from any that decline to sync, probably because they have not joined
@@ -220,7 +225,6 @@ impl Problem {
             Self::Lossy { member, .. }
             | Self::NoLink { member, .. }
             | Self::Unreachable { member }
-            | Self::RequestsShed { member, .. }
             | Self::ValuesMissing { member } => Some(member),
             Self::ClockWrong { .. }
             | Self::DuplicateIdentity { .. }
@@ -230,6 +234,8 @@ impl Problem {
             | Self::Congested { .. }
             | Self::SaveFailed { .. }
             | Self::SelfDrained
+            | Self::OutgoingTimeouts { .. }
+            | Self::IncomingTimeouts { .. }
             | Self::SeedsUnreachable { .. }
             | Self::CaUnreachable { .. }
             | Self::CaRefused { .. }
@@ -266,11 +272,16 @@ impl fmt::Display for Problem {
             Self::SelfDrained => f.write_str(
                 "this member loses most packets to all of its peers, and takes no work until that ends: check this host's network",
             ),
-            Self::RequestsShed { member, topic } => write!(
+            Self::OutgoingTimeouts { topic } => write!(
                 f,
-                "requests to {} on topic {topic:?} are being shed, because earlier ones have timed out: send fewer, or \
-                 check its handler and the link to it",
-                name(member)
+                "most requests that this member sends on topic {topic:?} time out or are cancelled: if their handlers \
+                 or this host's link are overloaded, set a limit with `Handlers::concurrency` on the recipients, or \
+                 with `TopicClient::set_concurrency` here"
+            ),
+            Self::IncomingTimeouts { topic } => write!(
+                f,
+                "most requests that this member receives on topic {topic:?} time out or are cancelled: if their \
+                 handler or this host's link is overloaded, set or lower its limit with `Handlers::concurrency`"
             ),
             Self::NoLink { member, reason } => write!(
                 f,
@@ -410,7 +421,8 @@ impl ProblemKind {
             Self::Congested => "this member no longer slows down for congestion",
             Self::SaveFailed => "state saved after earlier failures",
             Self::SelfDrained => "this member no longer drains itself for packet loss",
-            Self::RequestsShed => "is no longer sent more requests than it can complete",
+            Self::OutgoingTimeouts => "this member's requests no longer mostly time out",
+            Self::IncomingTimeouts => "requests to this member no longer mostly time out",
             Self::Lossy => "is no longer seen to lose pings",
             Self::NoLink => "has no more failing connection attempts",
             Self::Unreachable => "answers directly again",

@@ -10,7 +10,6 @@ use super::{
     event::Event,
     member::Member,
     problem::{Problem, ProblemKind},
-    topic::Topic,
 };
 use ifrit_core::{
     LinkError, MemberId, Mono,
@@ -84,38 +83,6 @@ impl Problems {
     pub fn resolve(&mut self, problem: ProblemKind) -> Option<Event> {
         self.open.remove(&(problem, None))?;
         Some(Event::Resolved { problem, member: None })
-    }
-
-    /// Replaces the problems about shed requests, given each overloaded recipient and a topic. Returns their events.
-    pub(crate) fn set_shedding(
-        &mut self,
-        overloaded: &BTreeMap<MemberId, Topic>,
-        view: &View<'_>,
-        now: Mono,
-    ) -> Vec<Event> {
-        let mut events = Vec::new();
-        self.open.retain(|(problem, id), open| {
-            let has_ended = *problem == ProblemKind::RequestsShed
-                && id.is_some_and(|id| !overloaded.contains_key(&id));
-            if has_ended {
-                events.push(Event::Resolved {
-                    problem: *problem,
-                    member: open.problem.member().cloned(),
-                });
-            }
-            !has_ended
-        });
-
-        for (id, topic) in
-            overloaded.iter().filter(|(id, _)| view.state_of(id).is_some_and(State::is_live))
-        {
-            let member = Member::in_view(*id, view, State::Live);
-            let problem = Problem::RequestsShed { member, topic: topic.as_str().to_owned() };
-            if self.record(&problem, now) {
-                events.push(problem.into());
-            }
-        }
-        events
     }
 
     /// Records a peer's claim that it already has a link to this newcomer.
@@ -282,7 +249,8 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         // Whoever has reported these also resolves them.
         ProblemKind::SendFailed
         | ProblemKind::SaveFailed
-        | ProblemKind::RequestsShed
+        | ProblemKind::OutgoingTimeouts
+        | ProblemKind::IncomingTimeouts
         | ProblemKind::CaUnreachable
         | ProblemKind::CaRefused
         | ProblemKind::RenewalFailed

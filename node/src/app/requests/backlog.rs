@@ -80,7 +80,6 @@ impl Backlog {
     pub(super) fn add(&mut self, source: &Source, token: RequestToken, len: usize) {
         self.unsent.set(source.1, token, 0, 1 + len);
         self.charge(source, 1 + len);
-        self.update_estimate(&source.0, len);
     }
 
     pub(super) fn remove(&mut self, source: &Source, token: RequestToken, len: usize) {
@@ -90,7 +89,7 @@ impl Backlog {
 
     /// An estimate rises at once, because an estimate that is too low loses responses. It falls by
     /// a quarter per response.
-    fn update_estimate(&mut self, flow: &Flow, len: usize) {
+    pub(super) fn update_estimate(&mut self, flow: &Flow, len: usize) {
         let previous = self.estimates.remove(flow).unwrap_or(0);
         let estimate = len.max(previous - previous / 4);
         if Size::of(estimate) == Size::Small {
@@ -129,6 +128,7 @@ mod tests {
             let source = (Flow::of_type(1), MemberId([peer; 32]));
             if backlog.admits(&source) {
                 backlog.add(&source, RequestToken(peer.into()), REQUEST_MAX);
+                backlog.update_estimate(&source.0, REQUEST_MAX);
             }
         }
 

@@ -7,6 +7,10 @@ use super::{
     Purpose,
     backlog::Backlog,
     intake::{Intake, Source},
+    links::{self, LinkQueues, Route},
+    permits::Call,
+    queue::{Exit, Verdict},
+    timeouts::Timeouts,
 };
 use crate::{
     app::{
@@ -18,10 +22,14 @@ use crate::{
     diagnostics::stats::Queue,
     limits::{fair::RoundRobin, *},
     transport::{LinkKey, Read, Reset, StreamKey},
-    types::flow::{BySize, Flow, Size},
+    types::{
+        code::Code,
+        flow::{BySize, Flow, Size},
+        topic::Topic,
+    },
 };
 use bytes::Bytes;
-use ifrit_core::MemberId;
+use ifrit_core::{MemberId, Mono};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
@@ -30,9 +38,9 @@ enum State {
     Waiting,
     /// The body is being received. Holds the bytes read so far.
     Receiving(Vec<u8>),
-    /// The application is preparing the response.
+    /// The request waits for a permit, or the application is preparing the response.
     Handling,
-    /// The response, a status byte followed by `rest`, is large and waits for earlier ones to be sent.
+    /// The response, a status byte followed by `rest`, waits for earlier ones to be sent.
     Queued { status: u8, rest: Bytes },
     /// The transport is sending a response, of which this many bytes follow the status.
     Responding(usize),
@@ -44,6 +52,10 @@ struct IncomingRequest {
     stream: StreamKey,
     /// Size of the body.
     len: usize,
+    /// Time at which the requester says that it will give up.
+    deadline: Mono,
+    /// The topic whose [`Timeouts`] have yet to count the request, if they should.
+    uncounted: Option<Topic>,
     /// Bytes reserved for the response, until there is one.
     reserved: usize,
     state: State,
@@ -81,7 +93,10 @@ pub(crate) struct IncomingRequests {
     intakes: BySize<Intake>,
     backlog: Backlog,
     /// Streams whose response is written but not yet acknowledged.
-    unacknowledged: BTreeSet<StreamKey>,
+    unacknowledged: BTreeMap<StreamKey, (RequestToken, Option<Topic>)>,
+    /// The responses that have not been acknowledged.
+    links: LinkQueues<RequestToken>,
+    timeouts: Timeouts,
     /// Sources that have released capacity for which requests or responses may be waiting.
     unblocked: BTreeSet<Source>,
 }
@@ -94,7 +109,9 @@ impl IncomingRequests {
             peers: BTreeMap::new(),
             intakes: BySize::new(Intake::new),
             backlog: Backlog::new(response_bytes),
-            unacknowledged: BTreeSet::new(),
+            unacknowledged: BTreeMap::new(),
+            links: LinkQueues::default(),
+            timeouts: Timeouts::default(),
             unblocked: BTreeSet::new(),
         }
     }
@@ -114,7 +131,7 @@ impl IncomingRequests {
         &mut self,
         stream: StreamKey,
         from: MemberId,
-        Header { flow, len, waits }: Header,
+        Header { flow, len, waits, time }: Header,
         io: &mut Io<'_>,
     ) -> Result<Owner, Reset> {
         let max = Purpose::of(&flow).max();
@@ -145,9 +162,20 @@ impl IncomingRequests {
             self.unblocked.insert(source.clone());
         }
 
+        let deadline = io.now.mono + time.min(REQUEST_TIMEOUT_MAX);
+        let uncounted =
+            (Purpose::of(&source.0) == Purpose::Request).then(|| source.0.topic.clone());
         self.requests.insert(
             token,
-            IncomingRequest { source, stream, len, reserved: 0, state: State::Waiting },
+            IncomingRequest {
+                source,
+                stream,
+                len,
+                deadline,
+                uncounted,
+                reserved: 0,
+                state: State::Waiting,
+            },
         );
         if !waits {
             self.admit(token);
@@ -211,7 +239,7 @@ impl IncomingRequests {
         let received = body.len();
         let is_complete = received == len && !matches!(request.state, State::Waiting);
         match outcome {
-            Read::Reset(_) => self.abandon(token, Reset::Dropped, io),
+            Read::Reset(_) => self.on_cancelled(token, io),
             Read::Finished if is_complete && io.view.admits(&from) => self.dispatch(token, io),
             Read::Blocked | Read::Bytes(_) if received <= len => {}
             Read::Finished | Read::Blocked | Read::Bytes(_) => {
@@ -229,21 +257,38 @@ impl IncomingRequests {
         };
 
         let (flow, from) = request.source.clone();
+        let (deadline, now) = (request.deadline, io.now.mono);
         self.intakes[request.size()].end_receiving(from, token, request.cost());
         self.unblock(token);
         tracing::trace!(?token, %from, ?flow, len = body.len(), "received request");
 
+        // If its response were shed instead, the request would not be safe to retry.
+        if self.links.is_shedding(from, &flow, deadline, now) {
+            return self.shed(token, io);
+        }
+
         let body = Bytes::from(body);
-        let event = match Purpose::of(&flow) {
-            Purpose::Request => NodeEvent::Request { token, from, topic: flow.topic, body },
-            Purpose::Gossip => NodeEvent::Gossip { token, from, content: body },
-            Purpose::Echo => {
-                self.respond(token, Ok(body), io);
-                return;
+        match Purpose::of(&flow) {
+            Purpose::Request => {
+                let call = Call { token, from, topic: flow.topic, body };
+                io.dispatcher.submit(call, deadline, now, io.events);
             }
-        };
-        io.events.push_back(event);
+            Purpose::Gossip => {
+                io.events.push_back(NodeEvent::Gossip { token, from, content: body })
+            }
+            Purpose::Echo => return self.respond(token, Ok(body), io),
+        }
         io.counters.requests_in += 1;
+    }
+
+    /// Tells the requester that a request has not reached the application, and will not.
+    pub(super) fn shed(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        io.counters.requests_refused += 1;
+        let Some(request) = self.requests.get_mut(&token) else { return };
+        request.uncounted = None;
+
+        self.set_response(token, Err(Failure::new(Code::Busy, "")));
+        self.transmit(token, io);
     }
 
     /// Sends or queues the response to a request. Does nothing if the requester is gone or a
@@ -254,28 +299,75 @@ impl IncomingRequests {
         response: Result<Bytes, Failure>,
         io: &mut Io<'_>,
     ) {
+        let is_timeout = matches!(response, Err(Failure { code: Code::Timeout, .. }));
+        let Some(len) = self.set_response(token, response) else { return };
         let Some(request) = self.requests.get_mut(&token) else { return };
-        if !matches!(request.state, State::Handling) {
-            return;
+        if let Some(topic) = request.uncounted.take_if(|_| is_timeout) {
+            self.timeouts.on_timed_out(&topic, io.now.mono);
         }
 
-        let (status, rest) = encode(response);
-        let source = &request.source;
-        self.intakes[request.size()].release(source, request.cost());
-        self.backlog.unreserve(source, std::mem::take(&mut request.reserved));
-        self.backlog.add(source, token, rest.len());
+        let (flow, peer) = request.source.clone();
+        self.backlog.update_estimate(&flow, len);
 
-        let size = Size::of(rest.len());
-        request.state = State::Queued { status, rest };
-        if size == Size::Small {
-            self.transmit(token, io);
-        } else {
-            self.peers.entry(source.1).or_default().queued.push(source.0.clone(), token);
+        let route = Route { peer, flow, size: Size::of(len) };
+        let (size, window) = (route.size, links::window(&route, io));
+        let is_admitted = self.links.enter((token, len), route, window, request.deadline, io);
+
+        if size == Size::Large || !is_admitted {
+            io.dispatcher.await_peer(token);
         }
-        self.unblock(token);
+        if is_admitted {
+            self.send_response(token, io);
+        }
 
         while let Some(victim) = self.backlog.victim() {
             self.refuse(victim, Reset::Dropped, io);
+        }
+    }
+
+    /// Stores the response, and returns its size. Returns `None` if the request does not await a response.
+    fn set_response(
+        &mut self,
+        token: RequestToken,
+        response: Result<Bytes, Failure>,
+    ) -> Option<usize> {
+        let request = self.requests.get_mut(&token)?;
+        if !matches!(request.state, State::Handling) {
+            return None;
+        }
+
+        let (status, rest) = encode(response);
+        let (source, len) = (&request.source, rest.len());
+        self.intakes[request.size()].release(source, request.cost());
+        self.backlog.unreserve(source, std::mem::take(&mut request.reserved));
+        self.backlog.add(source, token, len);
+
+        request.state = State::Queued { status, rest };
+        self.unblock(token);
+        Some(len)
+    }
+
+    /// Sends a response that fits into its link's window. A large one first waits for its peer's memory.
+    fn send_response(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        let Some(IncomingRequest { source, state: State::Queued { rest, .. }, .. }) =
+            self.requests.get(&token)
+        else {
+            return;
+        };
+
+        if Size::of(rest.len()) == Size::Small {
+            io.dispatcher.release(token, Exit::Done, io.now.mono);
+            self.transmit(token, io);
+        } else {
+            self.peers.entry(source.1).or_default().queued.push(source.0.clone(), token);
+            self.unblock(token);
+        }
+    }
+
+    /// See [`LinkQueues::on_idle`].
+    pub(crate) fn on_link_idle(&mut self, peer: MemberId, io: &mut Io<'_>) {
+        for token in self.links.on_idle(peer, links::window, io) {
+            self.send_response(token, io);
         }
     }
 
@@ -308,11 +400,37 @@ impl IncomingRequests {
         let mut stream = io.transport.stream(request.stream);
 
         if stream.stopped().is_some() {
-            self.abandon(token, Reset::Dropped, io);
+            self.on_cancelled(token, io);
         } else if matches!(request.state, State::Responding(_)) && stream.is_flushed() {
-            self.unacknowledged.insert(request.stream);
-            self.release(token, io);
+            self.unacknowledged.insert(request.stream, (token, request.uncounted.clone()));
+            self.remove(token, Exit::Done, io);
         }
+    }
+
+    /// Handles a request that has timed out at its requester, or has been cancelled there.
+    fn on_cancelled(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get(&token) else { return };
+        let topic = request.uncounted.clone();
+        io.transport.stream(request.stream).abandon(Reset::Dropped);
+
+        self.remove(token, Exit::Abandoned, io);
+        self.on_ended(token, topic, Exit::Abandoned, io);
+    }
+
+    /// Handles a request whose requester has received the response, or has given up.
+    fn on_ended(&mut self, token: RequestToken, topic: Option<Topic>, exit: Exit, io: &mut Io<'_>) {
+        self.leave_queues(token, exit, io);
+
+        let Some(topic) = topic else { return };
+        match exit {
+            Exit::Done => self.timeouts.on_completed(&topic, io.now.mono),
+            Exit::Abandoned => self.timeouts.on_timed_out(&topic, io.now.mono),
+        }
+    }
+
+    fn leave_queues(&mut self, token: RequestToken, exit: Exit, io: &mut Io<'_>) {
+        io.dispatcher.release(token, exit, io.now.mono);
+        self.links.exit(token, exit, io.now.mono);
     }
 
     /// Records that a request has released capacity, if any request or response is waiting for
@@ -326,8 +444,30 @@ impl IncomingRequests {
         }
     }
 
+    /// Sends or sheds one response whose wait has ended, or else hands out released memory. Returns `false` if there
+    /// is nothing to do.
+    pub(super) fn advance(&mut self, io: &mut Io<'_>) -> bool {
+        match self.links.next(io.now.mono, |route| links::window(route, io)) {
+            Some((token, Verdict::Admitted)) => self.send_response(token, io),
+            // The handler has run, so this must not be `Busy`.
+            Some((token, Verdict::Shed)) => self.refuse(token, Reset::Dropped, io),
+            None if self.unblocked.is_empty() => return false,
+            None => self.resume_unblocked(io),
+        }
+        true
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.links.deadline()
+    }
+
+    /// Returns a topic on which most requests have timed out for a while.
+    pub(crate) fn review(&mut self, now: Mono) -> Option<Topic> {
+        self.timeouts.review(now)
+    }
+
     /// Sends the queued responses that now fit, and admits the waiting requests that now fit.
-    pub(crate) fn advance_queues(&mut self, io: &mut Io<'_>) {
+    fn resume_unblocked(&mut self, io: &mut Io<'_>) {
         while let Some(source) = self.unblocked.pop_first() {
             while let Some(peer) = self.peers.get_mut(&source.1)
                 && peer.sending < RESPONSE_BYTES_PER_PEER
@@ -365,16 +505,27 @@ impl IncomingRequests {
             || self.unacknowledged.range(StreamKey::all_of(link)).next().is_some()
     }
 
-    /// Records that the requester has acknowledged a response, or has stopped reading it.
-    pub(crate) fn on_delivered(&mut self, stream: StreamKey) {
-        self.unacknowledged.remove(&stream);
+    /// Records that the requester has acknowledged a response.
+    pub(crate) fn on_delivered(&mut self, stream: StreamKey, io: &mut Io<'_>) {
+        if let Some((token, topic)) = self.unacknowledged.remove(&stream) {
+            self.on_ended(token, topic, Exit::Done, io);
+        }
+    }
+
+    /// Discards the rest of a response that the requester has stopped reading.
+    pub(crate) fn on_stopped(&mut self, stream: StreamKey, io: &mut Io<'_>) {
+        if let Some((token, topic)) = self.unacknowledged.remove(&stream) {
+            io.transport.stream(stream).reset(Reset::Dropped);
+            self.on_ended(token, topic, Exit::Abandoned, io);
+        }
     }
 
     /// Stops waiting for acknowledgements on a link.
-    pub(crate) fn on_link_lost(&mut self, link: LinkKey) {
-        let lost: Vec<_> = self.unacknowledged.range(StreamKey::all_of(link)).copied().collect();
-        for stream in lost {
+    pub(crate) fn on_link_lost(&mut self, link: LinkKey, io: &mut Io<'_>) {
+        let lost = self.unacknowledged.range(StreamKey::all_of(link));
+        for (stream, token) in Vec::from_iter(lost.map(|(stream, (token, _))| (*stream, *token))) {
             self.unacknowledged.remove(&stream);
+            self.leave_queues(token, Exit::Done, io);
         }
     }
 
@@ -411,8 +562,14 @@ impl IncomingRequests {
         self.release(token, io);
     }
 
-    /// Removes a request and its stream table entry, regardless of how the request ended.
+    /// Releases everything that a request holds, because it was refused or its link is gone.
     pub(crate) fn release(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        self.remove(token, Exit::Done, io);
+        self.leave_queues(token, Exit::Done, io);
+    }
+
+    /// Removes a request and its stream table entry. Its response stays in its queues.
+    fn remove(&mut self, token: RequestToken, exit: Exit, io: &mut Io<'_>) {
         self.unblock(token);
         let Some(request) = self.requests.remove(&token) else { return };
         io.streams.remove(request.stream);
@@ -430,7 +587,7 @@ impl IncomingRequests {
             State::Handling => {
                 intake.release(source, request.cost());
                 if Purpose::of(flow) == Purpose::Request {
-                    io.events.push_back(NodeEvent::Cancelled { token });
+                    io.dispatcher.cancel(token, exit, io.now.mono, io.events);
                 }
             }
             State::Queued { rest, .. } => {

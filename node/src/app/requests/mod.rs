@@ -17,31 +17,58 @@
 //!
 //! 1. **Client.** `Client::request` queues a call for the driver and awaits the response.
 //! 2. **Driver.** `Driver::on_call` passes it to [`Requests::send`].
-//! 3. **Application layer.** Once the `Shedder` has admitted the request, it waits in `Dials` for its share of a link.
-//!    `Session::open_ready` then opens a stream and sends the body.
+//! 3. **Application layer.** The request waits for a permit if its topic has a concurrency limit, then for its link's
+//!    congestion window, and then in `Dials` for a stream. `Session::open_ready` opens the stream and sends the body.
 //! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the
 //!    bytes until `Node::poll` calls `Transport::transmit`, which returns the packets that the driver sends.
+//!
+//! At the responder, the request waits for a permit, and the response for the congestion window. All waits for a permit
+//! or a window follow the rules of [`queue`], and only they can shed a request.
 
 mod backlog;
 mod gossip;
 mod incoming;
 mod intake;
 mod ledger;
+mod links;
 mod outgoing;
-mod shedding;
+mod permits;
+mod queue;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 #[cfg(test)]
 pub(super) use self::incoming::encode as encode_response;
 pub use self::outgoing::{Requests, Target};
-pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
+pub(super) use self::{
+    gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests, permits::Dispatcher,
+};
 
-use super::stream_type;
+use super::{io::Io, stream_type};
 use crate::{
     limits::{ECHO_MAX, GOSSIP_MAX, REQUEST_MAX},
     types::flow::Flow,
 };
+
+/// Starts or sheds the requests and responses whose wait has ended.
+pub(super) fn advance_queues(
+    outgoing: &mut OutgoingRequests,
+    incoming: &mut IncomingRequests,
+    io: &mut Io<'_>,
+) {
+    // Each step can release what another queue waits for.
+    loop {
+        if let Some(token) = io.dispatcher.next_shed(io.now.mono, io.events) {
+            match outgoing::local_request(token) {
+                Some(id) => outgoing.shed_locally(id, io),
+                None => incoming.shed(token, io),
+            }
+        } else if !outgoing.advance(io) && !incoming.advance(io) {
+            return;
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {

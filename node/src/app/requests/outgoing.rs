@@ -4,7 +4,10 @@ use super::{
     Purpose,
     incoming::encode,
     ledger::Ledger,
-    shedding::{Admitted, FlowKey, Shedder, Verdict},
+    links::{self, LinkQueues, Route},
+    permits::{Call, Permits},
+    queue::{Exit, Verdict},
+    timeouts::Timeouts,
 };
 use crate::{
     app::{
@@ -16,7 +19,10 @@ use crate::{
         stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
     },
     diagnostics::stats::Queue,
-    limits::{fair::Budget, *},
+    limits::{
+        fair::{Budget, Usage},
+        *,
+    },
     transport::{Read, Reset, StreamKey},
     types::{
         code::Code,
@@ -25,7 +31,7 @@ use crate::{
     },
 };
 use bytes::{Buf, Bytes};
-use ifrit_core::{LinkError, MemberId, Mono, Now};
+use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -34,6 +40,15 @@ use std::{
 
 /// Marks the token of a request to the local member, whose other bits are the request's id.
 const LOCAL: u64 = 1 << 63;
+
+fn local_token(id: RequestId) -> RequestToken {
+    RequestToken(id.0 | LOCAL)
+}
+
+/// Returns the request to the local member that a token stands for, if it does.
+pub(super) fn local_request(token: RequestToken) -> Option<RequestId> {
+    (token.0 & LOCAL != 0).then_some(RequestId(token.0 & !LOCAL))
+}
 
 /// The recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,8 +97,8 @@ impl Requests<'_> {
     /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
     /// 64 bytes for [`Target::Echo`].
     ///
-    /// The request waits in the node until the recipient has capacity for it. It fails with
-    /// [`RequestError::Busy`] under lasting overload, or at once if the pending requests exceed the
+    /// The request waits in the node until the link and the recipient have capacity for it. It fails with
+    /// [`RequestError::Busy`] if it waits too long, or at once if the pending requests exceed the
     /// recipient's share of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_on_topic(to, Topic::default(), body, timeout)
@@ -136,24 +151,48 @@ impl Requests<'_> {
 
     /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was
     /// already sent.
-    pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
+    ///
+    /// [`Code::Busy`] tells a requester that the application has not seen its request, so it is sent as [`Code::Error`].
+    pub fn respond(&mut self, token: RequestToken, mut response: Result<Bytes, Failure>) {
+        if let Err(failure) = &mut response
+            && Code::Busy == u32::from(failure.code)
+        {
+            failure.code = Code::Error;
+        }
+
         let Session { parts, io } = &mut self.0;
-        if token.0 & LOCAL == 0 {
-            parts.incoming.respond(token, response, io);
-        } else {
-            parts.outgoing.respond_locally(RequestId(token.0 & !LOCAL), response, io);
+        match local_request(token) {
+            Some(id) => parts.outgoing.respond_locally(id, response, io),
+            None => parts.incoming.respond(token, response, io),
         }
         self.0.open_ready();
     }
-}
 
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    /// The member at the recipient's address is not known yet.
-    Resolving,
-    /// The request waits for the [`Shedder`].
-    Held,
-    Admitted(Admitted),
+    /// Limits the requests on `topic` that the application handles at once, including those from the local member.
+    ///
+    /// A request counts from its [`NodeEvent::Request`] until it is cancelled, or its response is sent. A response
+    /// of more than 8 KiB normally counts until it is acknowledged. Further requests wait in the node, and fail with
+    /// [`RequestError::Busy`] if they wait too long. By default there is no limit, so an overloaded handler's
+    /// requests all time out.
+    ///
+    /// # Panics
+    /// Panics if `limit` is 0.
+    pub fn set_handler_concurrency(&mut self, topic: Topic, limit: usize) {
+        self.0.io.dispatcher.set_limit(topic, limit);
+        self.0.open_ready();
+    }
+
+    /// Limits this member's requests on `topic` that are in flight at once, to all recipients together.
+    ///
+    /// Further requests wait in the node, and fail with [`RequestError::Busy`] if they wait too long. By default there
+    /// is no limit, so uploads to many members can overload the uplink that they share.
+    ///
+    /// # Panics
+    /// Panics if `limit` is 0.
+    pub fn set_outgoing_concurrency(&mut self, topic: Topic, limit: usize) {
+        self.0.parts.outgoing.permits.set_limit(topic, limit);
+        self.0.open_ready();
+    }
 }
 
 #[derive(Debug)]
@@ -162,13 +201,7 @@ struct OutgoingRequest {
     /// The recipient to whose share of the budget the request is charged. `None` stands for all addresses.
     account: Option<MemberId>,
     flow: Flow,
-    timeout: Duration,
     deadline: Mono,
-    /// Time at which the request fails, which is before its deadline while it is held.
-    fails_at: Mono,
-    stage: Stage,
-    /// Whether the request counts against the limit of its flow's pool.
-    is_pooled: bool,
     body: Bytes,
     stream: Option<StreamKey>,
     /// Number of streams that have been opened for the request, or 1 while the local handler has it.
@@ -200,22 +233,8 @@ impl OutgoingRequest {
         Class::Requests(self.flow.clone(), self.size())
     }
 
-    fn flow_key(&self, to: MemberId) -> FlowKey {
-        let key = FlowKey::new(to, self.flow.clone(), self.size(), self.timeout);
-        if self.is_pooled { key.pool() } else { key }
-    }
-
-    /// Returns `true` if a body or a response of several packets is on its way.
-    fn is_in_transfer(&self, io: &mut Io<'_>) -> bool {
-        let is_upload = self.body.len() > usize::from(MTU) && !self.waits;
-        let is_sending = |stream| io.transport.stream(stream).is_sending();
-        !self.response.is_empty() || (is_upload && self.stream.is_some_and(is_sending))
-    }
-
-    /// Returns `true` if the timeout leaves time to repair several losses in a row.
-    fn outlasts_loss(&self, to: &MemberId, io: &Io<'_>) -> bool {
-        let round_trip = io.transport.min_round_trip(to);
-        round_trip.is_some_and(|it| self.timeout >= (it + ACK_DELAY) * SHED_STALL_ROUND_TRIPS)
+    fn route(&self, peer: MemberId) -> Route {
+        Route { peer, flow: self.flow.clone(), size: self.size() }
     }
 
     /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have run its handler.
@@ -228,35 +247,10 @@ impl OutgoingRequest {
     fn unsent_error(&self, error: RequestError, io: &Io<'_>) -> RequestError {
         let is_gone = self.to.member().is_some_and(|to| io.view.is_gone(&to));
         match error {
-            RequestError::Timeout if matches!(self.stage, Stage::Held) => RequestError::Busy,
             RequestError::Timeout => RequestError::NotSent,
             RequestError::Lost if is_gone => RequestError::Unreachable(LinkError::NotLive),
             RequestError::Lost => RequestError::Unreachable(LinkError::TimedOut),
             error => error,
-        }
-    }
-
-    /// Returns what the request's result says about the load. Its stream must still be open.
-    fn verdict(&self, result: &Result<Bytes, RequestError>, io: &mut Io<'_>) -> Verdict {
-        let (Some(to), Stage::Admitted(admitted)) = (self.to.member(), self.stage) else {
-            return Verdict::Nothing;
-        };
-
-        // An outage or a pause is no overload, so the peer must have acknowledged a packet late in the request's life.
-        let halfway = Now { mono: admitted.at + io.now.mono.since(admitted.at) / 2, ..io.now };
-        let is_link_working =
-            || to == io.transport.me() || io.transport.is_acked_since(&to, halfway);
-
-        match result {
-            Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => {
-                Verdict::TimedOut { is_stalled: false }
-            }
-            Ok(_) | Err(RequestError::Remote(_)) => Verdict::Served(self.deadline),
-            Err(RequestError::Timeout | RequestError::NotSent) if is_link_working() => {
-                let is_stalled = self.is_in_transfer(io) && self.outlasts_loss(&to, io);
-                Verdict::TimedOut { is_stalled }
-            }
-            Err(_) => Verdict::Nothing,
         }
     }
 
@@ -302,7 +296,12 @@ pub(crate) struct OutgoingRequests {
     budgets: BySize<Budget<Option<MemberId>, Flow>>,
     /// Memory used by partially received responses.
     responses: Ledger<RequestId>,
-    shedder: Shedder,
+    permits: Permits<RequestId>,
+    /// The requests whose body has not been acknowledged.
+    links: LinkQueues<RequestId>,
+    /// The number of each route's requests whose body waits until the recipient asks for it.
+    deferred: Usage<Route>,
+    timeouts: Timeouts,
     /// Number of requests to the local member.
     local: usize,
 }
@@ -315,13 +314,17 @@ impl OutgoingRequests {
             deadlines: BTreeSet::new(),
             budgets: BySize::new(|_| Budget::new(capacity)),
             responses: Ledger::default(),
-            shedder: Shedder::default(),
+            permits: Permits::default(),
+            links: LinkQueues::default(),
+            deferred: Usage::default(),
+            timeouts: Timeouts::default(),
             local: 0,
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        Some(self.deadlines.first()?.0)
+        let timeout = self.deadlines.first().map(|(at, _)| *at);
+        [timeout, self.permits.deadline(), self.links.deadline()].into_iter().flatten().min()
     }
 
     /// Returns the number of pending requests to the local member.
@@ -329,9 +332,10 @@ impl OutgoingRequests {
         self.local
     }
 
-    /// See [`Shedder::review`].
-    pub(crate) fn review_shedding(&mut self, now: Mono) -> BTreeMap<MemberId, Topic> {
-        self.shedder.review(now)
+    /// Drops outdated state. Returns a topic on which most requests have timed out for a while.
+    pub(crate) fn review(&mut self, now: Mono) -> Option<Topic> {
+        self.permits.forget_peers(now);
+        self.timeouts.review(now)
     }
 
     /// Returns the size of the requests in the fuller size class.
@@ -352,17 +356,12 @@ impl OutgoingRequests {
         timeout: Duration,
         io: &mut Io<'_>,
     ) -> Result<(), RequestError> {
-        let timeout = timeout.min(REQUEST_TIMEOUT_MAX);
-        let deadline = io.now.mono + timeout;
+        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         let request = OutgoingRequest {
             to,
             account: to.member(),
             flow,
-            timeout,
             deadline,
-            fails_at: deadline,
-            stage: Stage::Resolving,
-            is_pooled: false,
             body,
             stream: None,
             attempts: 0,
@@ -402,53 +401,78 @@ impl OutgoingRequests {
         Ok(())
     }
 
-    /// Starts a request whose recipient is known, or holds it while its flow is overloaded.
+    /// Starts a request whose recipient is known, unless it must wait for a permit.
     fn admit(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
-        let Some(request) = self.requests.get_mut(&id) else { return };
-        let now = io.now.mono;
-
-        request.is_pooled = self.shedder.is_pooled(&request.flow_key(to));
-        match self.shedder.admit(request.flow_key(to), id, request.cost(), request.deadline, now) {
-            Some(admitted) => self.start(id, admitted, io),
-            None => {
-                request.stage = Stage::Held;
-                let fails_at = now + request.deadline.since(now) / SHED_HOLD_SHARE;
-                self.reschedule(id, fails_at);
-            }
+        let Some(OutgoingRequest { flow, deadline, .. }) = self.requests.get(&id) else { return };
+        if Purpose::of(flow) != Purpose::Request
+            || self.permits.enter(id, &flow.topic, to, *deadline, io.now.mono)
+        {
+            self.start(id, io);
         }
     }
 
-    fn reschedule(&mut self, id: RequestId, fails_at: Mono) {
-        let Some(request) = self.requests.get_mut(&id).filter(|it| it.fails_at != fails_at) else {
-            return;
-        };
-        self.deadlines.remove(&(request.fails_at, id));
-        self.deadlines.insert((fails_at, id));
-        request.fails_at = fails_at;
-    }
-
-    /// Queues an admitted request for its share of the link, or passes it to the local handler.
-    fn start(&mut self, id: RequestId, admitted: Admitted, io: &mut Io<'_>) {
+    /// Queues a request for its link, or for the local handler.
+    fn start(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         let Some(to) = request.to.member() else { return };
-        request.stage = Stage::Admitted(admitted);
 
         if to == io.transport.me() {
             request.attempts = 1;
-            let token = RequestToken(id.0 | LOCAL);
-            let topic = request.flow.topic.clone();
-            io.events.push_back(NodeEvent::Request {
-                token,
-                from: to,
-                topic,
-                body: request.body.clone(),
-            });
-        } else {
-            io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
+            let (topic, body) = (request.flow.topic.clone(), request.body.clone());
+            let call = Call { token: local_token(id), from: to, topic, body };
+            io.dispatcher.submit(call, request.deadline, io.now.mono, io.events);
+            return;
         }
 
-        let deadline = request.deadline;
-        self.reschedule(id, deadline);
+        let route = request.route(to);
+        let window = window(&route, &self.deferred, io);
+        if self.links.enter((id, request.body.len()), route, window, request.deadline, io) {
+            self.wait_for_stream(id, io);
+        }
+    }
+
+    fn wait_for_stream(&self, id: RequestId, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get(&id) else { return };
+        let Some(to) = request.to.member() else { return };
+        io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
+    }
+
+    /// Starts or sheds one request whose wait has ended. Returns `false` if there is none.
+    pub(super) fn advance(&mut self, io: &mut Io<'_>) -> bool {
+        let now = io.now.mono;
+        if let Some((id, verdict)) = self.permits.next(now) {
+            match verdict {
+                Verdict::Admitted => self.start(id, io),
+                Verdict::Shed => self.end(id, Err(RequestError::Busy), io),
+            }
+            return true;
+        }
+
+        match self.links.next(now, |route| window(route, &self.deferred, io)) {
+            Some((id, Verdict::Admitted)) => self.wait_for_stream(id, io),
+            Some((id, Verdict::Shed)) => self.end(id, Err(RequestError::Busy), io),
+            None => return false,
+        }
+        true
+    }
+
+    /// See [`LinkQueues::on_idle`].
+    pub(crate) fn on_link_idle(&mut self, to: MemberId, io: &mut Io<'_>) {
+        for id in self.links.on_idle(to, |route, io| window(route, &self.deferred, io), io) {
+            self.wait_for_stream(id, io);
+        }
+    }
+
+    /// Fails the requests to a member that wait for a permit, or for their link's window.
+    pub(crate) fn fail_queued(&mut self, to: MemberId, error: LinkError, io: &mut Io<'_>) {
+        for id in [self.permits.waiting(&to), self.links.waiting(to)].concat() {
+            self.end(id, Err(RequestError::Unreachable(error)), io);
+        }
+    }
+
+    /// Fails a request to the local member that has waited too long for its handler.
+    pub(super) fn shed_locally(&mut self, id: RequestId, io: &mut Io<'_>) {
+        self.complete(id, Err(RequestError::Busy), io);
     }
 
     /// Completes a request to the local member with its handler's response.
@@ -458,6 +482,8 @@ impl OutgoingRequests {
         response: Result<Bytes, Failure>,
         io: &mut Io<'_>,
     ) {
+        io.dispatcher.release(local_token(id), Exit::Done, io.now.mono);
+
         // Use the wire encoding, so that the same limits apply as between members.
         let (status, rest) = encode(response);
         self.complete(id, parse([&[status], &rest[..]].concat().into()), io);
@@ -502,11 +528,16 @@ impl OutgoingRequests {
     /// Opens a stream for a request. Returns `true` on success.
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
         let Some(request) = self.requests.get_mut(&id) else { return false };
-        let header =
-            Header { flow: request.flow.clone(), len: request.body.len(), waits: request.waits };
+        let header = Header {
+            flow: request.flow.clone(),
+            len: request.body.len(),
+            waits: request.waits,
+            time: request.deadline.since(io.now.mono),
+        };
         let Some(stream) = io.open_stream(to, &header, Owner::Out(id)) else { return false };
 
         io.dials.on_opened(to, &request.class(), Waiter::Request(id));
+        self.links.on_changed(&request.route(to));
         io.uses.begin(stream.link, LinkUse::Request, io.transport);
         let is_counted = request.attempts == 0 && Purpose::of(&request.flow) != Purpose::Echo;
         io.counters.requests_out += u64::from(is_counted);
@@ -519,13 +550,15 @@ impl OutgoingRequests {
         true
     }
 
-    /// Ends or repeats a request whose recipient has stopped reading it.
+    /// Handles a request whose recipient has acknowledged its body, or has stopped reading it.
     pub(crate) fn on_writable(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(stream) = self.requests.get(&id).and_then(|request| request.stream) else {
             return;
         };
         if let Some(reason) = io.transport.stream(stream).stopped() {
             self.on_reset(id, reason, io);
+        } else if !io.transport.stream(stream).is_sending() {
+            self.links.exit(id, Exit::Done, io.now.mono);
         }
     }
 
@@ -538,16 +571,25 @@ impl OutgoingRequests {
                 if request.attempts < REQUEST_ATTEMPTS_MAX && request.response.is_empty() =>
             {
                 request.close(false, io);
-                request.waits = true;
+                if !std::mem::replace(&mut request.waits, true) {
+                    self.deferred.add(&request.route(to), 1);
+                }
                 io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
             }
             Reset::Busy => self.end(id, Err(RequestError::Refused), io),
             Reset::Refused => {
-                let class = request.class();
+                let (class, route) = (request.class(), request.route(to));
                 self.end(id, Err(RequestError::Refused), io);
 
                 // The queued requests would be refused too, or lost when a stopping peer closes its link.
                 while let Some(Waiter::Request(id)) = io.dials.take_first(&to, &class) {
+                    self.end(id, Err(RequestError::Refused), io);
+                }
+                let mut queued = self.links.waiting_on(&route);
+                if Purpose::of(&route.flow) == Purpose::Request {
+                    queued.extend(self.permits.waiting_on(&route.flow.topic, &to));
+                }
+                for id in queued {
                     self.end(id, Err(RequestError::Refused), io);
                 }
             }
@@ -580,7 +622,13 @@ impl OutgoingRequests {
         let (read, outcome) = io.transport.stream(stream).read_all(budget, &mut request.response);
         io.counters.request_bytes_in += read as u64;
 
-        if request.waits && request.response.first() == Some(&REPLY_CONTINUE) {
+        if request.waits
+            && request.response.first() == Some(&REPLY_CONTINUE)
+            && let Some(to) = request.to.member()
+        {
+            self.deferred.remove(&request.route(to), 1);
+            self.links.on_changed(&request.route(to));
+
             request.response.remove(0);
             request.send_body(stream, io);
         }
@@ -626,9 +674,6 @@ impl OutgoingRequests {
     }
 
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
-        // The held requests must not start.
-        self.shedder = Shedder::default();
-
         while let Some((&id, request)) = self.requests.first_key_value() {
             let error = if request.may_have_arrived(io) {
                 RequestError::Cancelled
@@ -653,16 +698,17 @@ impl OutgoingRequests {
             result = result.map_err(|error| request.unsent_error(error, io));
         }
 
+        let exit = exit_of(&result);
         self.complete(id, result, io);
         if is_handled_locally {
-            io.events.push_back(NodeEvent::Cancelled { token: RequestToken(id.0 | LOCAL) });
+            io.dispatcher.cancel(local_token(id), exit, io.now.mono, io.events);
         }
     }
 
     /// Releases everything that a request holds, and reports `result`.
     fn complete(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
         let Some(mut request) = self.requests.remove(&id) else { return };
-        self.deadlines.remove(&(request.fails_at, id));
+        self.deadlines.remove(&(request.deadline, id));
         self.budgets[request.size()].release(&request.account, &request.flow, request.cost());
         self.local -= usize::from(request.account == Some(io.transport.me()));
 
@@ -672,7 +718,6 @@ impl OutgoingRequests {
             self.responses.set(from, id, request.charged, 0);
         }
 
-        let verdict = request.verdict(&result, io);
         match (request.stream, request.to) {
             (Some(_), _) => request.close(result.is_ok(), io),
             (None, Target::Member(to) | Target::Echo(to)) => {
@@ -681,9 +726,7 @@ impl OutgoingRequests {
             (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
 
-        if let Some(to) = from {
-            self.update_load(id, &request, to, verdict, io);
-        }
+        self.leave_queues(id, &request, &result, io.now.mono);
 
         match (Purpose::of(&request.flow), from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
@@ -696,27 +739,51 @@ impl OutgoingRequests {
         }
     }
 
-    /// Tells the shedder that a request has ended, and starts the held requests that now fit.
-    fn update_load(
+    /// Removes a request that has ended from its queues, and records its outcome.
+    fn leave_queues(
         &mut self,
         id: RequestId,
         request: &OutgoingRequest,
-        to: MemberId,
-        verdict: Verdict,
-        io: &mut Io<'_>,
+        result: &Result<Bytes, RequestError>,
+        now: Mono,
     ) {
-        let key = request.flow_key(to);
-        let now = io.now.mono;
+        let exit = exit_of(result);
+        self.permits.exit(id, exit, now);
+        self.links.exit(id, exit, now);
 
-        match request.stage {
-            Stage::Resolving => {}
-            Stage::Held => self.shedder.remove_held(&key, id, request.fails_at <= now, now),
-            Stage::Admitted(admitted) => self.shedder.on_end(&key, to, admitted, verdict, now),
+        if let Some(to) = request.to.member().filter(|_| request.waits) {
+            self.deferred.remove(&request.route(to), 1);
+            self.links.on_changed(&request.route(to));
         }
 
-        while let Some((id, admitted)) = self.shedder.release(&key, now) {
-            self.start(id, admitted, io);
+        let topic = &request.flow.topic;
+        match result {
+            _ if Purpose::of(&request.flow) != Purpose::Request => {}
+            _ if exit == Exit::Abandoned => self.timeouts.on_timed_out(topic, now),
+            Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => {
+                self.timeouts.on_timed_out(topic, now)
+            }
+            Ok(_) | Err(RequestError::Remote(_)) => self.timeouts.on_completed(topic, now),
+            Err(_) => {}
         }
+    }
+}
+
+/// Returns the bytes of requests that a route may have unacknowledged.
+fn window(route: &Route, deferred: &Usage<Route>, io: &Io<'_>) -> usize {
+    // Requests that wait for a stream, or for the recipient's memory, are never shed. So further ones wait here.
+    let class = Class::Requests(route.flow.clone(), route.size);
+    let is_blocked = io.dials.is_blocked(&route.peer, &class) || deferred.of(route) > 0;
+
+    if is_blocked { 0 } else { links::window(route, io) }
+}
+
+fn exit_of(result: &Result<Bytes, RequestError>) -> Exit {
+    match result {
+        Err(RequestError::Timeout | RequestError::NotSent | RequestError::Cancelled) => {
+            Exit::Abandoned
+        }
+        _ => Exit::Done,
     }
 }
 
@@ -728,6 +795,7 @@ fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
             Ok(response)
         }
         Some(&REPLY_FAILURE) => match response[1..].split_first_chunk::<4>() {
+            Some((code, _)) if Code::Busy == u32::from_be_bytes(*code) => Err(RequestError::Busy),
             Some((code, text)) => {
                 let text = &text[..text.len().min(FAILURE_TEXT_MAX)];
                 let text = String::from_utf8_lossy(text).into_owned();

@@ -21,7 +21,9 @@ const IN_FLIGHT: usize = REQUESTS_PER_PEER / 2;
 
 /// Returns the first bytes of a request with a body of `len` bytes.
 fn header(stream_type: u8, len: usize) -> Vec<u8> {
-    Header { flow: Flow::of_type(stream_type), len, waits: false }.encode().into()
+    Header { flow: Flow::of_type(stream_type), len, waits: false, time: REQUEST_TIMEOUT_MAX }
+        .encode()
+        .into()
 }
 
 fn send_to_topic(world: &mut World, from: u8, topic: &str, len: usize) -> RequestId {
@@ -471,7 +473,18 @@ fn fill_with_unread_responses(world: &mut World, first: u8, last: u8, count: usi
 #[test]
 fn unread_responses_are_bounded_per_peer() {
     let mut world = World::new(3);
-    fill_with_unread_responses(&mut world, 3, 3, 20);
+
+    // Each topic has its own congestion window.
+    for topic in 0..20 {
+        let topic = crate::Topic::new(topic.to_string()).expect("topic is valid");
+        world.session(3).requests().send_on_topic(id(2), topic, "much".into(), LONG);
+    }
+    world.until(|world| received(world, 2).len() == 20);
+    world.blackholed.insert(3);
+    for (token, _, _) in received(&mut world, 2) {
+        respond(&mut world, 2, token, Ok(vec![7; REQUEST_MAX]));
+    }
+
     let (_, responses) = world.end(2).app.buffered_bytes();
     assert!(
         responses <= RESPONSE_BYTES_PER_PEER && responses > RESPONSE_BYTES_PER_PEER / 2,
@@ -681,8 +694,13 @@ fn recipient_limits_open_requests_per_peer() {
         while opened <= REQUESTS_FROM_PEER
             && let Some(stream) = transport.open_stream(&id(2))
         {
-            let header = Header { flow: Flow::of_type(stream_type::ECHO), len: 1, waits: true };
-            assert_eq!(transport.stream(stream).write(&header.encode()), Ok(5));
+            let header = Header {
+                flow: Flow::of_type(stream_type::ECHO),
+                len: 1,
+                waits: true,
+                time: REQUEST_TIMEOUT_MAX,
+            };
+            assert_eq!(transport.stream(stream).write(&header.encode()), Ok(9));
             opened += 1;
         }
         opened > REQUESTS_FROM_PEER

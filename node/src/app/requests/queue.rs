@@ -1,0 +1,324 @@
+//! The queue in which a request waits for a permit, and a request or a response for its link.
+//!
+//! Peers take turns, and each peer's entries are served in order, so a burst that can finish in time succeeds. An entry
+//! is *shed* when only the last [eighth](QUEUE_TIME_DIVISOR) of its time is left.
+//!
+//! Under lasting overload, that order would start every request just before its deadline. So once an entry has waited
+//! in vain, the queue is *standing* for that entry's peer. It then serves that peer's newest entry first, and sheds new
+//! entries after an eighth of their time. This lasts for [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until
+//! the queue is idle. Nothing extends it.
+//!
+//! A wait was in vain if the entry is shed, times out or is cancelled. A caller that gives up sooner than its peer's
+//! latest success took does not count, because it shows no growth of the queue.
+//!
+//! For example, a handler completes 50 requests a second, and gets 100 with a timeout of 1 s. After 1.75 s, the first
+//! request has waited for 875 ms and is shed. For the next 7 s, half of the requests are served at once, and the others
+//! are shed after 125 ms. The queue then fills again, if the overload has lasted.
+//!
+//! This is Facebook's adaptive LIFO ("Fail at Scale", ACM Queue 13(8), 2015), but without CoDel's trigger, which a fixed
+//! pool of workers would set off without any overload.
+
+use crate::limits::{
+    QUEUE_STANDING_FACTOR, QUEUE_TIME_DIVISOR,
+    fair::{RoundRobin, Usage},
+};
+use ifrit_core::{MemberId, Mono};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// What a request or a response asks of a queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Claim {
+    /// The member at the other end of the request.
+    pub(crate) peer: MemberId,
+    /// The part of the queue's capacity that is needed: one permit, or some bytes.
+    pub(crate) cost: usize,
+    /// Time at which the caller gives up.
+    pub(crate) deadline: Mono,
+}
+
+/// How an entry's wait has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The entry holds its part of the capacity until it exits.
+    Admitted,
+    /// The entry has been removed.
+    Shed,
+}
+
+/// Why an entry leaves its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exit {
+    /// It no longer needs the resource.
+    Done,
+    /// It has run out of time, or its caller has cancelled it.
+    Abandoned,
+}
+
+/// One queue for each resource `K` that is in use. A higher id `T` is a newer entry.
+#[derive(Debug)]
+pub(super) struct Queues<K, T> {
+    queues: BTreeMap<K, Queue<T>>,
+    entries: BTreeMap<T, Entry<K>>,
+    /// The waiting entries, by the time at which they are shed.
+    deadlines: BTreeSet<(Mono, T)>,
+    /// The queues that may be able to admit a waiting entry.
+    changed: BTreeSet<K>,
+}
+
+#[derive(Debug)]
+struct Entry<K> {
+    key: K,
+    peer: MemberId,
+    cost: usize,
+    entered: Mono,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Waiting {
+        until: Mono,
+    },
+    Admitted {
+        waited: Duration,
+        /// Whether the entry counts against the capacity for all peers, or only for its own.
+        blocks_others: bool,
+    },
+}
+
+#[derive(Debug)]
+struct Queue<T> {
+    waiting: RoundRobin<MemberId, T>,
+    /// The cost of each peer's admitted entries.
+    held: Usage<MemberId>,
+    /// The part of that cost that blocks other peers.
+    blocking: Usage<MemberId>,
+    histories: BTreeMap<MemberId, History>,
+}
+
+/// What has become of one peer's earlier entries.
+#[derive(Debug, Default)]
+struct History {
+    /// The time until which the queue is standing.
+    standing_until: Mono,
+    /// The time that the latest completed entry has taken, including its wait.
+    latency: Duration,
+}
+
+impl<T: Ord + Copy> Queue<T> {
+    fn new() -> Self {
+        Self {
+            waiting: RoundRobin::default(),
+            held: Usage::default(),
+            blocking: Usage::default(),
+            histories: BTreeMap::new(),
+        }
+    }
+
+    fn is_standing(&self, peer: &MemberId, at: Mono) -> bool {
+        self.histories.get(peer).is_some_and(|history| at < history.standing_until)
+    }
+
+    /// Returns the time at which an entry that begins to wait now is shed early, unless the queue stops standing first.
+    fn early_deadline(&self, claim: &Claim, now: Mono) -> Option<Mono> {
+        Some(now + margin(claim, now)).filter(|at| self.is_standing(&claim.peer, *at))
+    }
+
+    /// Returns the peer whose turn it is. A peer that holds half of the capacity lets all others go first.
+    fn next_peer(&self, capacity: usize) -> Option<MemberId> {
+        let first_below = |limit: usize| {
+            self.waiting.heads().map(|(peer, _)| *peer).find(|peer| self.held.of(peer) < limit)
+        };
+        first_below(capacity.div_ceil(2)).or_else(|| first_below(capacity))
+    }
+}
+
+/// Returns the part of a claim's time that is kept for serving it. It is also the longest wait in a standing queue.
+fn margin(claim: &Claim, now: Mono) -> Duration {
+    claim.deadline.since(now) / QUEUE_TIME_DIVISOR
+}
+
+impl<K, T> Default for Queues<K, T> {
+    fn default() -> Self {
+        Self {
+            queues: BTreeMap::new(),
+            entries: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            changed: BTreeSet::new(),
+        }
+    }
+}
+
+impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
+    /// Adds an entry. Returns `true` if it is admitted at once. Otherwise it waits until [`Queues::next`] returns it.
+    ///
+    /// The last entry that is admitted may exceed the capacity.
+    pub(super) fn enter(
+        &mut self,
+        id: T,
+        key: K,
+        claim: Claim,
+        capacity: usize,
+        now: Mono,
+    ) -> bool {
+        let Claim { peer, cost, deadline } = claim;
+        let queue = self.queues.entry(key.clone()).or_insert_with(Queue::new);
+        let is_admitted = queue.waiting.is_empty()
+            && queue.blocking.total() < capacity
+            && queue.held.of(&peer) < capacity;
+
+        let state = if is_admitted {
+            queue.blocking.add(&peer, cost);
+            queue.held.add(&peer, cost);
+            State::Admitted { waited: Duration::ZERO, blocks_others: true }
+        } else {
+            let late = now + (deadline.since(now) - margin(&claim, now));
+            let until = queue.early_deadline(&claim, now).unwrap_or(late);
+
+            queue.waiting.push(peer, id);
+            self.deadlines.insert((until, id));
+            self.changed.insert(key.clone());
+            State::Waiting { until }
+        };
+
+        self.entries.insert(id, Entry { key, peer, cost, entered: now, state });
+        is_admitted
+    }
+
+    /// Returns an entry whose wait has ended.
+    pub(super) fn next(
+        &mut self,
+        now: Mono,
+        mut capacity: impl FnMut(&K) -> usize,
+    ) -> Option<(T, Verdict)> {
+        if let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            self.exit(id, Exit::Abandoned, now);
+            return Some((id, Verdict::Shed));
+        }
+
+        while let Some(key) = self.changed.pop_first() {
+            if let Some(id) = self.admit(&key, capacity(&key), now) {
+                return Some((id, Verdict::Admitted));
+            }
+        }
+        None
+    }
+
+    /// Admits the next waiting entry of a queue, if there is capacity for it.
+    pub(super) fn admit(&mut self, key: &K, capacity: usize, now: Mono) -> Option<T> {
+        let queue = self.queues.get_mut(key).filter(|queue| queue.blocking.total() < capacity)?;
+        let peer = queue.next_peer(capacity)?;
+        let id = match queue.is_standing(&peer, now) {
+            true => queue.waiting.items_of(&peer).next_back()?,
+            false => queue.waiting.first_of(&peer)?,
+        };
+
+        let entry = self.entries.get_mut(&id)?;
+        let State::Waiting { until } = entry.state else { return None };
+        entry.state = State::Admitted { waited: now.since(entry.entered), blocks_others: true };
+        self.deadlines.remove(&(until, id));
+
+        queue.waiting.end_turn(&peer);
+        queue.waiting.remove(&peer, id);
+        queue.blocking.add(&peer, entry.cost);
+        queue.held.add(&peer, entry.cost);
+
+        self.on_changed(key);
+        Some(id)
+    }
+
+    /// Removes an entry, whether it is waiting or admitted. Does nothing if there is no such entry.
+    pub(super) fn exit(&mut self, id: T, exit: Exit, now: Mono) {
+        let Some(Entry { key, peer, cost, entered, state }) = self.entries.remove(&id) else {
+            return;
+        };
+        let Some(queue) = self.queues.get_mut(&key) else { return };
+
+        let age = now.since(entered);
+        let (waited, is_shed) = match state {
+            State::Waiting { until } => {
+                queue.waiting.remove(&peer, id);
+                self.deadlines.remove(&(until, id));
+                (age, until <= now)
+            }
+            State::Admitted { waited, blocks_others } => {
+                queue.blocking.remove(&peer, if blocks_others { cost } else { 0 });
+                queue.held.remove(&peer, cost);
+                (waited, false)
+            }
+        };
+
+        if queue.waiting.is_empty() && queue.held.total() == 0 {
+            self.queues.remove(&key);
+            return;
+        }
+
+        let history = queue.histories.entry(peer).or_default();
+        if exit == Exit::Done {
+            history.latency = age;
+        } else if (is_shed || age >= history.latency) && history.standing_until <= now {
+            history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
+        }
+        self.on_changed(&key);
+    }
+
+    /// Records that the peer now decides when an admitted entry exits. If that peer blocks more than half of the
+    /// capacity for others, the entry blocks only that peer from now on.
+    pub(super) fn await_peer(&mut self, id: T, capacity: impl FnOnce(&K) -> usize) {
+        let Some(Entry { key, peer, cost, state, .. }) = self.entries.get_mut(&id) else { return };
+        let Some(queue) = self.queues.get_mut(key) else { return };
+
+        if let State::Admitted { blocks_others: blocks_others @ true, .. } = state
+            && queue.blocking.of(peer) > capacity(key) / 2
+        {
+            *blocks_others = false;
+            queue.blocking.remove(peer, *cost);
+            self.changed.insert(key.clone());
+        }
+    }
+
+    /// Records that a queue's capacity may have grown.
+    pub(super) fn on_changed(&mut self, key: &K) {
+        if self.has_waiting(key) {
+            self.changed.insert(key.clone());
+        }
+    }
+
+    pub(super) fn has_waiting(&self, key: &K) -> bool {
+        self.queues.get(key).is_some_and(|queue| !queue.waiting.is_empty())
+    }
+
+    /// Returns `true` if an entry for `claim` would have to wait, and would be shed early.
+    pub(super) fn is_shedding(&self, key: &K, claim: &Claim, now: Mono) -> bool {
+        self.queues.get(key).is_some_and(|queue| {
+            !queue.waiting.is_empty() && queue.early_deadline(claim, now).is_some()
+        })
+    }
+
+    /// Returns a peer's waiting entries.
+    pub(super) fn waiting(&self, key: &K, peer: &MemberId) -> Vec<T> {
+        self.queues.get(key).into_iter().flat_map(|queue| queue.waiting.items_of(peer)).collect()
+    }
+
+    /// Returns the time at which [`Queues::next`] must be called.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        Some(self.deadlines.first()?.0)
+    }
+
+    /// Forgets the peers that no longer use their queues. A busy queue would otherwise collect departed peers.
+    pub(super) fn forget_peers(&mut self, now: Mono) {
+        for Queue { waiting, held, histories, .. } in self.queues.values_mut() {
+            histories.retain(|peer, history| {
+                now < history.standing_until
+                    || held.of(peer) > 0
+                    || waiting.first_of(peer).is_some()
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
