@@ -1,7 +1,8 @@
 //! Isolation: what the library promises to applications under [load](Workload).
 //!
 //! - A call to a healthy, live member does not fail, except by its timeout. Neither does a call to the owner of a
-//!   key, while members leave and restart. A call may be shed only after an earlier one on its topic has timed out.
+//!   key, while members leave and restart. A request may be shed only while the scenario overloads or stalls its
+//!   topic, and for [`SHEDDING_TIMEOUTS`] afterwards. Even then, one of its sender's calls must have waited in vain.
 //! - A small request takes at most [`ROUND_TRIPS`] round trips, if its handler is free.
 //! - No call starves: it gets a fair share of its link.
 //! - With cooperating handlers, `leave` succeeds in about one gossip time.
@@ -39,8 +40,12 @@ const BYTES_PER_ROUND_TRIP: usize = 64 * 1024;
 const MESSAGE_BYTES_PER_ROUND_TRIP: u64 = 128 * 1024;
 /// Bytes that each call counts in addition to its bodies.
 const CALL_OVERHEAD: usize = 256;
+/// Bytes that a request adds to its body on a link.
+const HEADER: usize = 16;
 /// Bytes, and number, of one sender's calls that a recipient handles at once, at least.
 const HANDLED_AT_ONCE: (usize, usize) = (4 * 1024 * 1024, 512);
+/// Number of timeouts after the start of an overload's last call, during which requests may be shed.
+const SHEDDING_TIMEOUTS: u32 = 8;
 /// Time beyond the gossip time in which an idle member leaves.
 const LEAVE_MARGIN: Duration = Duration::from_millis(100);
 /// The default time for which `leave` waits for unfinished work.
@@ -54,8 +59,8 @@ pub(super) struct Isolation {
     /// For each sender and recipient, the beginning and end of the latest streak of successful
     /// calls.
     in_use: BTreeMap<(usize, usize), (Mono, Mono)>,
-    /// For each sender, recipient and topic, the time until which its calls may be shed.
-    overloaded: BTreeMap<(usize, usize, u8), Mono>,
+    /// For each sender, recipient and topic, the time until which a call that has failed late can get others shed.
+    failed_late: BTreeMap<(usize, usize, u8), Mono>,
     /// Flows already reported, so that each is reported only once.
     reported: BTreeSet<usize>,
     has_judged: bool,
@@ -73,6 +78,9 @@ impl Invariant for Isolation {
         }
 
         for call in &loads.calls[self.calls..] {
+            self.record_late_failure(snapshot, call);
+        }
+        for call in &loads.calls[self.calls..] {
             self.check_call(snapshot, call, findings);
         }
         for departure in &loads.departures[self.departures..] {
@@ -84,11 +92,25 @@ impl Invariant for Isolation {
 }
 
 impl Isolation {
+    fn record_late_failure(&mut self, snapshot: &WorldSnapshot<'_>, call: &Call) {
+        let (Flow { load, from, .. }, to) = ends(snapshot, call);
+        if call.result.is_err() && call.ended.since(call.began) >= load.patience() / 2 {
+            let until = self.failed_late.entry((*from, to, load.topic)).or_default();
+            *until = (call.ended + load.patience() * SHEDDING_TIMEOUTS).max(*until);
+        }
+    }
+
     fn check_call(&mut self, snapshot: &WorldSnapshot<'_>, call: &Call, findings: &mut Findings) {
-        let flow = &snapshot.world.loads.flows[call.flow];
-        let to = call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id));
+        let (flow, to) = ends(snapshot, call);
         let is_cancelled = call.result.as_ref().is_err_and(|it| it.error == CallError::Cancelled);
-        if self.is_shed(flow, to, call) || is_cancelled || !is_covered(snapshot, flow, call) {
+        if is_cancelled || !is_covered(snapshot, flow, call) {
+            return;
+        }
+
+        let failed_late = self.failed_late.get(&(flow.from, to, flow.load.topic));
+        if failed_late.is_some_and(|until| call.began <= *until)
+            && is_shed(snapshot, flow, to, call)
+        {
             return;
         }
         self.has_judged = true;
@@ -124,19 +146,6 @@ impl Isolation {
         }
     }
 
-    /// Returns `true` if the call was shed, and its flow has been overloaded since a call timed out.
-    fn is_shed(&mut self, flow: &Flow, to: usize, call: &Call) -> bool {
-        let key = (flow.from, to, flow.load.topic);
-        let error = call.result.as_ref().err().map(|failure| failure.error);
-        let until = self.overloaded.entry(key).or_default();
-
-        let is_shed = error == Some(CallError::Busy) && call.began <= *until;
-        if is_shed || error == Some(CallError::Timeout) {
-            *until = (call.ended + flow.load.timeout * 2).max(*until);
-        }
-        is_shed
-    }
-
     /// Returns the time within which a call must complete, if there is one.
     fn bound(
         &self,
@@ -149,7 +158,74 @@ impl Isolation {
         let is_linked = in_use.is_some_and(|&(since, until)| since <= at && at <= until + DIAL / 2);
 
         let dial = if is_linked { Duration::ZERO } else { DIAL };
-        Some(call_time(snapshot, flow, to)? + dial)
+        Some(call_time(snapshot, flow, to, at)? + dial)
+    }
+}
+
+/// Returns the flow of a call, and its recipient.
+fn ends<'a>(snapshot: &WorldSnapshot<'a>, call: &Call) -> (&'a Flow, usize) {
+    let flow = &snapshot.world.loads.flows[call.flow];
+    (flow, call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id)))
+}
+
+/// Returns `true` if a request or its response was shed, and the scenario has recently overloaded its queue.
+fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call: &Call) -> bool {
+    let shares_queue = |other: &&Flow| {
+        let shares_link = other.from == flow.from;
+        other.load.topic == flow.load.topic
+            && other.load.call == CallKind::Request
+            && other.to.is_none_or(|recipient| recipient == to)
+            && (shares_link || flow.load.concurrency_limit().is_some())
+    };
+    let mut rivals = snapshot.world.loads.flows.iter().filter(shares_queue);
+
+    // A few small requests have no queue, unless their handler has a concurrency limit.
+    let bytes =
+        |Flow { load, .. }: &Flow| load.concurrency * (HEADER + load.bytes + load.response_bytes);
+    let can_queue =
+        flow.load.concurrency_limit().is_some() || rivals.clone().map(bytes).sum::<usize>() > SMALL;
+
+    let responses = |flow: &Flow| flow.load.concurrency * flow.load.response_bytes;
+    let is_shed = match call.result.as_ref().map_err(|failure| failure.error) {
+        Err(CallError::Busy) => can_queue,
+        Err(CallError::Lost) => rivals.clone().map(responses).sum::<usize>() > SMALL,
+        _ => false,
+    };
+
+    let is_recent = |rival: &Flow| {
+        let until = rival.began + rival.load.span + rival.load.patience() * SHEDDING_TIMEOUTS;
+        rival.began <= call.ended && call.began <= until
+    };
+    is_shed
+        && flow.load.call == CallKind::Request
+        && rivals.any(|rival| is_recent(rival) && may_wait_in_vain(snapshot, rival, to, call.began))
+}
+
+/// Returns `true` if the scenario's own figures allow a request of `flow` that begins `at` to fail after it has waited in
+/// a queue.
+pub(super) fn may_wait_in_vain(
+    snapshot: &WorldSnapshot<'_>,
+    flow: &Flow,
+    to: usize,
+    at: Mono,
+) -> bool {
+    let load = &*flow.load;
+
+    // Loss and jitter can make a transfer arbitrarily slow.
+    let is_bulk = load.concurrency * (load.bytes + load.response_bytes) > SMALL;
+    if is_bulk && round_trip(snapshot).is_none() {
+        return true;
+    }
+    let round_trip = longest_round_trip(snapshot);
+    let Some(time) = ideal_call_time(snapshot, flow, to, at, round_trip) else {
+        return true;
+    };
+
+    let wait = time - load.delay - round_trip * ROUND_TRIPS;
+    match load.cancel_after {
+        // A hedged request is cancelled after too short a wait to get others shed.
+        Some(patience) if patience < load.timeout => time > patience && wait * 64 > load.timeout,
+        _ => time > load.timeout || wait * 8 > load.timeout * 7,
     }
 }
 
@@ -203,7 +279,7 @@ fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings
         let is_over = flow.began + flow.load.span + flow.load.timeout < began;
         let is_involved = flow.from == member || flow.to.is_none_or(|to| to == member);
         if is_involved && !is_over {
-            match call_time(snapshot, flow, flow.to.unwrap_or(member)) {
+            match call_time(snapshot, flow, flow.to.unwrap_or(member), began) {
                 Some(time) => slowest = slowest.max(time - idle_time(&flow.load)),
                 None => bound = None,
             }
@@ -247,14 +323,39 @@ fn round_trip(snapshot: &WorldSnapshot<'_>) -> Option<Duration> {
     let is_ideal = conditions.latency.minimum() == latency
         && conditions.loss_ppm == 0
         && conditions.reorder_ppm == 0;
-    is_ideal.then(|| (latency + TICK) * 2)
+    is_ideal.then(|| longest_round_trip(snapshot))
 }
 
-/// Returns the longest time that a call of `flow` needs on an existing link, if there is a bound.
-fn call_time(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize) -> Option<Duration> {
-    let load = &*flow.load;
-    let round_trip = round_trip(snapshot).filter(|_| load.call != CallKind::Broadcast)?;
+fn longest_round_trip(snapshot: &WorldSnapshot<'_>) -> Duration {
+    (snapshot.world.net.conditions.latency.maximum() + TICK) * 2
+}
 
+/// Returns the longest time that a call of `flow` needs on an existing link if it begins `at`, if there is a bound.
+fn call_time(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, at: Mono) -> Option<Duration> {
+    let round_trip = round_trip(snapshot).filter(|_| flow.load.call != CallKind::Broadcast)?;
+    ideal_call_time(snapshot, flow, to, at, round_trip)
+}
+
+/// Like [`call_time`], on an ideal network with this round trip.
+fn ideal_call_time(
+    snapshot: &WorldSnapshot<'_>,
+    flow: &Flow,
+    to: usize,
+    at: Mono,
+    round_trip: Duration,
+) -> Option<Duration> {
+    let queued = wait_for_permit(snapshot, flow, to, at, round_trip)?;
+    Some(queued + service_time(snapshot, flow, to, round_trip)?)
+}
+
+/// Like [`ideal_call_time`], for a call that need not wait for a permit.
+fn service_time(
+    snapshot: &WorldSnapshot<'_>,
+    flow: &Flow,
+    to: usize,
+    round_trip: Duration,
+) -> Option<Duration> {
+    let load = &*flow.load;
     let may_join = |other: &Flow, from: usize, to: usize| {
         other.from == from && other.to.is_none_or(|recipient| recipient == to)
     };
@@ -291,6 +392,35 @@ fn call_time(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize) -> Option<Dur
     let ramp_up = calls.ilog2() + if is_small(load) { 0 } else { 2 * ROUND_TRIPS };
 
     Some(handling + round_trip * (ROUND_TRIPS + ramp_up + transfer as u32))
+}
+
+/// Returns the longest time that a call waits for a handler with a concurrency limit, if there is a bound.
+fn wait_for_permit(
+    snapshot: &WorldSnapshot<'_>,
+    Flow { load, .. }: &Flow,
+    to: usize,
+    at: Mono,
+    round_trip: Duration,
+) -> Option<Duration> {
+    let Some(limit) = load.concurrency_limit() else { return Some(Duration::ZERO) };
+    let is_rival = |other: &&Flow| {
+        let until = other.began + other.load.span + other.load.patience() * SHEDDING_TIMEOUTS;
+        other.load.topic == load.topic
+            && other.to.is_none_or(|recipient| recipient == to)
+            && other.began <= at + load.timeout
+            && at <= until
+    };
+
+    let mut work = Duration::ZERO;
+    for rival in snapshot.world.loads.flows.iter().filter(is_rival) {
+        // A large response keeps its permit while it is sent.
+        let held = match rival.load.response_bytes > SMALL {
+            true => service_time(snapshot, rival, to, round_trip)?,
+            false => rival.load.delay.min(rival.load.patience()) + TICK * 2,
+        };
+        work += held * rival.load.concurrency as u32;
+    }
+    Some(work / limit as u32)
 }
 
 fn is_small(load: &Workload) -> bool {

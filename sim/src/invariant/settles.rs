@@ -4,16 +4,21 @@
 //! - Without a workload, the members send at most [`TRAFFIC_FACTOR`] times as much as before the first stress.
 //! - Each member sees exactly the running members as live.
 //! - No member is slowed down or has drained itself, and every problem that has opened since the first stress has
-//!   closed.
+//!   closed. Timeouts may be reported for as long as the scenario overloads their topic.
 //!
 //! This applies to up to 100 members. A link that is not [wide enough](crate::world::snapshot::settling::LinkRule) is a
 //! lasting stress.
 
-use super::{Findings, Invariant, lost::is_connected, recovery::MEMBERS_MAX};
-use crate::world::snapshot::{MemberFacts, WorldSnapshot};
+use super::{
+    Findings, Invariant, isolation::may_wait_in_vain, lost::is_connected, recovery::MEMBERS_MAX,
+};
+use crate::world::{
+    loads::{CallKind, Flow, Workload},
+    snapshot::{MemberFacts, WorldSnapshot},
+};
 use core::time::Duration;
 use ifrit_core::Mono;
-use ifrit_node::ProblemKind;
+use ifrit_node::{Problem, ProblemKind};
 use std::collections::BTreeSet;
 
 const TRAFFIC_FACTOR: f64 = 2.0;
@@ -21,6 +26,8 @@ const TRAFFIC_FACTOR: f64 = 2.0;
 const IDLE_RATE: f64 = 500.0;
 /// Time over which the traffic is averaged. It covers an audit by every member.
 const WINDOW: Duration = Duration::from_secs(10);
+/// Time for which timeouts are still reported after the last one.
+const TIMEOUTS_REPORTED: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Settles {
@@ -129,11 +136,37 @@ impl Settles {
         }
 
         // A member that has no way to the others is right to report problems.
-        let mut problems = snapshot.world.problems(member);
+        let mut problems = snapshot
+            .world
+            .problems(member)
+            .filter(|it| !is_due_to_load(snapshot, member, &it.problem));
         let open =
             problems.find(|it| !self.problems_before.contains(&(member, it.problem.kind())))?;
         is_connected(snapshot, member, None).then(|| format!("reports that {}", open.problem))
     }
+}
+
+/// Returns `true` for a report of timeouts during or just after a load whose own figures allow its requests to time out.
+fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem) -> bool {
+    let (topic, is_outgoing) = match problem {
+        Problem::OutgoingTimeouts { topic } => (topic, true),
+        Problem::IncomingTimeouts { topic } => (topic, false),
+        _ => return false,
+    };
+
+    let now = snapshot.now();
+    snapshot.world.loads.flows.iter().any(|flow @ Flow { load, from, to, began }| {
+        let to = to.unwrap_or(member);
+        let is_involved = member == if is_outgoing { *from } else { to };
+        let is_recent = now <= *began + load.span + load.timeout + TIMEOUTS_REPORTED;
+
+        is_involved
+            && is_recent
+            && load.call == CallKind::Request
+            && *topic == Workload::topic_name(load.topic)
+            && (load.cancel_after.is_some()
+                || may_wait_in_vain(snapshot, flow, to, (*began + load.span).min(now)))
+    })
 }
 
 /// Returns `true` if a member is absent on a transport without packets, on which looking for it costs handshakes.

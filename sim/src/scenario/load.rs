@@ -21,7 +21,7 @@ pub struct Load {
     /// The kind of call: a request, a stream or a broadcast.
     #[serde(default, skip_serializing_if = "is_default")]
     pub call: CallKind,
-    /// The topic of the calls, from 0 to 7.
+    /// The topic of the calls, from 0 to 8. Topic 8 handles at most four requests at a time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub topic: u8,
     /// Number of calls in flight per sender and recipient.

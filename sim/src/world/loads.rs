@@ -27,7 +27,24 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Number of topics for which clients have handlers.
-    pub(crate) const TOPICS: u8 = 8;
+    pub(crate) const TOPICS: u8 = 9;
+    /// The topic whose request handler has a concurrency limit, and that limit.
+    pub(crate) const LIMITED: (u8, usize) = (8, 4);
+
+    pub(crate) fn topic_name(number: u8) -> String {
+        format!("load-{number}")
+    }
+
+    /// Returns the concurrency limit of the handler of these calls.
+    pub(crate) fn concurrency_limit(&self) -> Option<usize> {
+        let (topic, limit) = Self::LIMITED;
+        (self.topic == topic && self.call == CallKind::Request).then_some(limit)
+    }
+
+    /// Returns the time after which the caller gives up.
+    pub(crate) fn patience(&self) -> Duration {
+        self.cancel_after.map_or(self.timeout, |limit| limit.min(self.timeout))
+    }
 }
 
 /// The kind of the calls of a load.

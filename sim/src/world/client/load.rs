@@ -24,10 +24,6 @@ use tokio::sync::watch::Receiver;
 /// The source of all responses.
 static ZEROS: [u8; REQUEST_MAX] = [0; REQUEST_MAX];
 
-fn topic(number: u8) -> String {
-    format!("load-{number}")
-}
-
 fn body(load: &Workload) -> Bytes {
     let delay_ms = u32::try_from(load.delay.as_millis()).unwrap_or(u32::MAX);
     let mut body = [load.response_bytes as u32, delay_ms].map(u32::to_be_bytes).concat();
@@ -39,10 +35,16 @@ pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
     for number in 0..Workload::TOPICS {
         let for_requests = builder.runtime();
         let for_streams = builder.runtime();
-        let handlers = Handlers::for_topic(topic(number))
+        let handlers = Handlers::for_topic(Workload::topic_name(number))
             .on_request(move |_, body| respond(for_requests.clone(), body).map(Ok))
             .on_stream(move |context, stream| serve(for_streams.clone(), context, stream));
-        builder = builder.handlers(handlers);
+
+        let (limited, limit) = Workload::LIMITED;
+        builder = builder.handlers(if number == limited {
+            handlers.concurrency(limit)
+        } else {
+            handlers
+        });
     }
     builder
 }
@@ -185,7 +187,8 @@ impl Loop {
     }
 
     fn call(&self, to: Option<MemberId>) -> impl Future<Output = Result<(), CallFailure>> + use<> {
-        let topic = self.client.topic(topic(self.load.topic)).expect("the topic is short");
+        let topic =
+            self.client.topic(Workload::topic_name(self.load.topic)).expect("the topic is short");
         call(topic, to, self.body.clone(), Arc::clone(&self.load), self.time.clone())
     }
 

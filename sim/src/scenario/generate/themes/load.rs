@@ -3,7 +3,8 @@
 //! Heartbeats run between all members, and requests to the owners of keys. A few random loads join them,
 //! most of them on one link, and some members then crash or leave.
 //!
-//! One scenario in five instead strains a deployment for a long time, and expects enough calls to succeed.
+//! One scenario in five instead strains a deployment for a long time, and expects enough calls to succeed. One in
+//! ten has a workload that only looks overloaded.
 
 use super::{Draft, ScenarioRng, line};
 use core::fmt::Write as _;
@@ -29,6 +30,9 @@ pub(super) fn clients(draft: &mut Draft) {
     line(&mut draft.keys, format_args!("stack = \"client\"\ncontacts = [0]"));
     if draft.seed % 5 == 4 {
         return strained(draft);
+    }
+    if draft.seed % 10 == 8 {
+        return not_overloaded(draft);
     }
 
     let Draft { rng, tables, members, .. } = draft;
@@ -113,6 +117,46 @@ fn strained(draft: &mut Draft) {
     }
     line(tables, format_args!("\n[expect]\n{expected}"));
     *until_s = steps.iter().map(|(at, _)| *at).max().unwrap_or(0) + 40;
+}
+
+/// Slow handlers, long polls, a slow tail, a pool of workers or hedged requests. Their handler may stall once.
+fn not_overloaded(draft: &mut Draft) {
+    let Draft { rng, tables, until_s, .. } = draft;
+    let timeout_ms = rng.pick(&[1_000, 1_000, 2_000]);
+    let share = |percent: u64| format!("\"{}ms\"", timeout_ms * percent / 100);
+
+    let (unlimited, limited) = (0, 8);
+    let either = rng.pick(&[unlimited, limited]);
+    let (topic, loads) = match rng.below(5) {
+        0 => (unlimited, vec![format!("rate = 50, delay = {}", share(rng.pick(&[30, 60])))]),
+        1 => (unlimited, vec![format!("concurrency = 50, delay = {}", share(90))]),
+        2 => {
+            let tail = format!("rate = 1, delay = {}", share(30));
+            (either, vec!["rate = 20, delay = \"10ms\"".to_owned(), tail])
+        }
+        3 => (limited, vec![format!("concurrency = {}, delay = \"80ms\"", timeout_ms / 50)]),
+        _ => {
+            let first = "concurrency = 1, interval = \"50ms\", delay = \"20ms\"".to_owned();
+            let second = format!("{first}, cancel_after = \"15ms\"");
+            (either, vec![first, second])
+        }
+    };
+
+    // The workload outlasts the stall, and the time for which requests may be shed after it.
+    let span_s = 25 + 8 * timeout_ms / 1_000;
+    let mut steps =
+        Vec::from_iter(loads.iter().map(|load| (1, format!("{load}, for = \"{span_s}s\""))));
+    if rng.below(3) > 0 {
+        steps.push((5, format!("rate = 50, delay = {}, for = \"5s\"", share(200))));
+    }
+
+    line(tables, format_args!("\n[links]\nlatency = {{ kind = \"fixed\", value = \"1ms\" }}"));
+    let ends = "members = { ids = [0] }, to = { ids = [1] }";
+    for (at, load) in steps {
+        let load = format!("{ends}, topic = {topic}, timeout = {}, {load}", share(100));
+        line(tables, format_args!("\n[[at]]\nt = \"{at}s\"\ndo = {{ load = {{ {load} }} }}"));
+    }
+    *until_s = span_s + 5;
 }
 
 /// Returns the actions, with their times, by which some members exit and restart one after the other.
