@@ -20,7 +20,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let cluster = testing::cluster_with(NAMES.len(), |n, builder| {
         let name = NAMES[n];
         let greet = move |_context, _body| async move { Ok(format!("hello from {name}")) };
-        builder.declared_name(name).handlers(Handlers::new().on_request(greet))
+        builder.declared_name(name).handlers(Handlers::new().on_request(greet).concurrency(64))
     })
     .await?;
     let [alice, bob, carol] = cluster.members() else { unreachable!("there are three names") };

@@ -33,6 +33,8 @@ pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum number of entries. A limit is needed because the data comes from untrusted peers.
 const ENTRIES_MAX: usize = 100_000;
+/// Maximum number of concurrent calls to each handler. Further requests wait, or are shed under overload.
+const CONCURRENCY: usize = 256;
 /// Size at which a request that moves entries is full.
 const BATCH_BYTES: usize = 64 * 1024;
 /// Delay before a request or a move is repeated. Members disagree about owners only while a change spreads.
@@ -80,14 +82,18 @@ impl Cache {
         let me = builder
             .handlers(
                 Handlers::new()
-                    .on_request(move |context, body| commands.clone().on_command(context, body)),
+                    .on_request(move |context, body| commands.clone().on_command(context, body))
+                    .concurrency(CONCURRENCY),
             )
             .handlers(
                 Handlers::for_topic("move")
-                    .on_request(move |context, body| moves.clone().on_move(context, body)),
+                    .on_request(move |context, body| moves.clone().on_move(context, body))
+                    .concurrency(CONCURRENCY),
             )
             .handlers(
-                Handlers::for_topic("peek").on_request(move |_, key| peeks.clone().on_peek(key)),
+                Handlers::for_topic("peek")
+                    .on_request(move |_, key| peeks.clone().on_peek(key))
+                    .concurrency(CONCURRENCY),
             )
             .start()
             .await?;

@@ -7,7 +7,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
     let handlers = Handlers::new()
-        .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) });
+        .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) })
+        .concurrency(64);
     let me = builder().data_dir(dir).invite(invite).handlers(handlers).start().await?;
 
     let mut events = me.events();

@@ -130,7 +130,9 @@ impl Register {
     /// Returns handlers that reply to any request with a snapshot.
     fn handlers(&self) -> Handlers {
         let register = self.clone();
-        Handlers::new().on_request(move |_context, _body| future::ready(Ok(register.snapshot())))
+        Handlers::new()
+            .on_request(move |_context, _body| future::ready(Ok(register.snapshot())))
+            .concurrency(4)
     }
 
     /// Applies a line if it is well formed and newer than the stored value. Idempotent.

@@ -92,10 +92,12 @@ struct Visits(Mutex<BTreeMap<Bytes, u64>>);
 impl Visits {
     /// Returns handlers that take a visitor's name, and reply with the new count.
     fn into_handlers(self) -> Handlers {
-        Handlers::new().on_request(move |_context, name| {
-            let count = self.increment(name);
-            future::ready(Ok(count.to_string()))
-        })
+        Handlers::new()
+            .on_request(move |_context, name| {
+                let count = self.increment(name);
+                future::ready(Ok(count.to_string()))
+            })
+            .concurrency(64)
     }
 
     fn increment(&self, name: Bytes) -> u64 {

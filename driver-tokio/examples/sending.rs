@@ -32,6 +32,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 fn handlers() -> Handlers {
     Handlers::new()
         .on_request(|_context, body| async move { Ok(body.to_ascii_uppercase()) })
+        .concurrency(64)
         .on_stream(|_context, mut stream| async move {
             let mut total = 0;
             while let Some(chunk) = stream.recv().await? {

@@ -37,7 +37,7 @@ async fn main() -> Result<(), Error> {
         .data_dir(dir)
         .invite(invite)
         .tag("role", if is_worker { "worker" } else { "boss" })
-        .handlers(Handlers::new().on_request(work))
+        .handlers(Handlers::new().on_request(work).concurrency(8))
         .start()
         .await?;
     me.joined().await?;

@@ -15,7 +15,7 @@ use ifrit_driver::{
     store::Store,
 };
 use ifrit_node::{
-    Code, Event, Node, NodeEvent, NodeInput, NodeOutput, StreamEvent, ifrit_core::Mono,
+    Code, Event, Node, NodeEvent, NodeInput, NodeOutput, StreamEvent, Topic, ifrit_core::Mono,
 };
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -94,7 +94,8 @@ impl EventLoop {
         let mut config = store.node_config(clock.now().wall)?;
         config.addrs = addrs;
         config.seeds = seeds.to_vec();
-        let node = Node::new(config, clock.origin(), clock.now())?;
+        let mut node = Node::new(config, clock.origin(), clock.now())?;
+        node.requests(clock.now()).set_handler_concurrency(Topic::default(), 64);
 
         let is_signalled = Arc::new(AtomicBool::new(false));
         signal_hook::flag::register(SIGINT, is_signalled.clone())?;

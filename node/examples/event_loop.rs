@@ -12,7 +12,7 @@
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
 
 use ifrit_node::{
-    Code, Event, Member, Node, NodeConfig, NodeEvent, NodeInput, NodeOutput, StreamEvent,
+    Code, Event, Member, Node, NodeConfig, NodeEvent, NodeInput, NodeOutput, StreamEvent, Topic,
     ifrit_core::{
         ClusterId, MemberId, Mono, Now, certificate::Grant, crypto::Signer, params::ClusterSpec,
         view::State,
@@ -94,7 +94,8 @@ impl EventLoop {
         config.addrs = vec![socket.local_addr()?];
         config.seeds = seed.iter().map(SocketAddr::to_string).collect();
         // QUIC measures time in `Instant`s, so the node needs the origin of the monotonic clock.
-        let node = Node::new(config, clock.origin, clock.now())?;
+        let mut node = Node::new(config, clock.origin, clock.now())?;
+        node.requests(clock.now()).set_handler_concurrency(Topic::default(), 64);
         Ok(Self { node, socket, clock, replies: 0, has_stopped: false })
     }
 

@@ -109,7 +109,9 @@ struct Counters(Arc<Mutex<BTreeMap<String, u64>>>);
 impl Counters {
     fn handlers(&self) -> Handlers {
         let counters = self.clone();
-        Handlers::new().on_request(move |context, body| counters.clone().on_request(context, body))
+        Handlers::new()
+            .on_request(move |context, body| counters.clone().on_request(context, body))
+            .concurrency(64)
     }
 
     /// Handles `add KEY NUMBER` and `set KEY NUMBER`, and responds with the new value.

@@ -60,6 +60,7 @@ pub async fn start(builder: Builder, disk: Disk, config: Config) -> Result<(Clie
     let for_streams = raft.clone();
     let handlers = Handlers::for_topic(TOPIC)
         .on_request(move |_, body| serve(for_requests.clone(), body))
+        .concurrency(64)
         .on_stream(move |_, stream| serve_stream(for_streams.clone(), stream));
     me.register(handlers).await?;
 
