@@ -2,7 +2,7 @@
 
 use crate::{
     certs::{self, Certs},
-    workloads::{self, Contender, MESSAGE},
+    workloads::{self, Contender, MESSAGE, WORKERS},
 };
 use anyhow::Result;
 use bytes::{Buf, BufMut, Bytes};
@@ -24,6 +24,7 @@ include!(concat!(env!("OUT_DIR"), "/compare.Peer.rs"));
 /// The names of the tuned stacks.
 pub const WITH_CUBIC: &str = "tonic with CUBIC";
 pub const WITH_BBR: &str = "tonic with BBR";
+pub const WITH_LIMIT: &str = "tonic with a limit";
 /// HTTP/2 window and socket buffer of a tuned stack: twice the largest window of an Ifrit stream.
 const TUNED_WINDOW: u32 = 8 * 1024 * 1024;
 
@@ -34,6 +35,8 @@ pub enum Tuning {
     Default,
     /// One of the kernel's congestion control algorithms, with windows that suit a long path. This needs root.
     LongPath(&'static str),
+    /// The defaults, with tower's concurrency limit and load shedding on the server.
+    Limited,
 }
 
 impl Tuning {
@@ -42,6 +45,7 @@ impl Tuning {
         match stack {
             WITH_CUBIC => Self::LongPath("cubic"),
             WITH_BBR => Self::LongPath("bbr"),
+            WITH_LIMIT => Self::Limited,
             _ => Self::Default,
         }
     }
@@ -144,12 +148,17 @@ pub async fn serve(bind: SocketAddr, tuning: Tuning, certs: &Certs) -> Result<So
     let incoming = TcpListenerStream::new(socket.listen(1)?);
 
     let (root, identity) = tls(certs);
-    let server = Server::builder()
+    let mut server = Server::builder()
         .tls_config(ServerTlsConfig::new().identity(identity).client_ca_root(root))?
         .initial_stream_window_size(tuning.window())
-        .initial_connection_window_size(tuning.window())
-        .add_service(peer_server::PeerServer::new(Echo));
+        .initial_connection_window_size(tuning.window());
 
+    // These are tower's layers. Nothing waits for a permit, so the limit leaves as many requests to wait for a worker.
+    if let Tuning::Limited = tuning {
+        server = server.concurrency_limit_per_connection(2 * WORKERS).load_shed(true);
+    }
+
+    let server = server.add_service(peer_server::PeerServer::new(Echo));
     tokio::spawn(server.serve_with_incoming(incoming));
     Ok(addr)
 }

@@ -55,8 +55,8 @@ impl Stack {
         certs: &Certs,
     ) -> Result<Self> {
         Ok(match name {
-            "ifrit" | "single-runtime" => {
-                Self::Ours(ours::connect(bind, server, name == "ifrit").await?)
+            "ifrit" | "single-runtime" | ours::WITH_LIMIT => {
+                Self::Ours(ours::connect(bind, server, name).await?)
             }
             "quinn" => Self::Bare(bare::connect(server, certs).await?),
             _ => Self::Grpc(grpc::connect(server, Tuning::of(name), certs).await?),
@@ -90,8 +90,8 @@ impl Contender for Stack {
 async fn serve(name: &str, bind: SocketAddr) -> Result<()> {
     let certs = Certs::from_env()?;
     let (addr, _member) = match name {
-        "ifrit" | "single-runtime" => {
-            let member = ours::serve(bind, name == "ifrit").await?;
+        "ifrit" | "single-runtime" | ours::WITH_LIMIT => {
+            let member = ours::serve(bind, name).await?;
             (member.local_addr(), Some(member))
         }
         "quinn" => (bare::serve(&certs)?, None),

@@ -2,7 +2,7 @@
 
 use crate::{
     path,
-    workloads::{self, Contender, MESSAGE},
+    workloads::{self, Contender, MESSAGE, WORKERS},
 };
 use anyhow::Result;
 use bytes::Bytes;
@@ -20,6 +20,8 @@ use ifrit_tokio::{
 };
 use std::{net::SocketAddr, time::Duration};
 
+/// The name of the stack whose handler has a concurrency limit.
+pub const WITH_LIMIT: &str = "ifrit with a limit";
 /// The certificates are valid from 2026 on, for this long.
 const VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 const SERVER: MemberId = MemberId([1; 32]);
@@ -27,8 +29,8 @@ const SERVER: MemberId = MemberId([1; 32]);
 #[derive(Clone)]
 pub struct Ours(Client);
 
-/// Configures a member. With `is_isolated`, the default, its event loop has its own thread.
-fn member(id: MemberId, bind: SocketAddr, is_isolated: bool) -> Result<Builder> {
+/// Configures a member. By default, its event loop has its own thread.
+fn member(id: MemberId, bind: SocketAddr, name: &str) -> Result<Builder> {
     // Both processes derive the same CA.
     let key = P256Signer::from_scalar(&[1; 32]).expect("the scalar is in range");
     let spec =
@@ -41,19 +43,20 @@ fn member(id: MemberId, bind: SocketAddr, is_isolated: bool) -> Result<Builder> 
         ca.issue(&key.public_key(), id, begin, begin + VALIDITY, u64::from(id.0[0]) + 1);
     let identity = Identity::new(ca.root().der(), &certificate, key)?;
 
-    let member = builder().identity(identity).bind(bind).single_runtime(!is_isolated);
+    let member = builder().identity(identity).bind(bind).single_runtime(name == "single-runtime");
     Ok(if bind.ip().is_loopback() { member } else { member.advertise(path::mirror(bind)) })
 }
 
-pub async fn serve(bind: SocketAddr, is_isolated: bool) -> Result<Client> {
+pub async fn serve(bind: SocketAddr, name: &str) -> Result<Client> {
     let handlers = Handlers::new()
         .on_request(|_, body| async { Ok(workloads::respond(body).await) })
         .on_stream(count_bytes);
-    Ok(member(SERVER, bind, is_isolated)?.handlers(handlers).start().await?)
+    let handlers = if name == WITH_LIMIT { handlers.concurrency(WORKERS) } else { handlers };
+    Ok(member(SERVER, bind, name)?.handlers(handlers).start().await?)
 }
 
-pub async fn connect(bind: SocketAddr, server: SocketAddr, is_isolated: bool) -> Result<Ours> {
-    let client = member(MemberId([2; 32]), bind, is_isolated)?.seed_addr(server).start().await?;
+pub async fn connect(bind: SocketAddr, server: SocketAddr, name: &str) -> Result<Ours> {
+    let client = member(MemberId([2; 32]), bind, name)?.seed_addr(server).start().await?;
     client.joined().await?;
     Ok(Ours(client))
 }

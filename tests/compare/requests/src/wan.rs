@@ -4,7 +4,8 @@ use crate::{
     Stack,
     certs::Certs,
     chart::{self, Panel},
-    grpc::{WITH_BBR, WITH_CUBIC},
+    grpc::{self, WITH_BBR, WITH_CUBIC},
+    ours,
     path::{Path, Shape},
     spawn_server,
     workloads::{self, Contender, MESSAGE, WORK, WORK_TIME, WORKERS},
@@ -64,7 +65,8 @@ impl Pair {
     }
 }
 
-/// Measures the requests that complete in time against the offered load. Both stacks have their default settings.
+/// Measures the requests that complete in time against the offered load. Each stack runs with and without a
+/// concurrency limit on its handler.
 pub async fn overload(certs: &Certs) -> Result<()> {
     let upload = workloads::upload();
     let link_capacity = NARROW.bytes_per_second / upload.len() as f64;
@@ -76,7 +78,7 @@ pub async fn overload(certs: &Certs) -> Result<()> {
         ("A handler for 100 requests/s", WORK, handler_capacity),
     ] {
         let mut panel = Panel::new(title, LOADS.map(|load| format!("{load}×")));
-        for name in ["ifrit", "tonic"] {
+        for name in [ours::WITH_LIMIT, grpc::WITH_LIMIT, "ifrit", "tonic"] {
             // These runs need little CPU time, and each has its own path.
             let mut runs = Vec::new();
             for load in LOADS {
