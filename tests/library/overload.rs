@@ -363,20 +363,21 @@ fn pool_of_workers_loses_nothing_once_the_period_after_a_stall_is_over() {
 }
 
 #[test]
-fn occasional_dropped_call_gets_no_requests_of_a_pool_shed() {
+fn occasional_impatient_call_gets_no_requests_of_a_pool_shed() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let request = || members[0].request(members[1].id(), "").timeout(TIMEOUT);
 
-    // The workers wait for 40 % of their timeout. Other calls are dropped during that wait, or just after it.
+    // The workers wait for 40 % of their timeout. Other calls are dropped or shed before their turn.
     let workers = join_all((0..16).map(async |_| {
         for _ in 0..40 {
             request().await.expect("the handler is not overloaded");
         }
     }));
     let dropped = async {
-        for patience in (100..800).step_by(50) {
+        for patience in (100..700).step_by(50) {
             sleep(SECOND * 2).await;
-            _ = timeout(MILLISECOND * patience, request()).await;
+            let patience = MILLISECOND * patience;
+            _ = join(timeout(patience, request()), request().timeout(patience)).await;
         }
     };
     net.run(join(workers, dropped));

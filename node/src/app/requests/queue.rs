@@ -8,8 +8,8 @@
 //! entries after an eighth of their time. This lasts for [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until
 //! the queue is idle. Nothing extends it.
 //!
-//! A wait was in vain if the entry is shed, times out or is cancelled. A caller that gives up sooner than its peer's
-//! latest success took does not count, because it shows no growth of the queue.
+//! A wait was in vain if the entry is shed, times out or is cancelled, although it was no faster than its peer's latest
+//! success. An entry that is merely less patient than the others says nothing about the queue.
 //!
 //! For example, a handler completes 50 requests a second, and gets 100 with a timeout of 1 s. After 1.75 s, the first
 //! request has waited for 875 ms and is shed. For the next 7 s, half of the requests are served at once, and the others
@@ -104,7 +104,9 @@ struct Queue<T> {
 struct History {
     /// The time until which the queue is standing.
     standing_until: Mono,
-    /// The time that the latest completed entry has taken, including its wait.
+    /// The wait of the latest completed entry.
+    waited: Duration,
+    /// The time that this entry has taken in all.
     latency: Duration,
 }
 
@@ -238,16 +240,17 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         let Some(queue) = self.queues.get_mut(&key) else { return };
 
         let age = now.since(entered);
-        let (waited, is_shed) = match state {
+        let history = queue.histories.entry(peer).or_default();
+        let (waited, usual_age) = match state {
             State::Waiting { until } => {
                 queue.waiting.remove(&peer, id);
                 self.deadlines.remove(&(until, id));
-                (age, until <= now)
+                (age, history.waited)
             }
             State::Admitted { waited, blocks_others } => {
                 queue.blocking.remove(&peer, if blocks_others { cost } else { 0 });
                 queue.held.remove(&peer, cost);
-                (waited, false)
+                (waited, history.latency)
             }
         };
 
@@ -256,10 +259,9 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
             return;
         }
 
-        let history = queue.histories.entry(peer).or_default();
         if exit == Exit::Done {
-            history.latency = age;
-        } else if (is_shed || age >= history.latency) && history.standing_until <= now {
+            (history.waited, history.latency) = (waited, age);
+        } else if age >= usual_age && history.standing_until <= now {
             history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
         }
         self.on_changed(&key);

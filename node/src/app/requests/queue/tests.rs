@@ -144,12 +144,13 @@ fn peer_that_withholds_acknowledgements_blocks_only_half_of_the_permits() {
 #[test]
 fn caller_that_gives_up_sooner_than_others_succeed_does_not_make_the_queue_stand() {
     let mut permits = Permits::new(1);
-    permits.enter(ALICE, 0);
-    permits.enter(ALICE, 1);
+    for id in 0..3 {
+        permits.enter(ALICE, id);
+    }
     permits.after(300);
-    assert_eq!(permits.exit(0, Exit::Done), Some(1));
+    assert_eq!([0, 1].map(|id| permits.exit(id, Exit::Done)), [Some(1), Some(2)]);
 
-    for (first, patience, is_standing) in [(2, 250, false), (4, 350, true)] {
+    for (first, patience, is_standing) in [(3, 250, false), (5, 350, true)] {
         permits.enter(ALICE, first);
         permits.after(patience);
         permits.exit(first, Exit::Abandoned);
