@@ -23,7 +23,7 @@ const IMAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/images"
 /// The offered loads, as multiples of the capacity.
 const LOADS: [f64; 6] = [0.5, 0.8, 1.1, 2.0, 5.0, 10.0];
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Only the requests that start in the last part of a run count. At 110 %, the queue reaches the timeout after 20 s.
+/// Only the requests that complete in the last part of a run count. At 110 %, the queue reaches the timeout after 20 s.
 const WARM_UP: Duration = Duration::from_secs(25);
 const STEADY: Duration = Duration::from_secs(10);
 const NARROW: Shape = Shape {
@@ -107,9 +107,11 @@ async fn completed(pair: Pair, body: Bytes, rate: f64) -> Result<f64> {
     let mut calls = JoinSet::new();
     while began.elapsed() < WARM_UP + STEADY {
         ticks.tick().await;
-        let is_counted = began.elapsed() >= WARM_UP;
         let (client, body) = (pair.client.clone(), body.clone());
-        calls.spawn(async move { client.request(body, TIMEOUT).await.is_ok() && is_counted });
+        calls.spawn(async move {
+            let is_ok = client.request(body, TIMEOUT).await.is_ok();
+            is_ok && (WARM_UP..WARM_UP + STEADY).contains(&began.elapsed())
+        });
     }
 
     let completed = calls.join_all().await.into_iter().filter(|is_ok| *is_ok).count();
