@@ -374,7 +374,7 @@ fn application_is_told_how_many_broadcasts_it_missed() {
 
     // The buffer charges 512 bytes for each broadcast in addition to its body.
     const COST: usize = 64 * 1024;
-    let sent = ifrit_tokio::Limits::default().broadcast_bytes / COST + 10;
+    let sent = ifrit::Limits::default().broadcast_bytes / COST + 10;
     let body = "x".repeat(COST - 512);
     (0..sent).for_each(|_| _ = a.api("POST broadcast", body.as_str()).expect(200));
     wait_for("the agent has received them", || {

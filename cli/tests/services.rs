@@ -7,7 +7,7 @@ use crate::common::{
     wait_for,
 };
 use domain::base::{Rtype, iana::Rcode};
-use ifrit_tokio::Client;
+use ifrit::Client;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::{
@@ -76,7 +76,7 @@ impl Attacker {
     /// front agent has received the records.
     pub(crate) fn hijack(site: &Site) -> Self {
         let (runtime, backend) = (Runtime::new().unwrap(), App::start());
-        let builder = ifrit_tokio::builder()
+        let builder = ifrit::builder()
             .data_dir(site.world.path("attacker"))
             .bind((Ipv4Addr::LOCALHOST, 0).into())
             .invite(site.ca.invite(&site.world, &["--role", "cache"]))

@@ -12,10 +12,10 @@
 //! member that crashes are lost; use `owners(key, 2)` for replication.
 
 use futures_util::StreamExt;
-use ifrit_driver::Builder;
-use ifrit_tokio::{
+use ifrit::{
     Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot, error::RequestError,
 };
+use ifrit_driver::Builder;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -53,7 +53,7 @@ async fn main() -> Result<(), Error> {
     let dir = std::env::args().nth(1).ok_or("usage: cache DIR")?;
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
 
-    let cache = Cache::start(ifrit_tokio::builder().data_dir(dir).invite(invite)).await?;
+    let cache = Cache::start(ifrit::builder().data_dir(dir).invite(invite)).await?;
     cache.me.joined().await?;
     println!("{} is ready", cache.me.id());
 

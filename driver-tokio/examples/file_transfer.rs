@@ -11,7 +11,7 @@
 //! The sender's first message is the file's name, and the others are its contents. The receiver
 //! replies with their hash.
 
-use ifrit_tokio::{Client, Failure, Handlers, MemberId, MessageStream, builder};
+use ifrit::{Client, Failure, Handlers, MemberId, MessageStream, builder};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@
 //! `testing::cluster_with` (feature `ca`) starts a certificate authority and the members on loopback,
 //! so this needs no set-up. The example `join_with_invite` joins a real cluster with an invite.
 
-use ifrit_tokio::{Event, Handlers, testing};
+use ifrit::{Event, Handlers, testing};
 use std::error::Error;
 
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];

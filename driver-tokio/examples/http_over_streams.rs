@@ -17,7 +17,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use ifrit_tokio::{Context, Failure, Handlers, MemberId, MessageStream, builder};
+use ifrit::{Context, Failure, Handlers, MemberId, MessageStream, builder};
 use std::{convert::Infallible, pin::pin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;

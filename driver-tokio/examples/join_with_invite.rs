@@ -1,4 +1,4 @@
-use ifrit_tokio::{Event, Handlers, builder};
+use ifrit::{Event, Handlers, builder};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

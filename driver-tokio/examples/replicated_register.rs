@@ -10,7 +10,7 @@
 //! Writes are broadcast as lines of the form `TIME AUTHOR KEY=VALUE`, and the last write wins
 //! regardless of arrival order. A member that has missed writes fetches the full state from a peer.
 
-use ifrit_tokio::{Broadcast, Client, Handlers, MemberId, builder};
+use ifrit::{Broadcast, Client, Handlers, MemberId, builder};
 use std::{
     collections::BTreeMap,
     future,

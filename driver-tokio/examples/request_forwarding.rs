@@ -16,7 +16,7 @@ use axum::{
     http::StatusCode,
     routing::get,
 };
-use ifrit_tokio::{Bytes, Client, Handlers, Member, builder};
+use ifrit::{Bytes, Client, Handlers, Member, builder};
 use std::{
     collections::BTreeMap,
     future,

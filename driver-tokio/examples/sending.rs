@@ -4,7 +4,7 @@
 //! cargo run --example sending
 //! ```
 
-use ifrit_tokio::{Handlers, testing};
+use ifrit::{Handlers, testing};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

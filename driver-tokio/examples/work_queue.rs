@@ -9,7 +9,7 @@
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
 //! member's identity is in DIR.
 
-use ifrit_tokio::{
+use ifrit::{
     Bytes, Change, Client, Context, Failure, Handlers, Member, MemberId, Snapshot, builder,
     error::RequestError,
 };

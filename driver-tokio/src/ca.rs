@@ -1,7 +1,7 @@
 //! An embedded certificate authority (feature `ca`) that admits members with a valid invite.
 //!
 //! ```
-//! use ifrit_tokio::{builder, ca};
+//! use ifrit::{builder, ca};
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {

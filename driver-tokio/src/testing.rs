@@ -1,12 +1,12 @@
 //! An in-process cluster for testing your application (feature `ca`).
 //!
 //! ```
-//! use ifrit_tokio::testing;
+//! use ifrit::testing;
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let cluster = testing::cluster_with(3, |n, builder| {
-//!     builder.handlers(ifrit_tokio::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }))
+//!     builder.handlers(ifrit::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }))
 //! })
 //! .await?;
 //! let [first, second, _] = cluster.members() else { unreachable!() };

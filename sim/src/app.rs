@@ -3,7 +3,7 @@
 //!
 //! Make the function that starts your service generic over
 //! [`Runtime`](ifrit_driver::driver::Runtime), and let it take a [`Builder`]. In production, pass
-//! it `ifrit_tokio::builder()`. In tests, a [`Simulation`] supplies the builder:
+//! it `ifrit::builder()`. In tests, a [`Simulation`] supplies the builder:
 //!
 //! ```
 //! use ifrit_driver::{Builder, Client, driver::Runtime, error::StartError};

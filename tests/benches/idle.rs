@@ -51,10 +51,6 @@ fn main() {
     if env::args().any(|arg| arg == "smol") {
         smol::block_on(measure(ifrit_smol::Smol::new(), members, seconds));
     } else {
-        tokio::runtime::Runtime::new().unwrap().block_on(measure(
-            ifrit_tokio::Tokio,
-            members,
-            seconds,
-        ));
+        tokio::runtime::Runtime::new().unwrap().block_on(measure(ifrit::Tokio, members, seconds));
     }
 }

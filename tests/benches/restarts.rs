@@ -6,6 +6,7 @@
 //! the cycles.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
+use ifrit::Handlers;
 use ifrit_core::{
     ClusterId, MemberId, Wall,
     crypto::Signer,
@@ -13,7 +14,6 @@ use ifrit_core::{
 };
 use ifrit_driver::{Builder, Client, driver::Runtime, store::save_identity};
 use ifrit_node::pki::{Authority, Identity, generate_key};
-use ifrit_tokio::Handlers;
 use std::{
     fs,
     time::{Duration, Instant, SystemTime},
@@ -81,7 +81,7 @@ fn main() {
     let starts = std::env::args().find_map(|arg| arg.parse().ok()).unwrap_or(STARTS);
     let tokio = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let metrics = tokio.metrics();
-    tokio.block_on(measure("tokio", ifrit_tokio::Tokio, starts, move || metrics.num_alive_tasks()));
+    tokio.block_on(measure("tokio", ifrit::Tokio, starts, move || metrics.num_alive_tasks()));
     drop(tokio);
     // smol does not expose a task count, but a leaked task would show up as a socket or memory
     // leak.

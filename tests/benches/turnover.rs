@@ -45,7 +45,7 @@ async fn measure(replacements: u32) -> Vec<[u64; SIZES.len()]> {
     for n in 1..=replacements {
         pace.tick().await;
         let (dir, began) = (tempfile::tempdir_in(&root).unwrap(), Instant::now());
-        let builder = ifrit_tokio::builder().bind(([127, 0, 0, 1], 0).into()).data_dir(dir.path());
+        let builder = ifrit::builder().bind(([127, 0, 0, 1], 0).into()).data_dir(dir.path());
         let member = builder.invite(&invite).start().await.unwrap();
         member.joined().await.unwrap();
         joins.push(began.elapsed());

@@ -87,8 +87,8 @@ async fn race<T>(
 pub(crate) struct OnTokio;
 
 impl Driver for OnTokio {
-    type Runtime = ifrit_tokio::Tokio;
-    const RUNTIME: Self::Runtime = ifrit_tokio::Tokio;
+    type Runtime = ifrit::Tokio;
+    const RUNTIME: Self::Runtime = ifrit::Tokio;
 
     fn block_on(test: LocalBoxFuture<'_, ()>) {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();

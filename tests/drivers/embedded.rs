@@ -6,9 +6,9 @@ use crate::{
     driver::Driver,
     renewal::{invite, start_ca},
 };
+use ifrit::{Client, error::RequestError};
 use ifrit_core::MemberId;
 use ifrit_driver::{Handlers, store::load_identity};
-use ifrit_tokio::{Client, error::RequestError};
 use std::{
     io::{BufRead, BufReader},
     net::SocketAddr,

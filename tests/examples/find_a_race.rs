@@ -89,7 +89,7 @@ async fn increment_repeatedly(client: Client, key: &'static str) {
     }
 }
 
-/// Starts a member of the service on any runtime. In production, pass `ifrit_tokio::builder()`.
+/// Starts a member of the service on any runtime. In production, pass `ifrit::builder()`.
 async fn serve<R: Runtime>(
     builder: Builder<R>,
     has_bug: bool,

@@ -57,12 +57,12 @@ fn layers_depend_only_on_lower_layers() {
         // The driver needs no runtime, and no futures without the `driver` feature.
         (
             "ifrit-driver",
-            &["tokio", "smol", "async-io", "futures-util", "futures-channel", "ifrit-tokio"],
+            &["tokio", "smol", "async-io", "futures-util", "futures-channel", "ifrit"],
         ),
         // Simulated services may use tokio, but the simulator needs no driver.
-        ("ifrit-sim", &["smol", "async-io", "ifrit-tokio", "ifrit-smol"]),
-        ("ifrit-tokio", &["smol", "async-io", "clap", "ifrit-smol", "ifrit-sim"]),
-        ("ifrit-smol", &["tokio", "clap", "ifrit-tokio", "ifrit-sim"]),
+        ("ifrit-sim", &["smol", "async-io", "ifrit", "ifrit-smol"]),
+        ("ifrit", &["smol", "async-io", "clap", "ifrit-smol", "ifrit-sim"]),
+        ("ifrit-smol", &["tokio", "clap", "ifrit", "ifrit-sim"]),
     ] {
         let tree = tree(package, "");
         assert_eq!(tree.first().map(String::as_str), Some(package));
@@ -76,7 +76,7 @@ fn layers_depend_only_on_lower_layers() {
 #[test]
 fn default_features_link_no_database_or_metrics() {
     let links = |package, features, name| tree(package, features).iter().any(|line| line == name);
-    for package in ["ifrit-node", "ifrit-tokio", "ifrit-smol"] {
+    for package in ["ifrit-node", "ifrit", "ifrit-smol"] {
         for name in ["redb", "prometheus-client"] {
             assert!(!links(package, "", name), "{package} links {name}");
         }
@@ -88,8 +88,8 @@ fn default_features_link_no_database_or_metrics() {
         links("ifrit-smol", "ca", "redb") && !links("ifrit-smol", "ca", "tokio"),
         "the CA must run on smol"
     );
-    assert!(links("ifrit-ca", "", "redb") && links("ifrit", "", "redb"));
-    assert!(links("ifrit-tokio", "metrics", "prometheus-client"));
+    assert!(links("ifrit-ca", "", "redb") && links("ifrit-cli", "", "redb"));
+    assert!(links("ifrit", "metrics", "prometheus-client"));
 }
 
 /// A crate that gains a feature in tests is compiled twice, and so is everything that depends on it.

@@ -1,8 +1,8 @@
 //! The attack of a member that accuses its peers falsely.
 
+use ifrit::Client;
 use ifrit_core::{MemberId, records::AccusationFields};
 use ifrit_node::{Node, pki::Identity};
-use ifrit_tokio::Client;
 use std::time::Duration;
 
 /// Once a second, accuses every member that `client` monitors, and tells all but the accused.

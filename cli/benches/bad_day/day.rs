@@ -8,7 +8,7 @@ use crate::{
     judge::{RECOVERY, SELF_DRAIN},
     member::Input,
 };
-use ifrit_tokio::{Event, Problem};
+use ifrit::{Event, Problem};
 use std::time::Duration;
 
 /// Time after each phase. It exceeds [`RECOVERY`], so that the judge sees each fault's effects end.

@@ -1,8 +1,8 @@
 //! What the outside client has seen. Times are measured from the creation of the deployment.
 
 use crate::member::Response;
+use ifrit::{Event, Member, MemberId, Snapshot};
 use ifrit_core::view::State;
-use ifrit_tokio::{Event, Member, MemberId, Snapshot};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 #[derive(Default)]

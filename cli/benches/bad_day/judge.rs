@@ -8,7 +8,7 @@ use crate::{
     deployment::THIRD_SITE,
     history::{Call, History, Kind, Outcome, Phase},
 };
-use ifrit_tokio::Event;
+use ifrit::Event;
 use std::{ops::Range, time::Duration};
 
 /// The recovery guarantee of docs/guide/limits.md.

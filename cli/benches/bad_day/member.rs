@@ -4,9 +4,9 @@ use crate::{
     accuser,
     cache::{Cache, Error, HAND_OVER_TIMEOUT, NOT_FOUND},
 };
+use ifrit::{Client, Event, MemberId, error::RequestError};
 use ifrit_core::params::Params;
 use ifrit_node::pki::Identity;
-use ifrit_tokio::{Client, Event, MemberId, error::RequestError};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::{sync::mpsc::Receiver, time::timeout};

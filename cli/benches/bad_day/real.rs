@@ -147,7 +147,7 @@ impl Drop for Real {
 pub(crate) async fn run_member(dir: PathBuf, recording: PathBuf) -> Result<(), Error> {
     tracing_subscriber::fmt().with_ansi(false).with_writer(io::stderr).init();
 
-    let builder = ifrit_tokio::builder().data_dir(&dir).invite(env::var("IFRIT_JOIN")?);
+    let builder = ifrit::builder().data_dir(&dir).invite(env::var("IFRIT_JOIN")?);
     let cache = Cache::start(builder.record(recording)).await?;
 
     let (input, inputs) = tokio::sync::mpsc::channel(QUEUE);

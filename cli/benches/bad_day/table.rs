@@ -6,7 +6,7 @@ use crate::{
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
     judge::{LASTING_OVERLOAD, Rates},
 };
-use ifrit_tokio::Event;
+use ifrit::Event;
 use std::{collections::BTreeSet, time::Duration};
 
 pub(crate) fn print(history: &History) {

@@ -5,8 +5,8 @@ use crate::{
     common::dns,
 };
 use domain::base::{Rtype, iana::Rcode};
+use ifrit::{Client, Context, Handlers, builder};
 use ifrit_driver::store::load_identity;
-use ifrit_tokio::{Client, Context, Handlers, builder};
 use std::{
     net::SocketAddr,
     path::PathBuf,

@@ -10,10 +10,8 @@ use axum::http::{
     header::{CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
+use ifrit::{Broadcast, Bytes, Context, Failure, Handlers, MemberId, WeakClient, identity::Grant};
 use ifrit_node::{REQUEST_MAX, internals::LogThrottle};
-use ifrit_tokio::{
-    Broadcast, Bytes, Context, Failure, Handlers, MemberId, WeakClient, identity::Grant,
-};
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
@@ -120,7 +118,7 @@ impl App {
             sleep(RETRY).await;
         };
 
-        let limit = ifrit_tokio::Limits::default().handler_timeout;
+        let limit = ifrit::Limits::default().handler_timeout;
         match timeout(limit, self.post(stream, headers, body)).await {
             Ok(Ok((status, _))) if status.is_success() => {}
             Ok(Ok((status, _))) => self.warn("broadcast", &anyhow::anyhow!("{status}")),

@@ -11,7 +11,7 @@ use axum::http::{
 };
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use ifrit_tokio::{Client, discovery::ServiceDefinition};
+use ifrit::{Client, discovery::ServiceDefinition};
 use iri_string::types::{UriAbsoluteStr, UriReferenceStr};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -17,14 +17,14 @@ use crate::{
     settings::service::{HealthProbe, Plan, Registration, ServiceSetting},
 };
 use axum::http::StatusCode;
-use ifrit_core::Refused;
-use ifrit_driver::service::SERVICES_MAX;
-use ifrit_node::internals::{LOG_INTERVAL, LogThrottle};
-use ifrit_tokio::{
+use ifrit::{
     Client, MemberId,
     discovery::{Health, ServiceDefinition},
     error::ClientError,
 };
+use ifrit_core::Refused;
+use ifrit_driver::service::SERVICES_MAX;
+use ifrit_node::internals::{LOG_INTERVAL, LogThrottle};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,11 +2,11 @@
 
 use super::check::Outcome;
 use crate::settings::service::{Plan, Registration};
-use ifrit_driver::host;
-use ifrit_tokio::{
+use ifrit::{
     MemberId,
     discovery::{Health, ServiceDefinition},
 };
+use ifrit_driver::host;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

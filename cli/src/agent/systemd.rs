@@ -1,7 +1,7 @@
 //! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify`
 //! service.
 
-use ifrit_tokio::{
+use ifrit::{
     Client, Readiness,
     discovery::{Catalog, Completeness},
 };

@@ -5,7 +5,7 @@ use super::{
     model::{CatalogProblem, EventRow},
 };
 use crate::http::{ApiError, server::Connection};
-use ifrit_tokio::{
+use ifrit::{
     MemberId,
     discovery::{Catalog, Completeness, Instance, ServiceWatch},
 };

@@ -26,7 +26,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ifrit_tokio::{
+use ifrit::{
     MemberId,
     discovery::{Catalog, Health, Instance},
 };

@@ -22,7 +22,7 @@ use domain::{
     },
     rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv},
 };
-use ifrit_tokio::discovery::{Catalog, Completeness, Instance};
+use ifrit::discovery::{Catalog, Completeness, Instance};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use std::{
     collections::BTreeSet,

@@ -12,16 +12,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use ifrit::{
+    Readiness,
+    discovery::{Catalog, Completeness, Health},
+    error::Stopped,
+};
 use ifrit_driver::metrics::{
     MetricsSample, ServiceStats,
     prometheus_client::{encoding, registry::Registry},
 };
 use ifrit_node::{Node, ProblemKind};
-use ifrit_tokio::{
-    Readiness,
-    discovery::{Catalog, Completeness, Health},
-    error::Stopped,
-};
 use std::{collections::BTreeMap, fmt, time::Duration};
 use tokio::time::timeout;
 

@@ -10,17 +10,17 @@ use crate::{
     settings::{Settings, agent::AgentSettings, as_toml},
 };
 use axum::http::StatusCode;
+use ifrit::{
+    Client, Code, Failure,
+    discovery::Catalog,
+    error::{ClientError, RequestError},
+};
 use ifrit_ca::lists_from_pem;
 use ifrit_core::{
     MemberId, Mono, Refused,
     view::{MemberView, State, View},
 };
 use ifrit_node::{Member, Node};
-use ifrit_tokio::{
-    Client, Code, Failure,
-    discovery::Catalog,
-    error::{ClientError, RequestError},
-};
 use std::time::{Duration, Instant};
 
 /// The longest timeout of `ifrit ping`.

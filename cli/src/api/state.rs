@@ -7,8 +7,8 @@ use crate::{
     settings::agent::AgentSettings,
 };
 use axum::{extract::FromRequestParts, http::request::Parts};
+use ifrit::Client;
 use ifrit_node::ProblemKind;
-use ifrit_tokio::Client;
 use std::{
     fmt,
     ops::Deref,

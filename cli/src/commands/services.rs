@@ -15,8 +15,8 @@ use crate::{
 use anstyle::Style;
 use axum::http::Method;
 use clap::{Args, builder::NonEmptyStringValueParser};
+use ifrit::discovery::Health;
 use ifrit_node::internals::some_of;
-use ifrit_tokio::discovery::Health;
 use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
 

@@ -6,7 +6,7 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use ifrit_tokio::error::{ClientError, Stopped};
+use ifrit::error::{ClientError, Stopped};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
@@ -78,7 +78,7 @@ impl From<Stopped> for ApiError {
 
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
-        use ifrit_tokio::discovery::RegistrationError::{MissingRole, RoutingTag};
+        use ifrit::discovery::RegistrationError::{MissingRole, RoutingTag};
 
         match error {
             ClientError::Stopped(stopped) => stopped.into(),

@@ -15,6 +15,7 @@ use crate::{
     output::error::{bad_input, unreadable},
 };
 use clap::{ArgAction, Args};
+use ifrit::error::StartError;
 use ifrit_core::ADDRS_MAX;
 use ifrit_driver::{
     driver::is_unrelated_file, host::read_trusted, service::SERVICES_MAX, store::CERTIFICATE_FILE,
@@ -23,7 +24,6 @@ use ifrit_node::{
     Tags,
     pki::{Invite, PlatformToken},
 };
-use ifrit_tokio::error::StartError;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

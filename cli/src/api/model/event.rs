@@ -2,13 +2,13 @@
 
 use super::{ids::node, service::InstanceRow};
 use crate::output::timestamp;
-use ifrit_core::Mono;
-use ifrit_node::internals::EventKind;
-use ifrit_tokio::{
+use ifrit::{
     DownReason, Event, MemberId, Notice,
     diagnostics::{Evidence, OpenProblem, PastEvent},
     discovery::{Catalog, Completeness, Instance},
 };
+use ifrit_core::Mono;
+use ifrit_node::internals::EventKind;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

@@ -4,13 +4,13 @@ use super::{
     agent::to_ms,
     event::{EvidenceSchema, PastRow, ms},
 };
+use ifrit::{
+    Member,
+    diagnostics::{Evidence, MemberReport, Summary},
+};
 use ifrit_core::{
     MemberId, Mono,
     view::{MemberView, State, StoredAccusation, View},
-};
-use ifrit_tokio::{
-    Member,
-    diagnostics::{Evidence, MemberReport, Summary},
 };
 use serde::{Deserialize, Serialize};
 use std::{

@@ -1,6 +1,6 @@
 //! Service instances.
 
-use ifrit_tokio::discovery::{Health, Instance};
+use ifrit::discovery::{Health, Instance};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::SocketAddr};
 use utoipa::ToSchema;

@@ -5,9 +5,9 @@ pub(crate) use super::ids::{node, short};
 use super::{agent::AboutRow, event::EventRow, member::MemberRow};
 use crate::output::{BAD, DIM, GOOD, WARN, format_ms, paint, sanitise};
 use anstyle::Style;
+use ifrit::discovery::Health;
 use ifrit_core::view::State;
 use ifrit_node::internals::{EventKind, some_of};
-use ifrit_tokio::discovery::Health;
 use std::{
     collections::BTreeMap,
     time::{Duration, UNIX_EPOCH},

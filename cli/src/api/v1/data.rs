@@ -15,15 +15,15 @@ use crate::{
 };
 use axum::{Json, extract::State, http::StatusCode, response::IntoResponse};
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
-use ifrit_core::{Refused, VALUE_KEY_MAX, VALUES_MAX};
-use ifrit_driver::service::RESERVED_KEY_PREFIX;
-use ifrit_tokio::{
+use ifrit::{
     MemberId,
     discovery::Completeness,
     error::{BroadcastError, ClientError},
     identity::{Signature, SignatureStatus},
     values::Value,
 };
+use ifrit_core::{Refused, VALUE_KEY_MAX, VALUES_MAX};
+use ifrit_driver::service::RESERVED_KEY_PREFIX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -196,7 +196,7 @@ fn unreserved(key: String) -> Result<String, ApiError> {
 }
 
 fn scheduled(
-    result: Result<ifrit_tokio::values::Scheduled, ClientError>,
+    result: Result<ifrit::values::Scheduled, ClientError>,
 ) -> Result<Json<Scheduled>, ApiError> {
     match result {
         Ok(scheduled) => Ok(Json(Scheduled { delay_ms: scheduled.delay.as_millis() as u64 })),

@@ -21,7 +21,7 @@ use axum::{
     },
 };
 use futures_util::{StreamExt, stream};
-use ifrit_tokio::State;
+use ifrit::State;
 use serde::Deserialize;
 use std::time::Duration;
 use utoipa::{
@@ -144,7 +144,7 @@ pub(super) async fn owners(
 
 async fn check_ready(agent: &Agent) -> Result<(), ApiError> {
     match agent.client.readiness().await? {
-        ifrit_tokio::Readiness::Ready => Ok(()),
+        ifrit::Readiness::Ready => Ok(()),
         reason => Err(ApiError::unavailable(reason)),
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 use axum::{Extension, Json, extract::State, http::StatusCode, response::IntoResponse};
-use ifrit_tokio::discovery::{Instance, ServiceDefinition};
+use ifrit::discovery::{Instance, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::{

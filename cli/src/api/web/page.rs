@@ -13,9 +13,9 @@ use crate::{
     output::{bytes, format_duration, format_ms},
 };
 use data_encoding::BASE64;
+use ifrit::discovery::{Catalog, Completeness, Health};
 use ifrit_core::{crypto::hash, view::State};
 use ifrit_driver::metrics::MetricsSample;
-use ifrit_tokio::discovery::{Catalog, Completeness, Health};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 /// Maximum number of members, and of service instances, to list. Unhealthy ones come first.
@@ -162,7 +162,7 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
             p.soft {
                 code { (sample.me) } " · cluster " code { (snapshot.cluster) } " · "
                 (sample.readiness)
-                @if sample.unconfirmed && sample.readiness == ifrit_tokio::Readiness::Ready {
+                @if sample.unconfirmed && sample.readiness == ifrit::Readiness::Ready {
                     ", not confirmed yet"
                 }
                 " · up " (format_duration(sample.uptime))

@@ -2,11 +2,11 @@
 
 use super::timeline::truncate;
 use crate::api::model::text::short;
+use ifrit::Member;
 use ifrit_core::{
     MemberId,
     view::{State, View},
 };
-use ifrit_tokio::Member;
 use maud::{Markup, html};
 use std::f64::consts::TAU;
 

@@ -1,8 +1,8 @@
 //! Traffic chart for the last half hour.
 
 use crate::output::bytes;
+use ifrit::Client;
 use ifrit_core::Mono;
-use ifrit_tokio::Client;
 use maud::{Markup, html};
 use std::{
     collections::VecDeque,

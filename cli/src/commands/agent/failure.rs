@@ -4,13 +4,13 @@ use crate::{
     output::{error::bad_input, format_duration},
     settings::{Settings, agent::AgentSettings},
 };
+use ifrit::error::StartError;
 use ifrit_core::ConfigError;
 use ifrit_driver::{
     enrol::{EnrolError, OpenError},
     store::StoreError,
 };
 use ifrit_node::{NodeError, ProblemKind, pki::IdentityError};
-use ifrit_tokio::error::StartError;
 use std::{
     io::ErrorKind,
     mem::{Discriminant, discriminant},

@@ -29,6 +29,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
+use ifrit::{Builder, Client, Event, Events, MemberId, error::ShutdownError};
 use ifrit_driver::{
     enrol::has_token_of,
     host,
@@ -36,7 +37,6 @@ use ifrit_driver::{
     store::{check_unused, load_identity, save_identity},
 };
 use ifrit_node::pki::{IdentityError, Invite, PlatformToken};
-use ifrit_tokio::{Builder, Client, Event, Events, MemberId, error::ShutdownError};
 use serde_json::json;
 use servers::Servers;
 use std::{path::Path, pin::pin, time::Duration};
@@ -200,7 +200,7 @@ async fn run_agent(
     }
 
     let page = servers.page();
-    let log = EventLog::new(ifrit_tokio::Limits::default().events);
+    let log = EventLog::new(ifrit::Limits::default().events);
     let (settings_updates, current_settings) = watch::channel(settings.clone());
     let (leave, mut leave_requests) = mpsc::channel(1);
     let running = Running {
@@ -265,7 +265,7 @@ async fn run_agent(
     drop(servers);
 
     // After a restart in place, the first catalog waits for the instances of these members.
-    if catalog.completeness() != ifrit_tokio::discovery::Completeness::Incomplete {
+    if catalog.completeness() != ifrit::discovery::Completeness::Incomplete {
         providers = catalog
             .all()
             .filter(|instance| instance.is_passing() && instance.member != client.id())
@@ -439,7 +439,7 @@ async fn start(
 }
 
 fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
-    let mut builder = ifrit_tokio::builder().data_dir(settings.dir()).bind(settings.listen);
+    let mut builder = ifrit::builder().data_dir(settings.dir()).bind(settings.listen);
     if let Some(url) = &settings.app {
         builder = builder.handlers(app::handlers(url));
     }

@@ -4,7 +4,7 @@ use crate::{
     agent::{logging::Logging, registry::Registry, signals::Hangups, systemd},
     settings::{Reload, agent::AgentSettings},
 };
-use ifrit_tokio::{Client, Event, Events};
+use ifrit::{Client, Event, Events};
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::watch;
 

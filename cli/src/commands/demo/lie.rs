@@ -3,13 +3,13 @@
 use super::{cluster::DemoCluster, peer::Peer};
 use crate::output::hex;
 use anyhow::{Context, bail, ensure};
+use ifrit::{Event, Events};
 use ifrit_core::{
     records::{Accusation, AccusationFields},
     view::State,
 };
 use ifrit_driver::store::load_identity;
 use ifrit_node::pki::Identity;
-use ifrit_tokio::{Event, Events};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -87,7 +87,7 @@ impl Lie {
         let expected = hex(self.accusation.signed().bytes());
         let received = async {
             while let Some(event) = events.next().await {
-                if matches!(event, Event::Notice(ifrit_tokio::Notice::AccusedMyself { evidence }) if evidence.signed == expected)
+                if matches!(event, Event::Notice(ifrit::Notice::AccusedMyself { evidence }) if evidence.signed == expected)
                 {
                     return Ok(true);
                 }

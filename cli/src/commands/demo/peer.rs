@@ -1,8 +1,8 @@
 //! A member of the demo cluster.
 
 use anyhow::Context;
+use ifrit::{Client, Handlers};
 use ifrit_core::MemberId;
-use ifrit_tokio::{Client, Handlers};
 use std::{
     fmt,
     net::Ipv4Addr,
@@ -36,7 +36,7 @@ impl Peer {
             .on_request(|context, body| async move { Ok(response(context.from, &body)) });
 
         // With port 0, a member reuses its previous port unless another process has taken it.
-        let client = ifrit_tokio::builder()
+        let client = ifrit::builder()
             .declared_name(&name)
             .data_dir(&dir)
             .bind((Ipv4Addr::LOCALHOST, 0).into())

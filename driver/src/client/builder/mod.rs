@@ -11,7 +11,7 @@ use ifrit_node::{Tags, pki::Identity};
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
 
-/// Configures and starts a member. Create a builder with `ifrit_tokio::builder()` or `ifrit_smol::builder()`.
+/// Configures and starts a member. Create a builder with `ifrit::builder()` or `ifrit_smol::builder()`.
 ///
 /// A member needs an *identity*: a private key, and a certificate from the cluster's certificate authority (CA).
 /// Usually you set a [`data_dir`](Self::data_dir) and an [`invite`](Self::invite). On its first start, the member

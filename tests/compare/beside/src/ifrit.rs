@@ -3,7 +3,7 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit_tokio::{
+use ifrit::{
     Client, Member, MemberId, builder,
     identity::Identity,
     low_level::{

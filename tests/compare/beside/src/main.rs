@@ -49,7 +49,7 @@ fn compare(count: &str) -> Result<()> {
     ensure!(succeeds(&["serf", "version"]), "cannot run serf: install Debian's `serf` package");
     ensure!(
         succeeds(&[&ifrit::binary(), "--version"]),
-        "cannot run {}: run `cargo build --release -p ifrit`, or set BINARY_UNDER_TEST",
+        "cannot run {}: run `cargo build --release -p ifrit-cli`, or set BINARY_UNDER_TEST",
         ifrit::binary()
     );
 

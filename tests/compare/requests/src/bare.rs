@@ -7,7 +7,7 @@ use crate::{
 };
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::low_level::ifrit_node::internals::{
+use ifrit::low_level::ifrit_node::internals::{
     LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX,
 };
 use quinn::{

@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::{
+use ifrit::{
     Builder, Client, Context, Failure, Handlers, MemberId, MessageStream, builder,
     identity::Identity,
     low_level::ifrit_node::{

@@ -4,8 +4,8 @@
 mod transport;
 
 use anyhow::{Result, ensure};
+use ifrit::{Client, MemberId};
 use ifrit_integrations::{Cluster, wait_until};
-use ifrit_tokio::{Client, MemberId};
 use std::time::{Duration, Instant};
 use tokio::{task::JoinSet, time};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};

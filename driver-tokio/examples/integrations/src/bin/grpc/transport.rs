@@ -6,7 +6,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     service::TowerToHyperService,
 };
-use ifrit_tokio::{Builder, Change, Client, Handlers, MemberId, TopicClient};
+use ifrit::{Builder, Change, Client, Handlers, MemberId, TopicClient};
 use std::{convert::Infallible, pin::pin};
 use tonic::{
     Status,

@@ -5,8 +5,8 @@ mod network;
 mod store;
 
 use anyhow::{Result, ensure};
+use ifrit::{Client, MemberId, TopicClient};
 use ifrit_integrations::{Cluster, wait_until};
-use ifrit_tokio::{Client, MemberId, TopicClient};
 use openraft::{Config, SnapshotPolicy, impls::EmptyNode};
 use std::{
     collections::BTreeMap,

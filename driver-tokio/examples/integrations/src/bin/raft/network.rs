@@ -5,7 +5,7 @@
 
 use crate::store::{Data, Disk, Put, Raft, Types};
 use anyhow::Result;
-use ifrit_tokio::{
+use ifrit::{
     Builder, Client, Failure, Handlers, MemberId, MessageStream, REQUEST_MAX, TopicClient,
 };
 use openraft::{

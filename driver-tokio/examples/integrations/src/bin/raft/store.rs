@@ -2,7 +2,7 @@
 //! Nothing here concerns Ifrit.
 
 use futures_util::{Stream, TryStreamExt};
-use ifrit_tokio::MemberId;
+use ifrit::MemberId;
 use openraft::{
     RaftLogReader, RaftSnapshotBuilder,
     impls::{EmptyNode, EntryPayload},
