@@ -17,7 +17,7 @@ use super::{Findings, Invariant, recovery};
 use crate::{
     numbers,
     world::{
-        CallError,
+        CallErrorKind,
         client::TICK,
         loads::{Call, CallKind, Departure, Flow, Workload},
         snapshot::WorldSnapshot,
@@ -102,7 +102,8 @@ impl Isolation {
 
     fn check_call(&mut self, snapshot: &WorldSnapshot<'_>, call: &Call, findings: &mut Findings) {
         let (flow, to) = ends(snapshot, call);
-        let is_cancelled = call.result.as_ref().is_err_and(|it| it.error == CallError::Cancelled);
+        let is_cancelled =
+            call.result.as_ref().is_err_and(|it| it.error == CallErrorKind::Cancelled);
         if is_cancelled || !is_covered(snapshot, flow, call) {
             return;
         }
@@ -118,7 +119,7 @@ impl Isolation {
         let took = call.ended.since(call.began);
         let bound = self.bound(snapshot, flow, to, call.began).filter(|bound| took > *bound);
         let fault = match (&call.result, bound) {
-            (Err(failure), _) if failure.error != CallError::Timeout => {
+            (Err(failure), _) if failure.error != CallErrorKind::Timeout => {
                 Some(format!("failed: {}", failure.message))
             }
             (Err(_), Some(bound)) => {
@@ -187,8 +188,8 @@ fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call: &Call) ->
 
     let responses = |flow: &Flow| flow.load.concurrency * flow.load.response_bytes;
     let is_shed = match call.result.as_ref().map_err(|failure| failure.error) {
-        Err(CallError::Busy) => can_queue,
-        Err(CallError::Lost) => rivals.clone().map(responses).sum::<usize>() > SMALL,
+        Err(CallErrorKind::Busy) => can_queue,
+        Err(CallErrorKind::Lost) => rivals.clone().map(responses).sum::<usize>() > SMALL,
         _ => false,
     };
 

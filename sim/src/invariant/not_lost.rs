@@ -5,7 +5,7 @@
 //! [talk](crate::world::ConditionHistory::could_talk), and that no link was severed.
 
 use super::{Findings, Invariant};
-use crate::world::{CallError, Observation, snapshot::WorldSnapshot};
+use crate::world::{CallErrorKind, Observation, snapshot::WorldSnapshot};
 use ifrit_core::{Notification, SendError};
 
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Invariant for NotLost {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let loads = &snapshot.world.loads;
         for call in &loads.calls[self.calls..] {
-            let is_lost = call.result.as_ref().is_err_and(|it| it.error == CallError::Lost);
+            let is_lost = call.result.as_ref().is_err_and(|it| it.error == CallErrorKind::Lost);
             if let Some((to, _)) = call.to.filter(|_| is_lost) {
                 let from = loads.flows[call.flow].from;
                 check(snapshot, "call", from, snapshot.world.index(&to), findings);

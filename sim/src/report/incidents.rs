@@ -9,7 +9,7 @@ use crate::{
     numbers,
     run::Operation,
     trace::playback::{Failures, Life, PeerState, Playback, Status, ViewLog},
-    world::CallError,
+    world::CallErrorKind,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ struct Spell {
     until_ms: u64,
     /// Number of periods that the spell consists of.
     times: usize,
-    errors: BTreeMap<CallError, u64>,
+    errors: BTreeMap<CallErrorKind, u64>,
 }
 
 /// Returns the sentences about all views and failures, in no particular order.

@@ -5,7 +5,7 @@ use crate::{
     numbers,
     run::{CallStats, CrashDetection, Operation, Violation},
     trace::{Band, ExplainedFailure, Trace},
-    world::CallError,
+    world::CallErrorKind,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +89,7 @@ fn call_headline(operation: Operation, stats: &CallStats) -> String {
 }
 
 /// Lists failures, as in `3 timeout, 27 unreachable`.
-pub(super) fn errors(errors: &BTreeMap<CallError, u64>) -> String {
+pub(super) fn errors(errors: &BTreeMap<CallErrorKind, u64>) -> String {
     let counts = errors.iter().map(|(error, count)| format!("{} {error}", numbers::count(*count)));
     Vec::from_iter(counts).join(", ")
 }

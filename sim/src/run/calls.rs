@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     scenario::{Expect, ExpectCalls},
-    world::{CallError, CallFailure, World, loads::Call},
+    world::{CallErrorKind, CallFailure, World, loads::Call},
 };
 use core::time::Duration;
 use ifrit_core::Mono;
@@ -88,7 +88,7 @@ impl Completion {
 pub(crate) struct CallCounter {
     /// The latency of each success.
     latencies: Vec<Duration>,
-    errors: BTreeMap<CallError, u64>,
+    errors: BTreeMap<CallErrorKind, u64>,
 }
 
 impl CallCounter {
@@ -107,7 +107,7 @@ impl CallCounter {
         self.errors.values().sum()
     }
 
-    pub(super) fn failed_with(&self, error: CallError) -> u64 {
+    pub(super) fn failed_with(&self, error: CallErrorKind) -> u64 {
         self.errors.get(&error).copied().unwrap_or(0)
     }
 

@@ -1,7 +1,7 @@
 //! Sends the messages of `send` entries, and checks what arrives (R34).
 
 use super::{Completion, Operation};
-use crate::world::{CallError, CallFailure, World, loads::MessageBatch};
+use crate::world::{CallErrorKind, CallFailure, World, loads::MessageBatch};
 use ifrit_core::{Mono, Refused, SendError};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -54,7 +54,7 @@ fn payload(sequence: u64, len: usize) -> Vec<u8> {
 }
 
 fn stopped((from, to): (usize, usize), began: Mono, ended: Mono) -> Completion {
-    let result = Err(CallFailure::new(CallError::Stopped, "the sender is stopping"));
+    let result = Err(CallFailure::new(CallErrorKind::Stopped, "the sender is stopping"));
     Completion { operation: Operation::Message, from, to: Some(to), began, ended, result }
 }
 

@@ -4,7 +4,7 @@
 use crate::{
     invariant::Finding,
     numbers,
-    world::{CallError, Stack, snapshot::Excuse},
+    world::{CallErrorKind, Stack, snapshot::Excuse},
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -154,7 +154,7 @@ pub struct CallStats {
     /// The number that had no outcome when their sender exited, or when the run ended.
     pub unfinished: u64,
     /// The failures by error. Errors that did not occur are omitted.
-    pub errors: BTreeMap<CallError, u64>,
+    pub errors: BTreeMap<CallErrorKind, u64>,
     /// The latency of those that succeeded, or `null` if none did.
     pub latency: Option<CallLatency>,
 }

@@ -1,7 +1,7 @@
 //! Scenario expectations.
 
 use super::{is_default, value};
-use crate::world::CallError;
+use crate::world::CallErrorKind;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -59,7 +59,7 @@ pub struct ExpectCalls {
     pub unfinished: Option<u64>,
     /// Maximum number of failures, by error.
     #[serde(skip_serializing_if = "is_default")]
-    pub errors: BTreeMap<CallError, u64>,
+    pub errors: BTreeMap<CallErrorKind, u64>,
     /// Maximum of the median latency.
     #[serde(with = "value::duration")]
     pub p50: Option<Duration>,

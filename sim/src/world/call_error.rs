@@ -22,7 +22,7 @@ use strum::{Display, VariantArray};
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
 #[non_exhaustive]
-pub enum CallError {
+pub enum CallErrorKind {
     /// No response arrived within the timeout.
     Timeout,
     /// Nothing was sent, because the recipient was unknown or down, or no link to it could be opened.
@@ -41,17 +41,17 @@ pub enum CallError {
     Other,
 }
 
-/// A [`CallError`] with the library's own message.
+/// A [`CallErrorKind`] with the library's own message.
 #[derive(Clone, Debug)]
 pub struct CallFailure {
     /// The kind of the error.
-    pub error: CallError,
+    pub error: CallErrorKind,
     /// The message.
     pub message: String,
 }
 
 impl CallFailure {
-    pub(crate) fn new(error: CallError, message: impl ToString) -> Self {
+    pub(crate) fn new(error: CallErrorKind, message: impl ToString) -> Self {
         Self { error, message: message.to_string() }
     }
 }
@@ -59,14 +59,16 @@ impl CallFailure {
 impl From<RequestError> for CallFailure {
     fn from(error: RequestError) -> Self {
         let kind = match error {
-            RequestError::Timeout | RequestError::NotSent => CallError::Timeout,
-            RequestError::Unreachable(_) | RequestError::UnknownMember => CallError::Unreachable,
-            RequestError::Lost => CallError::Lost,
+            RequestError::Timeout | RequestError::NotSent => CallErrorKind::Timeout,
+            RequestError::Unreachable(_) | RequestError::UnknownMember => {
+                CallErrorKind::Unreachable
+            }
+            RequestError::Lost => CallErrorKind::Lost,
             // The handlers of a load never fail, so a remote error comes from the library.
-            RequestError::Refused | RequestError::Remote(_) => CallError::Refused,
-            RequestError::Busy => CallError::Busy,
-            RequestError::Stopped => CallError::Stopped,
-            _ => CallError::Other,
+            RequestError::Refused | RequestError::Remote(_) => CallErrorKind::Refused,
+            RequestError::Busy => CallErrorKind::Busy,
+            RequestError::Stopped => CallErrorKind::Stopped,
+            _ => CallErrorKind::Other,
         };
         Self::new(kind, error)
     }
@@ -75,13 +77,13 @@ impl From<RequestError> for CallFailure {
 impl From<StreamError> for CallFailure {
     fn from(error: StreamError) -> Self {
         let kind = match error {
-            StreamError::Timeout => CallError::Timeout,
-            StreamError::Unreachable(_) | StreamError::UnknownMember => CallError::Unreachable,
-            StreamError::Lost => CallError::Lost,
-            StreamError::Refused | StreamError::Reset { .. } => CallError::Refused,
-            StreamError::Busy => CallError::Busy,
-            StreamError::Stopped => CallError::Stopped,
-            _ => CallError::Other,
+            StreamError::Timeout => CallErrorKind::Timeout,
+            StreamError::Unreachable(_) | StreamError::UnknownMember => CallErrorKind::Unreachable,
+            StreamError::Lost => CallErrorKind::Lost,
+            StreamError::Refused | StreamError::Reset { .. } => CallErrorKind::Refused,
+            StreamError::Busy => CallErrorKind::Busy,
+            StreamError::Stopped => CallErrorKind::Stopped,
+            _ => CallErrorKind::Other,
         };
         Self::new(kind, error)
     }
@@ -90,9 +92,9 @@ impl From<StreamError> for CallFailure {
 impl From<BroadcastError> for CallFailure {
     fn from(error: BroadcastError) -> Self {
         let kind = match error {
-            BroadcastError::Busy { .. } => CallError::Busy,
-            BroadcastError::Stopped => CallError::Stopped,
-            _ => CallError::Other,
+            BroadcastError::Busy { .. } => CallErrorKind::Busy,
+            BroadcastError::Stopped => CallErrorKind::Stopped,
+            _ => CallErrorKind::Other,
         };
         Self::new(kind, error)
     }
@@ -101,10 +103,10 @@ impl From<BroadcastError> for CallFailure {
 impl From<SendError> for CallFailure {
     fn from(error: SendError) -> Self {
         let kind = match error {
-            SendError::Unreachable(_) => CallError::Unreachable,
-            SendError::Lost => CallError::Lost,
-            SendError::Refused => CallError::Refused,
-            _ => CallError::Other,
+            SendError::Unreachable(_) => CallErrorKind::Unreachable,
+            SendError::Lost => CallErrorKind::Lost,
+            SendError::Refused => CallErrorKind::Refused,
+            _ => CallErrorKind::Other,
         };
         Self::new(kind, error)
     }

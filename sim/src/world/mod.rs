@@ -66,7 +66,7 @@ mod views;
 
 pub use self::{
     ca::{AdmissionMethod, CaSetup, SimulatedCa},
-    call_error::{CallError, CallFailure},
+    call_error::{CallErrorKind, CallFailure},
     cpu::Cpu,
     groups::{Groups, SeedEntry},
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},

@@ -1,7 +1,7 @@
 //! The outcome of a run counts the applications' calls and messages, and expectations limit them.
 
 use super::runs::{entries, outcome};
-use ifrit_sim::{CallError, CallStats, Outcome};
+use ifrit_sim::{CallErrorKind, CallStats, Outcome};
 
 const CUT: &str = "cut = { between = [{ ids = [0] }, { ids = [2] }] }";
 
@@ -54,7 +54,7 @@ fn calls_that_hang_do_not_pass_for_successes() {
     assert_eq!((counts(&hanging.calls), unmet(&hanging)), ([2, 0, 0, 2], vec!["calls.failed"]));
 
     let cancelled = run("client", &[("2s", &load("delay = '1h', cancel_after = '500ms'"))], "");
-    assert_eq!(cancelled.calls.errors, [(CallError::Cancelled, 10)].into());
+    assert_eq!(cancelled.calls.errors, [(CallErrorKind::Cancelled, 10)].into());
 
     assert_eq!(unmet(&run("core", &[], "calls.failed = 0")), ["calls.failed"]);
 }

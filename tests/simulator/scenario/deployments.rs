@@ -1,7 +1,7 @@
 //! Named groups, faults of later members, limits of single hosts, and seed names.
 
 use super::runs::{entries, outcome};
-use ifrit_sim::{CallError, Excuse, Outcome, Scenario};
+use ifrit_sim::{CallErrorKind, Excuse, Outcome, Scenario};
 
 /// Members 0 to 3 start at once. Member 4 exists only if the timeline lets it join.
 const GROUPS: &str = "groups = { old = { from = 0, count = 4 }, new = [4] }";
@@ -127,7 +127,7 @@ fn calls_of_a_sender_that_cannot_join_count_as_failed() {
         ("2s", "join = { count = 1, through = ['old'] }"),
     ];
     let calls = run(&format!("stack = 'client'\n{GROUPS}"), &timeline).calls;
-    assert!(calls.errors[&CallError::Unreachable] >= 6 && calls.succeeded > 10, "{calls:?}");
+    assert!(calls.errors[&CallErrorKind::Unreachable] >= 6 && calls.succeeded > 10, "{calls:?}");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn calls_of_a_sender_that_cannot_enrol_count_as_failed() {
         ("35s", "ca = 'start'"),
     ];
     let calls = run(&format!("stack = 'client'\nca = {{}}\n{GROUPS}"), &timeline).calls;
-    assert!(calls.errors[&CallError::Unreachable] >= 6 && calls.succeeded > 0, "{calls:?}");
+    assert!(calls.errors[&CallErrorKind::Unreachable] >= 6 && calls.succeeded > 0, "{calls:?}");
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn messages_of_a_sender_that_leaves_all_have_an_outcome() {
     for stack in ["core", "client"] {
         let text = format!("members = 4\nuntil = '30s'\nstack = '{stack}'\n{}", entries(&timeline));
         let messages = outcome(&text, 1).messages;
-        assert!(messages.errors.contains_key(&CallError::Stopped), "{stack}: {messages:?}");
+        assert!(messages.errors.contains_key(&CallErrorKind::Stopped), "{stack}: {messages:?}");
         assert_eq!(messages.unfinished, 0, "{stack}: {messages:?}");
     }
 }

@@ -18,7 +18,7 @@ pub(super) use recorder::PlaybackRecorder;
 
 use crate::{
     run::Operation,
-    world::{CallError, Groups},
+    world::{CallErrorKind, Groups},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -178,7 +178,7 @@ pub struct Failures {
     /// The time at which the last failed.
     pub until_ms: u64,
     /// Their number, by error.
-    pub errors: BTreeMap<CallError, u64>,
+    pub errors: BTreeMap<CallErrorKind, u64>,
 }
 
 impl Playback {

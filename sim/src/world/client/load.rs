@@ -4,7 +4,7 @@
 
 use super::{Virtual, machine::Output, process::ClientProcess};
 use crate::world::{
-    CallError, CallFailure,
+    CallErrorKind, CallFailure,
     loads::{Call, CallKind, Flow, Route, Workload},
 };
 use core::time::Duration;
@@ -114,7 +114,7 @@ async fn await_join(
         }
 
         let ended = machine.shared.now();
-        let result = Err(CallFailure::new(CallError::Unreachable, "the sender has not joined"));
+        let result = Err(CallFailure::new(CallErrorKind::Unreachable, "the sender has not joined"));
         machine.output(Output::CallBegan);
         machine.output(Output::Called(Call { flow, to: None, began, ended, result }));
 
@@ -147,7 +147,7 @@ impl Loop {
             machine.output(Output::CallBegan);
             let cancel_after = self.load.cancel_after.unwrap_or(Duration::MAX);
             let cancelled =
-                || Err(CallFailure::new(CallError::Cancelled, "the caller cancelled it"));
+                || Err(CallFailure::new(CallErrorKind::Cancelled, "the caller cancelled it"));
             let result = self.within(cancel_after, self.call(to)).await.unwrap_or_else(cancelled);
 
             let to = found.map(|member| (member.id, member.generation));
@@ -210,17 +210,20 @@ async fn call(
 ) -> Result<(), CallFailure> {
     let response = match (load.call, to) {
         (CallKind::Broadcast, _) => return Ok(topic.broadcast(body).await.map(drop)?),
-        (_, None) => return Err(CallFailure::new(CallError::Unreachable, "the key has no owner")),
+        (_, None) => {
+            return Err(CallFailure::new(CallErrorKind::Unreachable, "the key has no owner"));
+        }
         (CallKind::Request, Some(to)) => Some(topic.request(to, body).timeout(load.timeout).await?),
         (CallKind::Stream, Some(to)) => {
             let exchange = exchange(topic, to, body, time.clone(), load.unread);
             let result = within(time, load.timeout, exchange).await;
-            result.ok_or_else(|| CallFailure::new(CallError::Timeout, "the stream timed out"))??
+            result
+                .ok_or_else(|| CallFailure::new(CallErrorKind::Timeout, "the stream timed out"))??
         }
     };
 
     if response.is_none_or(|response| response.len() != load.response_bytes) {
-        return Err(CallFailure::new(CallError::Other, "the response is incomplete"));
+        return Err(CallFailure::new(CallErrorKind::Other, "the response is incomplete"));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use super::jobs::{Job, JobError};
 use ifrit_core::view::Counters;
 use ifrit_node::internals::escaped;
-use ifrit_sim::{CallError, Outcome, Plot, Series, scenario::Setting};
+use ifrit_sim::{CallErrorKind, Outcome, Plot, Series, scenario::Setting};
 use std::io::{self, Write};
 use strum::VariantArray;
 
@@ -226,8 +226,9 @@ impl Study {
         );
         headings.extend(metric_names().map(String::from));
         for prefix in ["calls", "messages"] {
-            headings
-                .extend(CallError::VARIANTS.iter().map(|error| format!("{prefix}_errors_{error}")));
+            headings.extend(
+                CallErrorKind::VARIANTS.iter().map(|error| format!("{prefix}_errors_{error}")),
+            );
         }
         headings.extend(kinds.iter().map(|kind| format!("{kind}_bytes_per_s")));
         headings.push("reason".into());
@@ -250,7 +251,7 @@ impl Study {
                 row.extend(METRICS.iter().map(|metric| figure(metric.of(run))));
                 for stats in [&outcome.calls, &outcome.messages] {
                     let count = |error| stats.errors.get(error).unwrap_or(&0).to_string();
-                    row.extend(CallError::VARIANTS.iter().map(count));
+                    row.extend(CallErrorKind::VARIANTS.iter().map(count));
                 }
                 row.extend(kinds.iter().map(rate));
             } else {
