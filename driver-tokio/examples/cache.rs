@@ -13,7 +13,7 @@
 
 use futures_util::StreamExt;
 use ifrit::{
-    Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot, error::RequestError,
+    Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot, error::CallError,
 };
 use ifrit_driver::Builder;
 use std::{
@@ -113,8 +113,8 @@ impl Cache {
                     let reply = String::from_utf8_lossy(&reply).replace(char::is_control, "?");
                     return Ok(format!("{reply} (from {})", owner.id.short()));
                 }
-                Err(RequestError::Remote(failure)) if failure.code == WRONG_OWNER => {}
-                Err(RequestError::Refused | RequestError::Unreachable(_)) => {}
+                Err(CallError::Remote(failure)) if failure.code == WRONG_OWNER => {}
+                Err(CallError::Refused | CallError::Unreachable(_)) => {}
                 Err(error) => return Err(error.into()),
             }
             sleep(RETRY_DELAY).await;

@@ -11,7 +11,7 @@
 
 use ifrit::{
     Bytes, Change, Client, Context, Failure, Handlers, Member, MemberId, Snapshot, builder,
-    error::RequestError,
+    error::CallError,
 };
 use sha2::{Digest, Sha256};
 use std::{
@@ -76,7 +76,7 @@ struct Assignment {
 /// The result of a request to a worker.
 struct Outcome {
     worker: MemberId,
-    result: Result<Bytes, RequestError>,
+    result: Result<Bytes, CallError>,
 }
 
 impl Scheduler {
@@ -150,7 +150,7 @@ impl Scheduler {
         match result {
             Ok(digest) => println!("{}  {} by {worker}", hex(&digest), job.display()),
             // Retrying would fail in the same way.
-            Err(error @ RequestError::TooLarge { .. }) => println!("{}: {error}", job.display()),
+            Err(error @ CallError::TooLarge { .. }) => println!("{}: {error}", job.display()),
             Err(error) => {
                 println!("requeueing {}: request to {worker} failed: {error}", job.display());
                 self.queue.push_back(job);

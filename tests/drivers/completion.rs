@@ -8,7 +8,7 @@ use futures_util::{
 };
 use ifrit_driver::{
     Broadcast, Bytes, Code, Failure, Handlers, Limits, State,
-    error::{RequestError, ShutdownError, StreamError},
+    error::{CallError, ShutdownError, StreamError},
 };
 use ifrit_node::REQUEST_MAX;
 use std::{future::pending, pin::pin, time::Duration};
@@ -51,7 +51,7 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
         has_started.recv().await.expect("handler starts");
         let release_when_draining = async {
             // Until the server drains, this request fails for lack of a handler.
-            while matches!(client.request(id, "").await, Err(RequestError::Remote(failure))
+            while matches!(client.request(id, "").await, Err(CallError::Remote(failure))
                 if failure.code == Code::NoHandler)
             {}
             drop(release);

@@ -8,7 +8,7 @@ use async_channel::bounded;
 use futures_util::StreamExt;
 use ifrit_driver::{
     Broadcast, Bytes, Code, Event, Handlers, State,
-    error::{HandlerError, RequestError, StartError, StreamError},
+    error::{CallError, HandlerError, StartError, StreamError},
 };
 use std::{net::UdpSocket, time::Duration};
 
@@ -39,7 +39,7 @@ pub(crate) async fn requests_and_streams_reach_the_named_handler<D: Driver>() {
         }
         let unknown = client.topic("unknown").expect("topic is valid");
         let error = unknown.request(server.id(), "").await.expect_err("topic is unknown");
-        assert!(matches!(&error, RequestError::Remote(failure) if failure.code == Code::NoHandler));
+        assert!(matches!(&error, CallError::Remote(failure) if failure.code == Code::NoHandler));
         assert!(!error.may_have_run());
         let mut stream = unknown.open_stream(server.id()).await.expect("stream opens");
         assert_eq!(

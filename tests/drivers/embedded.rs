@@ -6,7 +6,7 @@ use crate::{
     driver::Driver,
     renewal::{invite, start_ca},
 };
-use ifrit::{Client, error::RequestError};
+use ifrit::{Client, error::CallError};
 use ifrit_core::MemberId;
 use ifrit_driver::{Handlers, store::load_identity};
 use std::{
@@ -103,7 +103,7 @@ async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
     let request = async {
         loop {
             match client.request(of, "who are you?").await {
-                Err(RequestError::Unreachable(_) | RequestError::Lost) => {}
+                Err(CallError::Unreachable(_) | CallError::Lost) => {}
                 result => return result.expect("request succeeds"),
             }
         }

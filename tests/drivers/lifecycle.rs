@@ -12,7 +12,7 @@ use ifrit_driver::{
     internals::CALLS_MAX,
 };
 use ifrit_node::{
-    RequestError,
+    CallError,
     pki::{Identity, IdentityError, generate_key},
 };
 use std::{
@@ -59,7 +59,7 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
     assert_eq!(member.members().await, Err(Stopped));
     assert_eq!(member.stop().await, Err(Stopped.into()));
     assert!(member.set_tags([("role", "new")]).await.is_err());
-    assert_eq!(member.request(target, "hello").await, Err(RequestError::Stopped));
+    assert_eq!(member.request(target, "hello").await, Err(CallError::Stopped));
 }
 
 pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {
@@ -186,7 +186,7 @@ pub(crate) async fn panic_in_query_does_not_hang<D: Driver>() {
     D::within("end of stream", async { while events.next().await.is_some() {} }).await;
     assert_eq!(
         D::within("request", member.request(member.id(), "x")).await,
-        Err(RequestError::Stopped)
+        Err(CallError::Stopped)
     );
 }
 

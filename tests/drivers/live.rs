@@ -4,7 +4,7 @@
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::StreamExt;
 use ifrit_driver::{
-    Bytes, Change, Client, Context, Event, Failure, Handlers, Member, error::RequestError,
+    Bytes, Change, Client, Context, Event, Failure, Handlers, Member, error::CallError,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,11 +65,11 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
         cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
     let (id, second) = (one.id(), Duration::from_secs(1));
     assert_eq!(one.request(id, "who").await, Ok(format!("{id} asks {id}").into()));
-    let Err(RequestError::Remote(Failure { text, .. })) = one.request(id, "number").await else {
+    let Err(CallError::Remote(Failure { text, .. })) = one.request(id, "number").await else {
         panic!("expected a parse failure")
     };
     assert_eq!(text, "invalid digit found in string");
-    assert_eq!(one.request(id, "wait").timeout(second).await, Err(RequestError::Timeout));
+    assert_eq!(one.request(id, "wait").timeout(second).await, Err(CallError::Timeout));
     assert_eq!(one.ping(id).timeout(second).await, Ok(()));
     cluster.stop::<D>().await;
 }
@@ -137,7 +137,7 @@ pub(crate) async fn request_each_returns_per_member_results<D: Driver>() {
     let responses = cluster.members[0].request_each(ids.iter().copied(), "today?");
     let responses: BTreeMap<_, _> = D::within("responses", responses.collect()).await;
     assert_eq!(responses[&ids[0]], Ok("yes".into()), "local member should respond too");
-    assert_eq!(responses[&ids[1]], Err(RequestError::Remote(Failure::new(7, "not today"))));
+    assert_eq!(responses[&ids[1]], Err(CallError::Remote(Failure::new(7, "not today"))));
     assert_eq!(responses[&ids[2]], Ok("yes".into()));
     cluster.stop::<D>().await;
 }

@@ -10,7 +10,7 @@ use ifrit_core::{
     view::{State, View},
 };
 use ifrit_driver::{Bytes, Client, Code, Event, Events, Handlers, Limits};
-use ifrit_node::{Node, RequestError, internals::REQUESTS_PER_PEER};
+use ifrit_node::{CallError, Node, internals::REQUESTS_PER_PEER};
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
 
 /// Number of members; enough for each to have several neighbours on five rings.
@@ -93,7 +93,7 @@ pub(crate) async fn request_to_unknown_member_fails_immediately<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let response =
         D::within("response", cluster.members[0].request(MemberId([1; 32]), "hello")).await;
-    assert_eq!(response, Err(RequestError::UnknownMember));
+    assert_eq!(response, Err(CallError::UnknownMember));
     cluster.stop::<D>().await;
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn request_handler_panic_is_isolated<D: Driver>() {
     cluster.converge::<D>().await;
     let response = D::within("response", client.request(panicking.id(), "panic")).await;
     assert!(
-        matches!(&response, Err(RequestError::Remote(failure)) if failure.code == Code::Panic),
+        matches!(&response, Err(CallError::Remote(failure)) if failure.code == Code::Panic),
         "{response:?}"
     );
     let response = D::within("response", client.request(panicking.id(), "calm")).await;
@@ -176,7 +176,7 @@ pub(crate) async fn request_by_address_returns_responder_id<D: Driver>() {
         D::within("request failure", sender.request_addr(unused_addr, "hello").timeout(timeout))
             .await;
     assert!(
-        matches!(response, Err(RequestError::Unreachable(_) | RequestError::NotSent)),
+        matches!(response, Err(CallError::Unreachable(_) | CallError::NotSent)),
         "{response:?}"
     );
     cluster.converge::<D>().await;
@@ -240,7 +240,7 @@ pub(crate) async fn request_without_handler_fails<D: Driver>() {
     let request = cluster.members[0].request(cluster.members[1].id(), "hello");
     let response = D::within("response", request).await;
     let is_no_handler =
-        matches!(&response, Err(RequestError::Remote(failure)) if failure.code == Code::NoHandler);
+        matches!(&response, Err(CallError::Remote(failure)) if failure.code == Code::NoHandler);
     assert!(is_no_handler, "{response:?}");
     cluster.stop::<D>().await;
 }

@@ -178,7 +178,7 @@ pub(crate) async fn r18_revocation_propagates_and_persists<D: Driver>() {
     cluster.converge::<D>().await;
     assert_eq!(
         cluster.members[1].request(id, "hello").await,
-        Err(ifrit_node::RequestError::UnknownMember)
+        Err(ifrit_node::CallError::UnknownMember)
     );
     revoked.stop().await.ok();
 

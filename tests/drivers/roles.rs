@@ -7,7 +7,7 @@ use crate::{
 use ifrit_ca as ca;
 use ifrit_core::certificate::Grant;
 use ifrit_driver::{Code, Handlers, Readiness};
-use ifrit_node::RequestError;
+use ifrit_node::CallError;
 use std::time::Duration;
 
 pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Driver>() {
@@ -51,7 +51,7 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
     assert_eq!(admin.request(liar.id(), "go").await, Ok("go".into()));
     let refused = liar.request(admin.id(), "go").await;
     assert!(
-        matches!(&refused, Err(RequestError::Remote(failure)) if failure.code == Code::Forbidden),
+        matches!(&refused, Err(CallError::Remote(failure)) if failure.code == Code::Forbidden),
         "{refused:?}"
     );
     // The admin keeps its certificate, because it never contacts the CA again.
@@ -85,7 +85,7 @@ pub(crate) async fn r18_revoked_member_is_not_ready_and_owns_no_keys<D: Driver>(
     D::within("revocation", notified).await.expect("member is running");
     // The link is still open to deliver the proof, but carries nothing else.
     let peer = &cluster.members[0];
-    assert_eq!(peer.request(revoked.id(), "secret").await, Err(RequestError::UnknownMember));
+    assert_eq!(peer.request(revoked.id(), "secret").await, Err(CallError::UnknownMember));
     for key in 0..16 {
         assert_eq!(revoked.owns([key]).await, Ok(false));
     }

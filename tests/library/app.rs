@@ -7,7 +7,7 @@ use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Client, Event, Handlers, State,
     discovery::{Catalog, Health, ServiceDefinition},
     driver::Runtime,
-    error::{JoinError, RequestError, ShutdownError, StartError},
+    error::{CallError, JoinError, ShutdownError, StartError},
     identity::Grant,
 };
 use ifrit_sim::app::{Simulation, Virtual};
@@ -548,7 +548,7 @@ fn unannounced_member_is_unknown_until_its_handlers_are_registered() {
 
     assert_eq!(net.run(late.joined()), Err(JoinError::Unannounced));
     assert_eq!(state(&mut net, &first, &late), None);
-    assert_eq!(net.run(late.request(first.id(), "")), Err(RequestError::UnknownMember));
+    assert_eq!(net.run(late.request(first.id(), "")), Err(CallError::UnknownMember));
 
     let id = late.id();
     net.run(async {
@@ -605,6 +605,6 @@ fn stop_waits_for_own_requests_and_rejects_further_ones() {
 
     let requests = async { (me.request(to, "one").await, me.request(to, "two").await) };
     let (responses, result) = net.run(join(requests, me.stop()));
-    assert_eq!(responses, (Ok("one".into()), Err(RequestError::Stopped)));
+    assert_eq!(responses, (Ok("one".into()), Err(CallError::Stopped)));
     assert_eq!(result, Ok(()));
 }

@@ -4,7 +4,7 @@
 use ifrit_core::MemberId;
 use ifrit_driver::{
     Bytes, Client, Event, Events, Failure, Handlers, Limits, Member, Snapshot, State, Watch,
-    error::{RequestError, ShutdownError},
+    error::{CallError, ShutdownError},
     values::{ValueChange, ValueWatch},
 };
 use ifrit_sim::app::Simulation;
@@ -287,10 +287,10 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
         };
         let (down, received, response) =
             tokio::join!(biased; down, stream.recv(), client.request(id, "").timeout(100 * SECOND));
-        assert!(received.is_err() && response == Err(RequestError::Lost), "{response:?}");
+        assert!(received.is_err() && response == Err(CallError::Lost), "{response:?}");
         assert_eq!(
             client.request(id, "").await,
-            Err(RequestError::Unreachable(ifrit_core::LinkError::NotLive))
+            Err(CallError::Unreachable(ifrit_core::LinkError::NotLive))
         );
         assert!(down.elapsed() < SECOND / 10, "{:?}", down.elapsed());
     });

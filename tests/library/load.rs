@@ -4,7 +4,7 @@
 use futures_util::future::{join, join_all, pending, select};
 use ifrit_driver::{
     Builder, Bytes, Client, Handlers, REQUEST_MAX,
-    error::{BroadcastError, RequestError, StreamError},
+    error::{BroadcastError, CallError, StreamError},
 };
 use ifrit_sim::{
     app::Simulation,
@@ -224,7 +224,7 @@ fn calls_to_the_local_member_do_not_prolong_a_stop() {
 
     let (errors, stopped) = net.run(join(callers, stop));
     assert_eq!(stopped, Ok(()));
-    assert!(errors.iter().all(|error| *error == RequestError::Stopped), "{errors:?}");
+    assert!(errors.iter().all(|error| *error == CallError::Stopped), "{errors:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use futures_util::{
 };
 use ifrit_driver::{
     Bytes, Client, Code, Failure, Handlers, Limits, MemberId,
-    error::{HandlerError, MessageError, RequestError, SendError},
+    error::{CallError, HandlerError, MessageError, SendError},
 };
 use ifrit_node::ProblemKind;
 use ifrit_sim::app::Simulation;
@@ -78,7 +78,7 @@ async fn offer(
     to: MemberId,
     body: &Bytes,
     rate: u32,
-) -> Vec<Result<Bytes, RequestError>> {
+) -> Vec<Result<Bytes, CallError>> {
     let mut calls = Vec::new();
     let began = Instant::now();
     for number in 0..20 * rate {
@@ -91,12 +91,10 @@ async fn offer(
 }
 
 /// Checks that 80 % of `capacity` requests have succeeded, and that most others were not sent.
-fn assert_graceful(results: &[Result<Bytes, RequestError>], capacity: usize) {
+fn assert_graceful(results: &[Result<Bytes, CallError>], capacity: usize) {
     let succeeded = results.iter().filter(|result| result.is_ok()).count();
-    let sent_in_vain = results
-        .iter()
-        .filter(|result| result.as_ref().is_err_and(RequestError::may_have_run))
-        .count();
+    let sent_in_vain =
+        results.iter().filter(|result| result.as_ref().is_err_and(CallError::may_have_run)).count();
 
     assert!(10 * succeeded >= 8 * capacity, "{succeeded} of {} succeeded", results.len());
     assert!(2 * sent_in_vain <= results.len() - succeeded, "{sent_in_vain} were sent in vain");
@@ -128,7 +126,7 @@ async fn offer_to_all(
     shards: &[Client],
     body: &Bytes,
     rate: u32,
-) -> Vec<Result<Bytes, RequestError>> {
+) -> Vec<Result<Bytes, CallError>> {
     let calls = (0..80 * rate).zip(shards.iter().cycle()).map(async |(number, shard)| {
         sleep(SECOND * number / rate).await;
         from.request(shard.id(), body.clone()).timeout(TIMEOUT).await
@@ -162,7 +160,7 @@ fn overload_uplink(
     size: usize,
     capacity: u32,
     seconds: u32,
-) -> Vec<Result<Bytes, RequestError>> {
+) -> Vec<Result<Bytes, CallError>> {
     let (mut net, members) =
         cluster(1 + recipients, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
     net.set_member_bandwidth(0, Some(u64::from(capacity) * size as u64));
@@ -228,8 +226,8 @@ fn packet_loss_is_not_taken_for_a_shared_bottleneck() {
         });
 
         let results = net.run(join_all(calls));
-        assert!(results.contains(&Err(RequestError::Timeout)));
-        assert!(!results.contains(&Err(RequestError::Busy)));
+        assert!(results.contains(&Err(CallError::Timeout)));
+        assert!(!results.contains(&Err(CallError::Busy)));
     }
 }
 
@@ -287,8 +285,8 @@ fn slight_overload_times_nothing_out() {
         members[0].request(members[1].id(), "").timeout(TIMEOUT).await
     })));
 
-    assert!(results.contains(&Err(RequestError::Busy)));
-    assert!(!results.contains(&Err(RequestError::Timeout)));
+    assert!(results.contains(&Err(CallError::Busy)));
+    assert!(!results.contains(&Err(CallError::Timeout)));
 }
 
 #[test]
@@ -296,7 +294,7 @@ fn overload_without_a_limit_is_reported_and_not_shed() {
     let (mut net, members) = cluster(2, 20, unlimited_slow_handler);
     let mut load = |rate| {
         let results = net.run(offer(&members[0], members[1].id(), &Bytes::new(), rate));
-        assert!(!results.contains(&Err(RequestError::Busy)));
+        assert!(!results.contains(&Err(CallError::Busy)));
         [&members[0], &members[1]].map(|member| problems(&mut net, member))
     };
 
@@ -536,7 +534,7 @@ fn queued_requests_fail_when_their_recipient_is_down() {
         (0..50).map(|_| members[0].request(members[1].id(), vec![0; 20_000]).timeout(SECOND * 60));
     let results = net.run(join_all(calls));
 
-    assert!(results[1..].iter().all(|result| matches!(result, Err(RequestError::Unreachable(_)))));
+    assert!(results[1..].iter().all(|result| matches!(result, Err(CallError::Unreachable(_)))));
     assert!(net.now() - began < SECOND * 10);
 }
 
@@ -569,7 +567,7 @@ fn hanging_requests_and_outages_shed_nothing() {
         sleep(MILLISECOND * 10 * number).await;
         me.request(to, "get").timeout(MILLISECOND * 500).await
     })));
-    assert!(!results.contains(&Err(RequestError::Busy)));
+    assert!(!results.contains(&Err(CallError::Busy)));
 }
 
 #[test]
@@ -587,7 +585,7 @@ fn timeout_on_a_quiet_flow_does_not_shed_the_next_burst() {
         members[0].topic("echo").unwrap().request(members[1].id(), "").await
     };
     let (results, _) = net.run(join(join_all(["get", "hang"].map(request)), echo));
-    assert_eq!(results[1], Err(RequestError::Timeout));
+    assert_eq!(results[1], Err(CallError::Timeout));
 
     assert!(net.run(join_all(["get"; 100].map(request))).iter().all(Result::is_ok));
 }
@@ -648,7 +646,7 @@ fn backlog_is_refused_when_its_recipient_leaves() {
     let (results, left) = net.run(join(backlog, members[1].leave()));
 
     assert_eq!(left, Ok(()));
-    assert!(!results.iter().any(|result| result.as_ref().is_err_and(RequestError::may_have_run)));
+    assert!(!results.iter().any(|result| result.as_ref().is_err_and(CallError::may_have_run)));
     assert!(net.now() - began < SECOND * 5, "no request may wait for its timeout");
 }
 
@@ -677,8 +675,8 @@ fn request_that_times_out_in_a_queue_was_not_sent() {
     };
     let (sent, queued) = net.run(join(join_all((0..1024).map(|_| request(TIMEOUT))), queued));
 
-    assert!(sent.iter().all(|result| *result == Err(RequestError::Timeout)));
-    assert_eq!(queued, Err(RequestError::NotSent));
+    assert!(sent.iter().all(|result| *result == Err(CallError::Timeout)));
+    assert_eq!(queued, Err(CallError::NotSent));
     assert_eq!(net.run(members[1].query(|node| node.counters().app.requests_in)), Ok(1024));
 }
 
@@ -795,7 +793,7 @@ fn forwarded_failure_keeps_its_code() {
             let me = context.client()?;
             match &body[..] {
                 b"forward" => Ok(me.request(me.id(), "").await?),
-                b"busy" => Err(RequestError::Busy.into()),
+                b"busy" => Err(CallError::Busy.into()),
                 b"nowhere" => Ok(me.topic("nowhere")?.request(me.id(), "").await?),
                 _ => Err(Failure::new(404, "missing")),
             }
@@ -803,7 +801,7 @@ fn forwarded_failure_keeps_its_code() {
     });
     let mut request = |body| net.run(members[0].request(members[1].id(), body)).unwrap_err();
 
-    assert_eq!(request("forward"), RequestError::Remote(Failure::new(404, "missing")));
+    assert_eq!(request("forward"), CallError::Remote(Failure::new(404, "missing")));
     assert!(request("nowhere").may_have_run(), "the forwarding handler has run");
     assert!(request("busy").may_have_run(), "the forwarding handler has run");
 

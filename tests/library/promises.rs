@@ -1,9 +1,7 @@
 //! The request and message stream guarantees of `ifrit_node`, tested under loss, a partition and a
 //! restart.
 
-use ifrit_node::{
-    NodeEvent, Received, RequestError, RequestId, StreamError, StreamEvent, StreamId,
-};
+use ifrit_node::{CallError, NodeEvent, Received, RequestId, StreamError, StreamEvent, StreamId};
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,7 +20,7 @@ struct EchoRequests {
     sent: BTreeMap<RequestId, Vec<u8>>,
     /// Bodies received by the handler, in order.
     handled: Vec<Vec<u8>>,
-    results: Vec<(RequestId, Result<Vec<u8>, RequestError>)>,
+    results: Vec<(RequestId, Result<Vec<u8>, CallError>)>,
 }
 
 impl EchoRequests {

@@ -4,7 +4,7 @@ use crate::{
     accuser,
     cache::{Cache, Error, HAND_OVER_TIMEOUT, NOT_FOUND},
 };
-use ifrit::{Client, Event, MemberId, error::RequestError};
+use ifrit::{Client, Event, MemberId, error::CallError};
 use ifrit_core::params::Params;
 use ifrit_node::pki::Identity;
 use serde::{Deserialize, Serialize};
@@ -57,8 +57,8 @@ impl From<Result<String, Error>> for Response {
         };
 
         match error.downcast_ref() {
-            Some(RequestError::Remote(failure)) if failure.code == NOT_FOUND => Self::NotFound,
-            Some(RequestError::Busy) => Self::Busy,
+            Some(CallError::Remote(failure)) if failure.code == NOT_FOUND => Self::NotFound,
+            Some(CallError::Busy) => Self::Busy,
             _ => Self::Failed(error.to_string()),
         }
     }

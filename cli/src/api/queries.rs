@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use ifrit::{
     Client, Code, Failure,
     discovery::Catalog,
-    error::{ClientError, RequestError},
+    error::{CallError, ClientError},
 };
 use ifrit_ca::lists_from_pem;
 use ifrit_core::{
@@ -164,33 +164,33 @@ pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<A
 }
 
 /// Describes the failure of a request to `member`.
-pub(super) fn request_failure(error: RequestError, member: &str, timeout: Duration) -> ApiError {
+pub(super) fn request_failure(error: CallError, member: &str, timeout: Duration) -> ApiError {
     let (status, message) = match &error {
-        RequestError::TooLarge { limit } => {
+        CallError::TooLarge { limit } => {
             (StatusCode::PAYLOAD_TOO_LARGE, format!("the body is too long: at most {limit} bytes"))
         }
-        RequestError::UnknownMember => return unknown(member),
-        RequestError::Busy => (StatusCode::SERVICE_UNAVAILABLE, format!("{member}: {error}")),
-        RequestError::Timeout | RequestError::NotSent => (
+        CallError::UnknownMember => return unknown(member),
+        CallError::Busy => (StatusCode::SERVICE_UNAVAILABLE, format!("{member}: {error}")),
+        CallError::Timeout | CallError::NotSent => (
             StatusCode::GATEWAY_TIMEOUT,
             format!(
                 "no reply from {member} within {}: `ifrit explain` shows its state",
                 humantime::format_duration(timeout)
             ),
         ),
-        RequestError::Unreachable(reason) => (
+        CallError::Unreachable(reason) => (
             StatusCode::BAD_GATEWAY,
             format!(
                 "cannot reach {member}: {reason}; `ifrit explain` shows its state and addresses"
             ),
         ),
-        RequestError::Refused => (
+        CallError::Refused => (
             StatusCode::BAD_GATEWAY,
             format!(
                 "{member} refused the request: it does not see this agent as live, or gets too many requests from it"
             ),
         ),
-        RequestError::Remote(failure) if failure.code == Code::NoHandler => (
+        CallError::Remote(failure) if failure.code == Code::NoHandler => (
             StatusCode::BAD_GATEWAY,
             format!(
                 "{member} has no application to handle requests: if it is an agent, start it with --app URL"
@@ -201,7 +201,7 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
 
     // The library's own codes are described in the message.
     let code = match &error {
-        RequestError::Remote(Failure { code: Code::Application(code), .. }) => Some(*code),
+        CallError::Remote(Failure { code: Code::Application(code), .. }) => Some(*code),
         _ => None,
     };
 

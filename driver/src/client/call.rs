@@ -1,6 +1,6 @@
 //! Calls to other members, and their timeouts.
 
-use super::{Bytes, MemberId, RequestError};
+use super::{Bytes, CallError, MemberId};
 use futures_util::{
     FutureExt, Stream, StreamExt,
     future::BoxFuture,
@@ -58,7 +58,7 @@ impl<T> fmt::Debug for PendingCall<T> {
     }
 }
 
-type Response = Result<Bytes, RequestError>;
+type Response = Result<Bytes, CallError>;
 
 /// A stream of responses from several members, returned by [`Client::request_each`](super::Client::request_each).
 #[must_use = "nothing is sent unless this is polled"]

@@ -2,9 +2,7 @@
 
 pub use crate::driver::inbox::HandlerError;
 pub use ifrit_core::{LinkError, Refused, SendError, certificate::GrantError};
-pub use ifrit_node::{
-    BroadcastError, RequestError, StreamError, TagError, TopicTooLong, Unfinished,
-};
+pub use ifrit_node::{BroadcastError, CallError, StreamError, TagError, TopicTooLong, Unfinished};
 
 use crate::{
     enrol::{EnrolError, OpenError},

@@ -104,7 +104,7 @@ impl Handlers {
     /// Limits the number of concurrent calls to this group's [request handler](Self::on_request), from all members
     /// together, including the local one.
     ///
-    /// Further requests wait, and fail with [`Busy`](super::error::RequestError::Busy) if they wait too long. A large
+    /// Further requests wait, and fail with [`Busy`](super::error::CallError::Busy) if they wait too long. A large
     /// response [normally](Client#what-one-member-can-do-to-others) counts until the caller has received it.
     /// [Overload](Client#overload) says how to choose the limit.
     ///

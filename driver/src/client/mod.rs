@@ -59,7 +59,7 @@ pub mod identity {
 use self::{
     diagnostics::{MemberReport, OpenProblem, PastEvent, past_events},
     error::{
-        BroadcastError, ClientError, JoinError, MessageError, RequestError, Stopped, StreamError,
+        BroadcastError, CallError, ClientError, JoinError, MessageError, Stopped, StreamError,
     },
     identity::{Signature, SignatureStatus},
 };
@@ -419,7 +419,7 @@ impl Client {
     /// The [timeout](PendingCall::timeout) is 10 s by default. Under load, the request
     /// [waits for capacity](Client#isolation) within that time. The request fails as soon as the recipient is down.
     ///
-    /// A request is delivered at most once. After an error, [`RequestError::may_have_run`] tells whether the
+    /// A request is delivered at most once. After an error, [`CallError::may_have_run`] tells whether the
     /// recipient may have processed the request.
     ///
     /// ```no_run
@@ -439,7 +439,7 @@ impl Client {
         &self,
         to: MemberId,
         body: impl Into<Bytes>,
-    ) -> PendingCall<Result<Bytes, RequestError>> {
+    ) -> PendingCall<Result<Bytes, CallError>> {
         self.default_topic().request(to, body)
     }
 
@@ -478,7 +478,7 @@ impl Client {
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
-    pub fn ping(&self, to: MemberId) -> PendingCall<Result<(), RequestError>> {
+    pub fn ping(&self, to: MemberId) -> PendingCall<Result<(), CallError>> {
         self.default_topic().send_request(Target::Echo(to), Bytes::new(), drop)
     }
 
@@ -493,7 +493,7 @@ impl Client {
         &self,
         addr: SocketAddr,
         body: impl Into<Bytes>,
-    ) -> PendingCall<Result<(MemberId, Bytes), RequestError>> {
+    ) -> PendingCall<Result<(MemberId, Bytes), CallError>> {
         self.default_topic().request_addr(addr, body)
     }
 

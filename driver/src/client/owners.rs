@@ -28,7 +28,7 @@ impl Client {
     /// the caller retry:
     ///
     /// ```
-    /// # use ifrit_driver::{Client, Context, error::RequestError};
+    /// # use ifrit_driver::{Client, Context, error::CallError};
     /// # use bytes::Bytes;
     /// # use ifrit_node::Failure;
     /// # use ifrit_driver::Code;
@@ -39,9 +39,9 @@ impl Client {
     ///     for _ in 0..10 {
     ///         let owner = me.owner(key).await?.ok_or("this member is not ready")?;
     ///         match me.request(owner.id, key.to_owned()).await {
-    ///             Err(RequestError::Remote(failure)) if failure.code == Code::from(WRONG_OWNER) => backoff().await,
+    ///             Err(CallError::Remote(failure)) if failure.code == Code::from(WRONG_OWNER) => backoff().await,
     ///             // The owner began to leave while the request was waiting.
-    ///             Err(RequestError::Refused | RequestError::Unreachable(_)) => backoff().await,
+    ///             Err(CallError::Refused | CallError::Unreachable(_)) => backoff().await,
     ///             result => return Ok(result?),
     ///         }
     ///     }

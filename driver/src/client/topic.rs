@@ -1,7 +1,7 @@
 //! Requests, streams and broadcasts addressed to a topic.
 
 use super::{
-    BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, PendingCall, RequestError,
+    BroadcastError, Broadcasts, Bytes, CallError, Client, MemberId, MessageStream, PendingCall,
     Responses, Stopped, StreamError, Topic, error::TopicTooLong,
 };
 use crate::{
@@ -49,7 +49,7 @@ impl TopicClient {
         &self,
         to: MemberId,
         body: impl Into<Bytes>,
-    ) -> PendingCall<Result<Bytes, RequestError>> {
+    ) -> PendingCall<Result<Bytes, CallError>> {
         self.send_request(Target::Member(to), body.into(), |(_, response)| response)
     }
 
@@ -61,7 +61,7 @@ impl TopicClient {
         &self,
         addr: SocketAddr,
         body: impl Into<Bytes>,
-    ) -> PendingCall<Result<(MemberId, Bytes), RequestError>> {
+    ) -> PendingCall<Result<(MemberId, Bytes), CallError>> {
         self.send_request(Target::Addr(dialable(addr)), body.into(), |reply| reply)
     }
 
@@ -71,7 +71,7 @@ impl TopicClient {
         to: Target,
         body: Bytes,
         output: fn((MemberId, Bytes)) -> T,
-    ) -> PendingCall<Result<T, RequestError>> {
+    ) -> PendingCall<Result<T, CallError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
             let is_from_handler = is_handler_of(client.id());
@@ -85,15 +85,15 @@ impl TopicClient {
                 reply,
             };
             let outcome =
-                client.cancellable_call(call).await.map_err(|Stopped| RequestError::Stopped)?;
-            outcome.unwrap_or(Err(RequestError::Cancelled)).map(output)
+                client.cancellable_call(call).await.map_err(|Stopped| CallError::Stopped)?;
+            outcome.unwrap_or(Err(CallError::Cancelled)).map(output)
         })
     }
 
     /// Limits this member's concurrent requests on this topic, to all members together, including the local one. The
     /// limit applies to every handle for the topic. The default topic is `client.topic("")`.
     ///
-    /// Further requests wait, and fail with [`RequestError::Busy`] if they wait too long. Set a limit if you upload to
+    /// Further requests wait, and fail with [`CallError::Busy`] if they wait too long. Set a limit if you upload to
     /// many members over one narrow link; see [Overload](Client#overload). A request to a member that does not respond
     /// keeps its place until it times out.
     ///

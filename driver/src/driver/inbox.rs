@@ -8,7 +8,7 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
 use ifrit_node::{
-    Broadcast, BroadcastError, CaResponse, Code, Event, Failure, Node, RequestError, RequestToken,
+    Broadcast, BroadcastError, CaResponse, CallError, Code, Event, Failure, Node, RequestToken,
     Save, ShutdownOutcome, StreamError, StreamId, Target, Topic, TopicTooLong,
 };
 use std::{
@@ -23,7 +23,7 @@ pub(crate) type Ticket = u64;
 /// Predicate over the current time and the node, evaluated until it returns `true`.
 pub(crate) type Condition = Box<dyn FnMut(Mono, &Node) -> bool + Send>;
 /// Reply channel for a request. Carries the responding member and its response.
-pub(crate) type RequestReply = oneshot::Sender<Result<(MemberId, Bytes), RequestError>>;
+pub(crate) type RequestReply = oneshot::Sender<Result<(MemberId, Bytes), CallError>>;
 /// Reply channel for the sequence number of a broadcast.
 pub(crate) type BroadcastReply = oneshot::Sender<Result<u64, BroadcastError>>;
 /// Reply channel for the result of a stream operation.

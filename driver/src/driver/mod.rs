@@ -79,8 +79,8 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Inbox, MemberId, Mono, Now};
 use ifrit_node::{
-    Broadcast, CaRequest, CaResponse, Code, Event, Failure, Node, NodeEvent, NodeInput, NodeOutput,
-    Notice, Problem, ProblemKind, RequestError, ShutdownOutcome, ShutdownPhase, StreamError, Topic,
+    Broadcast, CaRequest, CaResponse, CallError, Code, Event, Failure, Node, NodeEvent, NodeInput,
+    NodeOutput, Notice, Problem, ProblemKind, ShutdownOutcome, ShutdownPhase, StreamError, Topic,
     Unfinished,
 };
 use std::{
@@ -707,7 +707,7 @@ impl<R: Runtime> Driver<R> {
             Call::Request { reply, .. } if reply.is_canceled() => {}
             Call::OpenStream { reply, .. } if reply.is_canceled() => {}
             Call::Request { reply, .. } if self.phase == Phase::Unannounced => {
-                _ = reply.send(Err(RequestError::UnknownMember))
+                _ = reply.send(Err(CallError::UnknownMember))
             }
             Call::OpenStream { reply, .. } if self.phase == Phase::Unannounced => {
                 _ = reply.send(Err(StreamError::UnknownMember))
@@ -715,7 +715,7 @@ impl<R: Runtime> Driver<R> {
             Call::Request { to, is_from_handler, reply, .. }
                 if self.rejects_call(to.member(), is_from_handler) =>
             {
-                _ = reply.send(Err(RequestError::Stopped))
+                _ = reply.send(Err(CallError::Stopped))
             }
             Call::OpenStream { to, is_from_handler, reply, .. }
                 if self.rejects_call(Some(to), is_from_handler) =>

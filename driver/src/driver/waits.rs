@@ -6,7 +6,7 @@ use super::inbox::{
 use bytes::Bytes;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
-use ifrit_node::{BroadcastError, Node, RequestError, RequestId, Topic, internals::RoundRobin};
+use ifrit_node::{BroadcastError, CallError, Node, RequestId, Topic, internals::RoundRobin};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -34,13 +34,13 @@ impl PendingRequests {
         &mut self,
         id: RequestId,
         from: Option<MemberId>,
-        result: Result<Bytes, RequestError>,
+        result: Result<Bytes, CallError>,
     ) {
         let Some((ticket, reply)) = self.callers.remove(&id) else { return };
         self.ids.remove(&ticket);
 
         // `from` is always set for a successful response.
-        let from = from.ok_or(RequestError::Lost);
+        let from = from.ok_or(CallError::Lost);
         let response = result.and_then(|body| Ok((from?, body)));
         drop(reply.send(response));
     }
@@ -361,7 +361,7 @@ mod tests {
         requests.add(RequestId(2), 11, reply);
         drop(response);
         assert_eq!(requests.cancel(11), Some(RequestId(2)));
-        requests.complete(RequestId(2), None, Err(RequestError::Cancelled));
+        requests.complete(RequestId(2), None, Err(CallError::Cancelled));
         assert!(requests.callers.is_empty() && requests.ids.is_empty());
     }
 }

@@ -95,7 +95,7 @@ impl From<StreamError> for io::Error {
 /// Any `'static` type that implements `Display` converts into a `Failure` with `?`, including
 /// `Box<dyn Error>` and `anyhow::Error`. The failure's code is then [`Code::Error`], and the text
 /// is the error's message. Do not propagate errors whose message other members must not see.
-/// If you forward a request, `?` on its [`RequestError`] keeps the code and the text of the remote failure.
+/// If you forward a request, `?` on its [`CallError`] keeps the code and the text of the remote failure.
 ///
 /// Because of this conversion, `Failure` itself implements neither `Display` nor `Error`. Its
 /// `Debug` output contains the message, and `?` converts it into a `Box<dyn Error>`.
@@ -151,7 +151,7 @@ impl<E: fmt::Display + 'static> From<E> for Failure {
 
         match any.downcast_ref().or_else(|| boxed?.downcast_ref()) {
             // The other codes would tell the caller that the forwarding handler has not run.
-            Some(error @ RequestError::Remote(failure)) if error.may_have_run() => failure.clone(),
+            Some(error @ CallError::Remote(failure)) if error.may_have_run() => failure.clone(),
             _ => Self::new(Code::Error, error.to_string()),
         }
     }
@@ -175,11 +175,11 @@ struct BoxedFailure(Failure);
 
 ifrit_core::debug_as_display!(BoxedFailure);
 
-/// The reason that a request failed. [`RequestError::may_have_run`] says whether the request is
+/// The reason that a request failed. [`CallError::may_have_run`] says whether the request is
 /// safe to repeat.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum RequestError {
+pub enum CallError {
     /// The peer is down or has left, or no link to it could be established.
     #[error("the member is unreachable: {0}; the request was not sent")]
     Unreachable(LinkError),
@@ -226,9 +226,9 @@ pub enum RequestError {
     Stopped,
 }
 
-ifrit_core::debug_as_display!(RequestError);
+ifrit_core::debug_as_display!(CallError);
 
-impl RequestError {
+impl CallError {
     /// Returns `false` if the peer's handler certainly did not run, so that even a request that is
     /// not idempotent can be repeated. This relies on the peer being correct.
     pub fn may_have_run(&self) -> bool {

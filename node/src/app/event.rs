@@ -1,6 +1,6 @@
 //! Events for the application.
 
-use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
+use super::api::{CallError, RequestId, RequestToken, StreamError, StreamId};
 use crate::types::{event::Event, topic::Topic};
 use bytes::Bytes;
 use ifrit_core::{MemberId, SendError, Wall};
@@ -19,7 +19,7 @@ pub enum NodeEvent {
         /// address.
         from: Option<MemberId>,
         /// The reply body, or the reason the request failed.
-        result: Result<Bytes, RequestError>,
+        result: Result<Bytes, CallError>,
     },
     /// A request from a live member. Reply with [`Requests::respond`](crate::Requests::respond).
     Request {

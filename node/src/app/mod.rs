@@ -28,7 +28,7 @@ mod tests;
 
 pub use self::{
     api::{
-        BroadcastError, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
+        BroadcastError, CallError, Failure, RequestId, RequestToken, StreamError, StreamId,
         Unfinished,
     },
     event::{Broadcast, NodeEvent, StreamEvent},
@@ -118,7 +118,7 @@ impl Parts {
         for waiter in io.dials.take_waiters(&to) {
             match waiter {
                 Waiter::Request(id) => {
-                    self.outgoing.end(id, Err(RequestError::Unreachable(error)), io)
+                    self.outgoing.end(id, Err(CallError::Unreachable(error)), io)
                 }
                 Waiter::Stream(id) => self.messages.fail(id, StreamError::Unreachable(error), io),
             }
@@ -434,7 +434,7 @@ impl<'a> Session<'a> {
         for (key, owner) in streams {
             match owner {
                 Owner::Unidentified(_) | Owner::Broadcast(_) | Owner::Credit(_) => {}
-                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
+                Owner::Out(id) => parts.outgoing.end(id, Err(CallError::Lost), io),
                 Owner::In(token) => {
                     io.transport.stream(key).abandon(Reset::Dropped);
                     parts.incoming.release(token, io);
@@ -539,7 +539,7 @@ impl<'a> Session<'a> {
             }
             LinkEvent::AddrDown { token, error } => {
                 for id in io.dials.end_dial(token) {
-                    parts.outgoing.end(id, Err(RequestError::Unreachable(error)), io);
+                    parts.outgoing.end(id, Err(CallError::Unreachable(error)), io);
                 }
             }
             LinkEvent::Opened { stream, from } => {
@@ -662,7 +662,7 @@ impl<'a> Session<'a> {
             io.streams.remove(key);
             match owner {
                 Owner::Unidentified(_) | Owner::Broadcast(_) | Owner::Credit(_) => {}
-                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
+                Owner::Out(id) => parts.outgoing.end(id, Err(CallError::Lost), io),
                 Owner::In(token) => parts.incoming.release(token, io),
                 Owner::MessageStreams(id) if parts.messages.keep_if_finished(id, io) => {}
                 Owner::MessageStreams(id) => {

@@ -409,7 +409,7 @@ pub struct NodeLimits {
     /// Small requests, large requests and streams each have a budget of this size, and each call
     /// counts 1 KiB beyond its body. One peer gets at most half of a budget, and a single topic of
     /// that peer at most a third. Further calls fail with
-    /// [`RequestError::Busy`](crate::RequestError::Busy) or
+    /// [`CallError::Busy`](crate::CallError::Busy) or
     /// [`StreamError::Busy`](crate::StreamError::Busy).
     pub outgoing_bytes: usize,
     /// Maximum bytes of responses that wait to be sent (at least 2 MiB). Defaults to 320 MiB.

@@ -1,7 +1,7 @@
 //! The errors of requests, streams, broadcasts and messages, in common terms.
 
 use ifrit_core::SendError;
-use ifrit_driver::error::{BroadcastError, RequestError, StreamError};
+use ifrit_driver::error::{BroadcastError, CallError, StreamError};
 use serde::{Deserialize, Serialize};
 use strum::{Display, VariantArray};
 
@@ -56,18 +56,16 @@ impl CallFailure {
     }
 }
 
-impl From<RequestError> for CallFailure {
-    fn from(error: RequestError) -> Self {
+impl From<CallError> for CallFailure {
+    fn from(error: CallError) -> Self {
         let kind = match error {
-            RequestError::Timeout | RequestError::NotSent => CallErrorKind::Timeout,
-            RequestError::Unreachable(_) | RequestError::UnknownMember => {
-                CallErrorKind::Unreachable
-            }
-            RequestError::Lost => CallErrorKind::Lost,
+            CallError::Timeout | CallError::NotSent => CallErrorKind::Timeout,
+            CallError::Unreachable(_) | CallError::UnknownMember => CallErrorKind::Unreachable,
+            CallError::Lost => CallErrorKind::Lost,
             // The handlers of a load never fail, so a remote error comes from the library.
-            RequestError::Refused | RequestError::Remote(_) => CallErrorKind::Refused,
-            RequestError::Busy => CallErrorKind::Busy,
-            RequestError::Stopped => CallErrorKind::Stopped,
+            CallError::Refused | CallError::Remote(_) => CallErrorKind::Refused,
+            CallError::Busy => CallErrorKind::Busy,
+            CallError::Stopped => CallErrorKind::Stopped,
             _ => CallErrorKind::Other,
         };
         Self::new(kind, error)

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     app::{
         Session,
-        api::{Failure, RequestError, RequestId, RequestToken},
+        api::{CallError, Failure, RequestId, RequestToken},
         dials::{Class, LinkUse, Waiter},
         event::NodeEvent,
         io::{Io, Owner},
@@ -98,7 +98,7 @@ impl Requests<'_> {
     /// 64 bytes for [`Target::Echo`].
     ///
     /// The request waits in the node until the link and the recipient have capacity for it. It fails with
-    /// [`RequestError::Busy`] if it waits too long, or at once if the pending requests exceed the
+    /// [`CallError::Busy`] if it waits too long, or at once if the pending requests exceed the
     /// recipient's share of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_on_topic(to, Topic::default(), body, timeout)
@@ -124,9 +124,9 @@ impl Requests<'_> {
         tracing::trace!(?id, ?to, len = body.len(), "sending request");
 
         let queued = if parts.is_closed {
-            Err(RequestError::Stopped)
+            Err(CallError::Stopped)
         } else if body.len() > purpose.max() {
-            Err(RequestError::TooLarge { limit: purpose.max() })
+            Err(CallError::TooLarge { limit: purpose.max() })
         } else if to == Target::Echo(io.transport.me()) {
             io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Ok(body) });
             Ok(())
@@ -145,7 +145,7 @@ impl Requests<'_> {
 
     /// Cancels a request. A [`NodeEvent::Reply`] follows, unless the request has already completed.
     pub fn cancel(&mut self, id: RequestId) {
-        self.0.parts.outgoing.end(id, Err(RequestError::Cancelled), &mut self.0.io);
+        self.0.parts.outgoing.end(id, Err(CallError::Cancelled), &mut self.0.io);
         self.0.open_ready();
     }
 
@@ -172,7 +172,7 @@ impl Requests<'_> {
     ///
     /// A request counts from its [`NodeEvent::Request`] until it is cancelled, or its response is sent. A response
     /// of more than 8 KiB normally counts until it is acknowledged. Further requests wait in the node, and fail with
-    /// [`RequestError::Busy`] if they wait too long. By default there is no limit, so an overloaded handler's
+    /// [`CallError::Busy`] if they wait too long. By default there is no limit, so an overloaded handler's
     /// requests all time out.
     ///
     /// # Panics
@@ -184,7 +184,7 @@ impl Requests<'_> {
 
     /// Limits this member's requests on `topic` that are in flight at once, to all recipients together.
     ///
-    /// Further requests wait in the node, and fail with [`RequestError::Busy`] if they wait too long. By default there
+    /// Further requests wait in the node, and fail with [`CallError::Busy`] if they wait too long. By default there
     /// is no limit, so uploads to many members can overload the uplink that they share.
     ///
     /// # Panics
@@ -244,12 +244,12 @@ impl OutgoingRequest {
     }
 
     /// Replaces an error that says that the handler may have run, for a request that was not sent.
-    fn unsent_error(&self, error: RequestError, io: &Io<'_>) -> RequestError {
+    fn unsent_error(&self, error: CallError, io: &Io<'_>) -> CallError {
         let is_gone = self.to.member().is_some_and(|to| io.view.is_gone(&to));
         match error {
-            RequestError::Timeout => RequestError::NotSent,
-            RequestError::Lost if is_gone => RequestError::Unreachable(LinkError::NotLive),
-            RequestError::Lost => RequestError::Unreachable(LinkError::TimedOut),
+            CallError::Timeout => CallError::NotSent,
+            CallError::Lost if is_gone => CallError::Unreachable(LinkError::NotLive),
+            CallError::Lost => CallError::Unreachable(LinkError::TimedOut),
             error => error,
         }
     }
@@ -355,7 +355,7 @@ impl OutgoingRequests {
         body: Bytes,
         timeout: Duration,
         io: &mut Io<'_>,
-    ) -> Result<(), RequestError> {
+    ) -> Result<(), CallError> {
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         let request = OutgoingRequest {
             to,
@@ -378,14 +378,14 @@ impl OutgoingRequests {
             // A ping is still sent, because its purpose is to find out whether the member is really
             // gone.
             Target::Member(member) if !is_local && io.view.is_gone(&member) => {
-                return Err(RequestError::Unreachable(LinkError::NotLive));
+                return Err(CallError::Unreachable(LinkError::NotLive));
             }
             Target::Member(member) | Target::Echo(member)
                 if !is_local && io.is_unknown(&member) =>
             {
-                return Err(RequestError::UnknownMember);
+                return Err(CallError::UnknownMember);
             }
-            _ if !budget.admits(&request.account, &request.flow) => return Err(RequestError::Busy),
+            _ if !budget.admits(&request.account, &request.flow) => return Err(CallError::Busy),
             _ => {}
         }
 
@@ -443,14 +443,14 @@ impl OutgoingRequests {
         if let Some((id, verdict)) = self.permits.next(now) {
             match verdict {
                 Verdict::Admitted => self.start(id, io),
-                Verdict::Shed => self.end(id, Err(RequestError::Busy), io),
+                Verdict::Shed => self.end(id, Err(CallError::Busy), io),
             }
             return true;
         }
 
         match self.links.next(now, |route| window(route, &self.deferred, io)) {
             Some((id, Verdict::Admitted)) => self.wait_for_stream(id, io),
-            Some((id, Verdict::Shed)) => self.end(id, Err(RequestError::Busy), io),
+            Some((id, Verdict::Shed)) => self.end(id, Err(CallError::Busy), io),
             None => return false,
         }
         true
@@ -466,13 +466,13 @@ impl OutgoingRequests {
     /// Fails the requests to a member that wait for a permit, or for their link's window.
     pub(crate) fn fail_queued(&mut self, to: MemberId, error: LinkError, io: &mut Io<'_>) {
         for id in [self.permits.waiting(&to), self.links.waiting(to)].concat() {
-            self.end(id, Err(RequestError::Unreachable(error)), io);
+            self.end(id, Err(CallError::Unreachable(error)), io);
         }
     }
 
     /// Fails a request to the local member that has waited too long for its handler.
     pub(super) fn shed_locally(&mut self, id: RequestId, io: &mut Io<'_>) {
-        self.complete(id, Err(RequestError::Busy), io);
+        self.complete(id, Err(CallError::Busy), io);
     }
 
     /// Completes a request to the local member with its handler's response.
@@ -509,7 +509,7 @@ impl OutgoingRequests {
     /// and connected.
     pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
         if io.view.is_revoked(&to) {
-            self.end(id, Err(RequestError::UnknownMember), io);
+            self.end(id, Err(CallError::UnknownMember), io);
             return;
         }
 
@@ -576,24 +576,24 @@ impl OutgoingRequests {
                 }
                 io.dials.wait_for_stream(to, request.class(), Waiter::Request(id));
             }
-            Reset::Busy => self.end(id, Err(RequestError::Refused), io),
+            Reset::Busy => self.end(id, Err(CallError::Refused), io),
             Reset::Refused => {
                 let (class, route) = (request.class(), request.route(to));
-                self.end(id, Err(RequestError::Refused), io);
+                self.end(id, Err(CallError::Refused), io);
 
                 // The queued requests would be refused too, or lost when a stopping peer closes its link.
                 while let Some(Waiter::Request(id)) = io.dials.take_first(&to, &class) {
-                    self.end(id, Err(RequestError::Refused), io);
+                    self.end(id, Err(CallError::Refused), io);
                 }
                 let mut queued = self.links.waiting_on(&route);
                 if Purpose::of(&route.flow) == Purpose::Request {
                     queued.extend(self.permits.waiting_on(&route.flow.topic, &to));
                 }
                 for id in queued {
-                    self.end(id, Err(RequestError::Refused), io);
+                    self.end(id, Err(CallError::Refused), io);
                 }
             }
-            Reset::Dropped | Reset::Code(_) => self.end(id, Err(RequestError::Lost), io),
+            Reset::Dropped | Reset::Code(_) => self.end(id, Err(CallError::Lost), io),
         }
     }
 
@@ -635,7 +635,7 @@ impl OutgoingRequests {
 
         match outcome {
             _ if request.response.len() > request.response_max() => {
-                self.end(id, Err(RequestError::ResponseTooLarge), io)
+                self.end(id, Err(CallError::ResponseTooLarge), io)
             }
             Read::Finished => {
                 let response = std::mem::take(&mut request.response);
@@ -658,27 +658,27 @@ impl OutgoingRequests {
         self.responses.set(from, id, before, request.charged);
 
         if self.responses.usage(&from) > RESPONSE_BYTES_FROM_PEER {
-            self.end(id, Err(RequestError::Lost), io);
+            self.end(id, Err(CallError::Lost), io);
         }
         while self.responses.total() > RESPONSE_BYTES_TOTAL {
             let Some((_, largest, _)) = self.responses.largest() else { return };
-            self.end(largest, Err(RequestError::Lost), io);
+            self.end(largest, Err(CallError::Lost), io);
         }
     }
 
     /// Fails all requests whose deadline has passed.
     pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
-            self.end(id, Err(RequestError::Timeout), io);
+            self.end(id, Err(CallError::Timeout), io);
         }
     }
 
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
         while let Some((&id, request)) = self.requests.first_key_value() {
             let error = if request.may_have_arrived(io) {
-                RequestError::Cancelled
+                CallError::Cancelled
             } else {
-                RequestError::Stopped
+                CallError::Stopped
             };
             self.end(id, Err(error), io);
         }
@@ -688,7 +688,7 @@ impl OutgoingRequests {
     pub(crate) fn end(
         &mut self,
         id: RequestId,
-        mut result: Result<Bytes, RequestError>,
+        mut result: Result<Bytes, CallError>,
         io: &mut Io<'_>,
     ) {
         let Some(request) = self.requests.get(&id) else { return };
@@ -706,7 +706,7 @@ impl OutgoingRequests {
     }
 
     /// Releases everything that a request holds, and reports `result`.
-    fn complete(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
+    fn complete(&mut self, id: RequestId, result: Result<Bytes, CallError>, io: &mut Io<'_>) {
         let Some(mut request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
         self.budgets[request.size()].release(&request.account, &request.flow, request.cost());
@@ -744,7 +744,7 @@ impl OutgoingRequests {
         &mut self,
         id: RequestId,
         request: &OutgoingRequest,
-        result: &Result<Bytes, RequestError>,
+        result: &Result<Bytes, CallError>,
         now: Mono,
     ) {
         let exit = exit_of(result);
@@ -760,10 +760,10 @@ impl OutgoingRequests {
         match result {
             _ if Purpose::of(&request.flow) != Purpose::Request => {}
             _ if exit == Exit::Abandoned => self.timeouts.on_timed_out(topic, now),
-            Err(RequestError::Remote(Failure { code: Code::Timeout, .. })) => {
+            Err(CallError::Remote(Failure { code: Code::Timeout, .. })) => {
                 self.timeouts.on_timed_out(topic, now)
             }
-            Ok(_) | Err(RequestError::Remote(_)) => self.timeouts.on_completed(topic, now),
+            Ok(_) | Err(CallError::Remote(_)) => self.timeouts.on_completed(topic, now),
             Err(_) => {}
         }
     }
@@ -778,32 +778,30 @@ fn window(route: &Route, deferred: &Usage<Route>, io: &Io<'_>) -> usize {
     if is_blocked { 0 } else { links::window(route, io) }
 }
 
-fn exit_of(result: &Result<Bytes, RequestError>) -> Exit {
+fn exit_of(result: &Result<Bytes, CallError>) -> Exit {
     match result {
-        Err(RequestError::Timeout | RequestError::NotSent | RequestError::Cancelled) => {
-            Exit::Abandoned
-        }
+        Err(CallError::Timeout | CallError::NotSent | CallError::Cancelled) => Exit::Abandoned,
         _ => Exit::Done,
     }
 }
 
-/// Decodes a response. A malformed response is reported as [`RequestError::Lost`].
-fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
+/// Decodes a response. A malformed response is reported as [`CallError::Lost`].
+fn parse(mut response: Bytes) -> Result<Bytes, CallError> {
     match response.first() {
         Some(&REPLY_BODY) => {
             response.advance(1);
             Ok(response)
         }
         Some(&REPLY_FAILURE) => match response[1..].split_first_chunk::<4>() {
-            Some((code, _)) if Code::Busy == u32::from_be_bytes(*code) => Err(RequestError::Busy),
+            Some((code, _)) if Code::Busy == u32::from_be_bytes(*code) => Err(CallError::Busy),
             Some((code, text)) => {
                 let text = &text[..text.len().min(FAILURE_TEXT_MAX)];
                 let text = String::from_utf8_lossy(text).into_owned();
-                Err(RequestError::Remote(Failure::new(u32::from_be_bytes(*code), text)))
+                Err(CallError::Remote(Failure::new(u32::from_be_bytes(*code), text)))
             }
-            None => Err(RequestError::Lost),
+            None => Err(CallError::Lost),
         },
-        Some(&REPLY_TOO_LARGE) => Err(RequestError::ResponseTooLarge),
-        _ => Err(RequestError::Lost),
+        Some(&REPLY_TOO_LARGE) => Err(CallError::ResponseTooLarge),
+        _ => Err(CallError::Lost),
     }
 }

@@ -56,7 +56,7 @@ fn received(world: &mut World, n: u8) -> Vec<(RequestToken, MemberId, Vec<u8>)> 
 }
 
 /// Returns all results reported for a request. There should be at most one.
-fn results(world: &mut World, n: u8, request: RequestId) -> Vec<Result<Vec<u8>, RequestError>> {
+fn results(world: &mut World, n: u8, request: RequestId) -> Vec<Result<Vec<u8>, CallError>> {
     let reply = |event: &NodeEvent| match event {
         NodeEvent::Reply { id, result, .. } if *id == request => {
             Some(result.clone().map(Vec::from))
@@ -73,7 +73,7 @@ fn wait_for_request(world: &mut World, n: u8) -> RequestToken {
 
 /// Waits for the result of a request, then runs for another minute to check that no second result
 /// follows.
-fn wait_for_result(world: &mut World, n: u8, request: RequestId) -> Result<Vec<u8>, RequestError> {
+fn wait_for_result(world: &mut World, n: u8, request: RequestId) -> Result<Vec<u8>, CallError> {
     world.until(|world| !results(world, n, request).is_empty());
     world.run(Duration::from_secs(60));
     let mut results = results(world, n, request);
@@ -162,7 +162,7 @@ fn failure_carries_code_and_truncated_text() {
     let token = wait_for_request(&mut world, 2);
     let text = "é".repeat(FAILURE_TEXT_MAX);
     respond(&mut world, 2, token, Err(Failure::new(418, text)));
-    let Err(RequestError::Remote(failure)) = wait_for_result(&mut world, 1, request) else {
+    let Err(CallError::Remote(failure)) = wait_for_result(&mut world, 1, request) else {
         panic!("expected a remote failure")
     };
     assert_eq!((failure.code, failure.text), (418.into(), "é".repeat(FAILURE_TEXT_MAX / 2)));
@@ -179,7 +179,7 @@ fn request_times_out_and_late_response_is_ignored() {
     world.run(Duration::from_secs(1));
     assert!(world.end(2).app.streams.len() == 0, "responder should have dropped the stream");
     respond(&mut world, 2, token, Ok(b"late".to_vec()));
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Timeout));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(CallError::Timeout));
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn cancelled_request_is_dropped_on_both_sides() {
     let now = world.at();
     let end = world.end(1);
     end.session(now).requests().cancel(request);
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Cancelled));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(CallError::Cancelled));
     assert!(world.end(2).app.streams.len() == 0);
     assert_eq!(world.end(2).app.parts.incoming.usage().count(), 0);
 }
@@ -201,13 +201,13 @@ fn oversized_bodies_are_never_sent() {
     let request = send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX + 1], LONG);
     assert_eq!(
         wait_for_result(&mut world, 1, request),
-        Err(RequestError::TooLarge { limit: REQUEST_MAX })
+        Err(CallError::TooLarge { limit: REQUEST_MAX })
     );
     assert!(received(&mut world, 2).is_empty());
     let request = send_request(&mut world, 1, 2, b"?", LONG);
     let token = wait_for_request(&mut world, 2);
     respond(&mut world, 2, token, Ok(vec![0; REQUEST_MAX + 1]));
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::ResponseTooLarge));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(CallError::ResponseTooLarge));
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn request_to_unknown_member_fails_immediately() {
     let mut world = World::new(1);
     let request = send_request(&mut world, 1, 99, b"?", LONG);
     world.settle();
-    assert_eq!(results(&mut world, 1, request), [Err(RequestError::UnknownMember)]);
+    assert_eq!(results(&mut world, 1, request), [Err(CallError::UnknownMember)]);
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn requests_to_unreachable_member_fail() {
         world.until(|world| !results(world, 1, request).is_empty());
         assert_eq!(
             results(&mut world, 1, request),
-            [Err(RequestError::Unreachable(LinkError::TimedOut))]
+            [Err(CallError::Unreachable(LinkError::TimedOut))]
         );
     }
 }
@@ -237,7 +237,7 @@ fn request_from_unadmitted_member_is_refused() {
     let mut world = World::pair();
     world.end(2).view.admits = false;
     let request = send_request(&mut world, 1, 2, b"?", LONG);
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Refused));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(CallError::Refused));
     assert!(received(&mut world, 2).is_empty());
     assert_eq!(world.end(2).app.counters().requests_refused, 1);
 }
@@ -248,7 +248,7 @@ fn lost_link_fails_pending_requests() {
     let request = send_request(&mut world, 1, 2, b"?", Duration::from_secs(300));
     wait_for_request(&mut world, 2);
     world.blackholed.insert(2);
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Lost));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(CallError::Lost));
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn hung_peer_exhausts_only_its_own_share_of_the_outgoing_budget() {
     let is_busy = |world: &mut World, to| {
         let request = send_request(world, 1, to, &[7; SMALL_MAX], LONG);
         world.settle();
-        results(world, 1, request) == [Err(RequestError::Busy)]
+        results(world, 1, request) == [Err(CallError::Busy)]
     };
 
     let admitted = (0..).take_while(|_| !is_busy(&mut world, 2)).count();
@@ -557,7 +557,7 @@ fn incomplete_responses_are_bounded() {
     world.run(Duration::from_secs(1));
     let ended = requests
         .iter()
-        .filter(|request| results(&mut world, 1, **request) == [Err(RequestError::Lost)]);
+        .filter(|request| results(&mut world, 1, **request) == [Err(CallError::Lost)]);
     assert!(ended.count() >= 3);
     let request = send_request(&mut world, 1, 3, b"one", LONG);
     let token = wait_for_request(&mut world, 3);
@@ -624,30 +624,30 @@ fn failed_request_by_address_reports_one_result() {
     let unreachable = send_to_addr(&mut world, 1, addr(9));
     assert_eq!(
         wait_for_result(&mut world, 1, unreachable),
-        Err(RequestError::Unreachable(LinkError::TimedOut))
+        Err(CallError::Unreachable(LinkError::TimedOut))
     );
     assert_eq!(responder(&mut world, 1, unreachable), None);
     let to_self = send_to_addr(&mut world, 1, addr(1));
     assert_eq!(
         wait_for_result(&mut world, 1, to_self),
-        Err(RequestError::Unreachable(LinkError::Authentication))
+        Err(CallError::Unreachable(LinkError::Authentication))
     );
     let cancelled = send_to_addr(&mut world, 1, addr(9));
     let now = world.at();
     let end = world.end(1);
     end.session(now).requests().cancel(cancelled);
-    assert_eq!(wait_for_result(&mut world, 1, cancelled), Err(RequestError::Cancelled));
+    assert_eq!(wait_for_result(&mut world, 1, cancelled), Err(CallError::Cancelled));
     let (now, short) = (world.at(), Duration::from_secs(1));
     let end = world.end(1);
     let late = end.session(now).requests().send(addr(9), "?".into(), short);
-    assert_eq!(wait_for_result(&mut world, 1, late), Err(RequestError::NotSent));
+    assert_eq!(wait_for_result(&mut world, 1, late), Err(CallError::NotSent));
     // A member of another cluster counts as unreachable.
     let outsider = identity(&authority(1), 7);
     world.start_as(7, &outsider);
     let foreign = send_to_addr(&mut world, 1, addr(7));
     assert_eq!(
         wait_for_result(&mut world, 1, foreign),
-        Err(RequestError::Unreachable(LinkError::Authentication))
+        Err(CallError::Unreachable(LinkError::Authentication))
     );
 }
 
@@ -667,7 +667,7 @@ fn echo_is_handled_without_notifying_application() {
     let ping = end.session(now).requests().send(Target::Echo(id(2)), Bytes::new(), LONG);
     assert_eq!(
         wait_for_result(&mut world, 1, ping),
-        Err(RequestError::Refused),
+        Err(CallError::Refused),
         "only live members should get a response"
     );
 }

@@ -104,7 +104,7 @@ fn outcome(event: &NodeEvent) -> Option<Result<(), LinkError>> {
         | NodeEvent::Reply { result: Ok(_), .. }
         | NodeEvent::Stream(StreamEvent::Connected { result: Ok(()), .. }) => Some(Ok(())),
         NodeEvent::Sent { result: Err(SendError::Unreachable(error)), .. }
-        | NodeEvent::Reply { result: Err(RequestError::Unreachable(error)), .. }
+        | NodeEvent::Reply { result: Err(CallError::Unreachable(error)), .. }
         | NodeEvent::Stream(StreamEvent::Connected {
             result: Err(StreamError::Unreachable(error)),
             ..

@@ -8,7 +8,7 @@ mod succession;
 use self::network::*;
 use super::*;
 use crate::{
-    Failure, RequestError, RequestId, RequestToken,
+    CallError, Failure, RequestId, RequestToken,
     pki::{Authority, Identity},
 };
 use ifrit_core::{Command, Lane, Notification, internals::FRAME_WORK, view::State};
@@ -220,7 +220,7 @@ impl World {
         })
     }
 
-    fn reply(&self, n: u8, request: RequestId) -> Option<Result<Vec<u8>, RequestError>> {
+    fn reply(&self, n: u8, request: RequestId) -> Option<Result<Vec<u8>, CallError>> {
         self.ends[&n].events.iter().find_map(|event| match event {
             NodeEvent::Reply { id, result, .. } if *id == request => {
                 Some(result.clone().map(Vec::from))
@@ -361,7 +361,7 @@ fn requests_are_routed_by_member_id() {
     world.until(|world| world.reply(2, request).is_some());
     assert_eq!(world.reply(2, request), Some(Ok(b"the third".to_vec())));
     let unknown = world.send_request(2, 40, b"?");
-    assert_eq!(world.reply(2, unknown), Some(Err(RequestError::UnknownMember)));
+    assert_eq!(world.reply(2, unknown), Some(Err(CallError::UnknownMember)));
 }
 
 #[test]
@@ -421,7 +421,7 @@ fn stopped_node_cancels_requests_and_goes_idle() {
     let now = world.at();
     world.end(1).close(now);
     world.settle();
-    assert_eq!(world.reply(1, request), Some(Err(RequestError::Cancelled)));
+    assert_eq!(world.reply(1, request), Some(Err(CallError::Cancelled)));
     assert_eq!(world.ends[&1].deadline, None);
     let late = world.send_request(1, 2, b"?");
     assert_eq!(world.reply(1, late).map(|end| end.is_err()), Some(true));
