@@ -186,8 +186,8 @@ fn api_and_library_agree_on_owners() {
     let library = Attacker::hijack(&site);
     library.runtime.block_on(library.client.wait_for(|view| view.live() == 5)).unwrap();
     for key in (0..8).map(|n| format!("user/{n}")) {
-        let expected = library.runtime.block_on(library.client.with_role("web").owners(&key, 2));
-        let expected = Vec::from_iter(expected.unwrap().iter().map(|it| it.id.to_string()));
+        let web = library.client.snapshot().among(|member| member.has_role("web"));
+        let expected = Vec::from_iter(web.owners(&key, 2).iter().map(|it| it.id.to_string()));
         let rows = site.front.api(&format!("GET owners/{key}?role=web&count=2"), "").json();
         assert_eq!(json!([rows[0]["id"], rows[1]["id"]]), json!(expected));
     }

@@ -30,7 +30,7 @@ async fn chat() -> Result<(), Error> {
     let broadcasts = me.broadcasts();
     let events = me.events();
     me.joined().await?;
-    println!("* {} peers online", me.peers().await?.len());
+    println!("* {} peers online", me.snapshot().peers().count());
 
     // All three run concurrently, until the input ends or one of them fails.
     let printing = future::or(print_broadcasts(&me, broadcasts), print_events(events));
@@ -55,10 +55,10 @@ async fn print_broadcasts(me: &Client, mut broadcasts: Broadcasts) -> Result<(),
             Broadcast::Message { author, body, .. } => {
                 // Replace control characters, so that peers cannot inject escape sequences.
                 let line = String::from_utf8_lossy(&body).replace(char::is_control, "?");
-                println!("{}: {line}", name_of(me, author).await?);
+                println!("{}: {line}", name_of(me, author));
             }
             Broadcast::Missed { author, from, to, .. } => {
-                println!("* missed {} lines from {}", to - from, name_of(me, author).await?);
+                println!("* missed {} lines from {}", to - from, name_of(me, author));
             }
             _ => {}
         }
@@ -78,7 +78,7 @@ async fn print_events(mut events: Events) -> Result<(), Error> {
 
 /// Returns a member's name followed by its short id, which distinguishes members with the same
 /// name.
-async fn name_of(me: &Client, member: MemberId) -> Result<String, Error> {
-    let name = me.member(member).await?.and_then(|member| member.label()).unwrap_or_default();
-    Ok(format!("{name} ({})", member.short()))
+fn name_of(me: &Client, member: MemberId) -> String {
+    let name = me.snapshot().member(member).and_then(|member| member.label()).unwrap_or_default();
+    format!("{name} ({})", member.short())
 }

@@ -25,7 +25,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
     .await?;
     let [alice, bob, carol] = cluster.members() else { unreachable!("there are three names") };
 
-    for peer in alice.peers().await? {
+    for peer in alice.snapshot().peers() {
         println!("alice sees that {peer}");
     }
 

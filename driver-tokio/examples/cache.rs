@@ -13,9 +13,9 @@
 
 use futures_util::StreamExt;
 use ifrit::{
-    Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot, error::CallError,
+    Builder, Bytes, Client, Context, Failure, Handlers, MemberId, Runtime, Snapshot,
+    error::CallError,
 };
-use ifrit_driver::Builder;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -106,12 +106,13 @@ impl Cache {
     /// Sends `KEY=VALUE` or `KEY` to the key's owner, which may be this member.
     pub(crate) async fn request(&self, command: &str) -> Result<String, Error> {
         for _ in 0..ATTEMPTS {
-            let owner = self.me.owner(key_of(command)).await?.ok_or("this member is not ready")?;
-            match self.me.request(owner.id, command.to_owned()).await {
+            let owner =
+                self.me.snapshot().owner(key_of(command)).ok_or("this member is not ready")?.id;
+            match self.me.request(owner, command.to_owned()).await {
                 // Replace control characters, so that peers cannot inject escape sequences.
                 Ok(reply) => {
                     let reply = String::from_utf8_lossy(&reply).replace(char::is_control, "?");
-                    return Ok(format!("{reply} (from {})", owner.id.short()));
+                    return Ok(format!("{reply} (from {})", owner.short()));
                 }
                 Err(CallError::Remote(failure)) if failure.code == WRONG_OWNER => {}
                 Err(CallError::Refused | CallError::Unreachable(_)) => {}
@@ -128,8 +129,7 @@ impl Cache {
 
         while !self.shard.entries().is_empty() {
             // The last member has nobody to hand its entries to.
-            let members = self.me.members().await?;
-            if !members.iter().any(|member| member.state.is_live() && member.id != self.me.id()) {
+            if self.me.snapshot().members().all(|member| member.id == self.me.id()) {
                 break;
             }
             sleep(RETRY_DELAY).await;
@@ -139,7 +139,7 @@ impl Cache {
 
     /// Moves entries to their owners after each change of membership, until the member stops.
     async fn keep_balanced(self) -> Result<(), Error> {
-        let mut watch = self.me.watch().await?;
+        let mut watch = self.me.watch();
         let mut latest = watch.next().await;
         let (mut owners, mut changed_at) = (Vec::new(), Instant::now());
 
@@ -231,7 +231,7 @@ impl Shard {
         }
 
         me.joined().await?;
-        if !me.owns(key).await? {
+        if !me.snapshot().owns(key) {
             return Err(Failure::new(WRONG_OWNER, "another member owns this key: retry"));
         }
 
@@ -246,7 +246,7 @@ impl Shard {
     async fn read(&self, me: &Client, key: &str) -> Result<String, Failure> {
         let mut found = self.entries().get(key).cloned();
         if found.is_none() {
-            let holders = self.possible_holders(me, key).await?;
+            let holders = self.possible_holders(&me.snapshot(), key);
             let mut replies =
                 me.topic("peek")?.request_each(holders, key.to_owned()).timeout(PEEK_TIMEOUT);
 
@@ -262,22 +262,21 @@ impl Shard {
         let found = found.max(self.entries().get(key).cloned());
         match found {
             Some(entry) => Ok(entry.value),
-            None if me.owns(key).await? => Err(Failure::new(NOT_FOUND, "not in the cache")),
+            None if me.snapshot().owns(key) => Err(Failure::new(NOT_FOUND, "not in the cache")),
             None => Err(Failure::new(WRONG_OWNER, "another member owns this key: retry")),
         }
     }
 
     /// Returns the members that may still have the entry of a key. If several members have joined at once, or a
     /// partition has healed, that can be any of them.
-    async fn possible_holders(&self, me: &Client, key: &str) -> Result<Vec<MemberId>, Failure> {
-        let mut members = me.members().await?;
-        members.retain(|member| member.state.is_live() && member.id != me.id());
+    fn possible_holders(&self, snapshot: &Snapshot, key: &str) -> Vec<MemberId> {
+        let mut members = Vec::from_iter(snapshot.members().filter(|it| it.id != snapshot.me().id));
 
         if self.is_settled.load(Ordering::Relaxed) {
-            let next_in_line = me.owners(key, 2).await?.pop().map(|member| member.id);
+            let next_in_line = snapshot.owners(key, 2).pop().map(|member| member.id);
             members.retain(|member| member.is_draining || Some(member.id) == next_in_line);
         }
-        Ok(members.iter().map(|member| member.id).collect())
+        members.iter().map(|member| member.id).collect()
     }
 
     async fn on_peek(self, key: Bytes) -> Result<String, Failure> {
@@ -287,8 +286,7 @@ impl Shard {
 
     /// Takes over a batch of entries. A draining member refuses them, because it may be about to leave.
     async fn on_move(self, context: Context, body: Bytes) -> Result<&'static str, Failure> {
-        let me = context.client()?;
-        if me.member(me.id()).await?.is_none_or(|me| me.is_draining) {
+        if context.client()?.snapshot().me().is_draining {
             return Err(Failure::new(WRONG_OWNER, "this member is draining"));
         }
 

@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     .await?;
     let [alice, bob, carol] = cluster.members() else { unreachable!("there are three names") };
 
-    for peer in alice.peers().await? {
+    for peer in alice.snapshot().peers() {
         println!("alice sees that {peer}");
     }
 

@@ -97,7 +97,7 @@ async fn on_input(me: &Client, register: &Register, input: &str) -> Result<(), E
 ///
 /// This trusts that peer. To do without, store each write with a signature from [`Client::sign`].
 async fn catch_up(me: &Client, register: &Register) -> Result<(), Error> {
-    for peer in me.peers().await? {
+    for peer in me.snapshot().peers() {
         let Ok(snapshot) = me.request(peer.id, "all").await else { continue };
 
         for line in String::from_utf8_lossy(&snapshot).lines() {

@@ -68,17 +68,16 @@ async fn serve_http(me: &Client, addr: &str) -> Result<(), Error> {
 
 /// Counts a visit on the member that owns `name`, which may be the local member.
 async fn visit(State(me): State<Client>, Path(name): Path<String>) -> Result<String, HttpError> {
-    let Some(owner) = me.owner(&name).await.map_err(unavailable)? else {
-        return Err(unavailable("no live members"));
-    };
+    let snapshot = me.snapshot();
+    let owner = snapshot.owner(&name).ok_or_else(|| unavailable("this member is not ready"))?;
 
     let reply = me.request(owner.id, name.clone()).await.map_err(unavailable)?;
     let count = String::from_utf8_lossy(&reply);
     Ok(format!("{name} was here {count} times, according to {}\n", owner.id.short()))
 }
 
-async fn members(State(me): State<Client>) -> Result<Json<Vec<Member>>, HttpError> {
-    me.members().await.map(Json).map_err(unavailable)
+async fn members(State(me): State<Client>) -> Json<Vec<Member>> {
+    Json(me.snapshot().members().cloned().collect())
 }
 
 fn unavailable(error: impl ToString) -> HttpError {

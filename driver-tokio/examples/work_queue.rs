@@ -87,14 +87,14 @@ impl Scheduler {
     /// Runs until all jobs are done.
     async fn run(mut self, me: &Client) -> Result<(), Error> {
         // The first snapshot reports every live member as added.
-        let mut watch = me.watch().await?;
+        let mut watch = me.watch();
 
         while !self.queue.is_empty() || !self.busy.is_empty() {
             self.assign_jobs(me).await?;
 
             tokio::select! {
                 biased; // a random order would make simulated runs irreproducible
-                snapshot = watch.next() => self.on_changes(snapshot.ok_or("the member has stopped")?),
+                snapshot = watch.next() => self.on_changes(&snapshot.ok_or("the member has stopped")?),
                 Some(joined) = self.requests.join_next() => {
                     // An error means that the request was cancelled.
                     if let Ok(outcome) = joined {
@@ -119,8 +119,8 @@ impl Scheduler {
         Ok(())
     }
 
-    fn on_changes(&mut self, snapshot: Snapshot) {
-        for change in snapshot.changes {
+    fn on_changes(&mut self, snapshot: &Snapshot) {
+        for change in snapshot.changes() {
             match change {
                 Change::Added(member) if member.tag("role") == Some("worker") => {
                     self.idle.insert(member.id);
@@ -137,7 +137,7 @@ impl Scheduler {
         let Some(Assignment { job, request }) = self.busy.remove(&member.id) else { return };
 
         // The worker will not reply, so do not wait for the request to time out.
-        println!("requeueing {}: {} is {}", job.display(), member.id, member.state);
+        println!("requeueing {}: {} takes no more work", job.display(), member.id);
         request.abort();
         self.queue.push_front(job);
     }

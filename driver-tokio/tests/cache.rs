@@ -1,6 +1,10 @@
-//! Runs the tests of the example `cache`. With `test = true`, Cargo would not build the program, which the command's
+//! Runs the tests of the two caches. With `test = true`, Cargo would not build their programs, which the command's
 //! tests run.
 
 #[path = "../examples/cache.rs"]
 #[expect(dead_code, reason = "the tests do not call `main`")]
 mod cache;
+
+#[path = "../examples/simple_cache.rs"]
+#[expect(dead_code, reason = "the tests do not call `main`")]
+mod simple_cache;

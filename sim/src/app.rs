@@ -25,7 +25,7 @@
 //! });
 //! net.crash(3);
 //! net.run_for(Duration::from_secs(20)); // takes far less in real time
-//! assert_eq!(net.run(members[0].peers()).unwrap().len(), 2);
+//! assert_eq!(members[0].snapshot().peers().count(), 2);
 //! ```
 //!
 //! A panic in any task or handler fails the test, unless you call [`Simulation::allow_panics`].

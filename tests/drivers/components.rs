@@ -104,17 +104,14 @@ pub(crate) async fn owners_can_be_restricted_to_a_subset<D: Driver>() {
     }
     cluster.converge::<D>().await;
     let is_stock = |member: &ifrit_node::Member| member.tag("role") == Some("stock");
+    let all = cluster.members[0].snapshot();
     for member in &cluster.members {
-        let live = member.watch().await.expect("member is running").next().await;
-        let live = live.expect("member is running");
+        let stock = member.snapshot().among(is_stock);
         for key in 0..50u8 {
-            let owner = member.among(is_stock).owner([key]).await.expect("member is running");
-            let ranked = cluster.members[0].owners([key], 4).await.expect("member is running");
-            let expected = ranked.into_iter().find(is_stock).map(|member| member.id);
-            assert_eq!(owner.map(|member| member.id), expected);
-            assert_eq!(live.owner_among([key], is_stock).map(|member| member.id), expected);
+            let expected = all.owners([key], 4).into_iter().find(|member| is_stock(member));
+            assert_eq!(stock.owner([key]).map(|it| it.id), expected.map(|it| it.id));
         }
-        assert_eq!(member.among(|_| false).owner("key").await, Ok(None));
+        assert_eq!(stock.among(|_| false).owner("key"), None);
     }
     cluster.stop::<D>().await;
 }
@@ -146,7 +143,7 @@ pub(crate) async fn restart_tries_previous_port_and_is_visible<D: Driver>() {
 pub(crate) async fn host_name_is_resolved_and_advertised<D: Driver>() {
     let mut cluster = Cluster::new();
     let member = cluster.add::<D>(|builder| builder.advertise_host("localhost:7946")).await;
-    let own = member.member(member.id()).await.expect("member is running").expect("own note");
+    let own = member.snapshot().member(member.id()).cloned().expect("own note");
     assert!(own.addrs.contains(&([127, 0, 0, 1], 7946).into()), "{own:?}");
     cluster.stop::<D>().await;
 }
@@ -157,7 +154,7 @@ pub(crate) async fn own_tags_are_read_back_and_changed_singly<D: Driver>() {
     let id = member.id();
     for key in ["a", "b", "c"] {
         member.set_tag(key, "1").await.expect("tag is valid");
-        let own = member.member(id).await.expect("member is running").expect("own note");
+        let own = member.snapshot().member(id).cloned().expect("own note");
         assert_eq!((own.tag(key), own.declared_name.as_deref()), (Some("1"), Some("db-1")));
     }
     member.remove_tag("old").await.expect("member is running");

@@ -141,7 +141,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
             .await;
         assert_responds::<D>(&client, id).await;
         program.wait_for_line("reply: a member on a driver");
-        epoch = client.member(id).await.expect("member is running").expect("member is known").epoch;
+        epoch = client.snapshot().member(id).cloned().expect("member is known").epoch;
         running = Some(program);
     }
     cluster.stop::<D>().await;

@@ -56,7 +56,7 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
     };
     let (waited, stopped) = D::within("stop", join(forever, stop)).await;
     assert_eq!((waited, stopped), (Err(Stopped), Ok(())));
-    assert_eq!(member.members().await, Err(Stopped));
+    assert_eq!(member.snapshot().readiness(), Err(Stopped));
     assert_eq!(member.stop().await, Err(Stopped.into()));
     assert!(member.set_tags([("role", "new")]).await.is_err());
     assert_eq!(member.request(target, "hello").await, Err(CallError::Stopped));
@@ -103,12 +103,8 @@ pub(crate) async fn wildcard_bind_advertises_reachable_address<D: Driver>() {
         .start()
         .await
         .expect("member starts");
-    let own = one
-        .member(one.id())
-        .await
-        .expect("member is running")
-        .expect("view contains the local member")
-        .addrs;
+    let own =
+        one.snapshot().member(one.id()).cloned().expect("view contains the local member").addrs;
     assert!(
         own.len() == 1 && !own[0].ip().is_unspecified() && own[0].port() == one.local_addr().port(),
         "{own:?}"
@@ -129,7 +125,7 @@ pub(crate) async fn wildcard_bind_advertises_reachable_address<D: Driver>() {
         one.set_addrs(other).await.expect("addresses are valid");
         one.set_addrs(Vec::new()).await.expect("address is detected again");
         assert_eq!(
-            one.member(one.id()).await.expect("member is running").map(|row| row.addrs).as_ref(),
+            one.snapshot().member(one.id()).cloned().map(|row| row.addrs).as_ref(),
             Some(&own)
         );
     }

@@ -14,17 +14,28 @@ use std::{
 pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let [one, two] = [0, 1].map(|n| cluster.members[n].clone());
-    let mut watch = one.watch().await.expect("member is running");
+    let mut watch = one.watch();
     let first = D::within("initial snapshot", watch.next()).await.expect("member is running");
-    assert!(first.members.keys().eq([&two.id()]) && first.changes.len() == 1, "{first:?}");
+    assert!(
+        first.peers().map(|peer| peer.id).eq([two.id()]) && first.changes().len() == 1,
+        "{first:?}"
+    );
     let three = cluster.add::<D>(|builder| builder.declared_name("three")).await.id();
     let added = D::within("new member", watch.next()).await.expect("member is running");
-    assert!(matches!(&added.changes[..], [Change::Added(row), ..] if row.id == three), "{added:?}");
-    assert_eq!(added.members[&three].declared_name.as_deref(), Some("three"));
+    assert!(
+        matches!(&added.changes()[..], [Change::Added(row), ..] if row.id == three),
+        "{added:?}"
+    );
+    assert_eq!(added.member(three).expect("it was added").declared_name.as_deref(), Some("three"));
     cluster.converge::<D>().await;
     two.set_tags([("role", "db")]).await.expect("tags are valid");
     let tagged = async {
-        while watch.next().await.expect("member is running").members[&two.id()].tag("role")
+        while watch
+            .next()
+            .await
+            .expect("member is running")
+            .member(two.id())
+            .and_then(|it| it.tag("role"))
             != Some("db")
         {}
     };
@@ -33,8 +44,8 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     let left = async {
         loop {
             let live = watch.next().await.expect("member is running");
-            if let Some(Change::Removed(row)) = live.changes.last() {
-                return (live.members.len(), row.id, row.is_draining);
+            if let Some(Change::Removed(row)) = live.changes().last() {
+                return (live.peers().count(), row.id, row.is_draining);
             }
         }
     };
@@ -42,8 +53,7 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     let id = two.id();
     let has_left = one.wait_for(move |view| view.state_of(&id) == Some(ifrit_driver::State::Left));
     D::within("departure", has_left).await.expect("member is running");
-    let peers = one.peers().await.expect("member is running");
-    assert_eq!(peers.iter().map(|peer| peer.id).collect::<Vec<_>>(), [three]);
+    assert_eq!(one.snapshot().peers().map(|peer| peer.id).collect::<Vec<_>>(), [three]);
     cluster.stop::<D>().await;
     assert_eq!(
         D::within("end of stream", async { watch.by_ref().map(drop).count().await }).await,
@@ -77,7 +87,7 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
 pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
     let mut cluster = Cluster::new();
     let handler = |context: Context, key: Bytes| async move {
-        Ok(context.client()?.owns(key).await?.to_string())
+        Ok(context.client()?.snapshot().owns(key).to_string())
     };
     for _ in 0..4 {
         cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
@@ -85,18 +95,17 @@ pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
     cluster.converge::<D>().await;
     let mut owners = BTreeMap::new();
     for key in 0..50u8 {
-        let owners_at = |member: Client| async move {
-            member.owners([key], 2).await.expect("member is running")
+        let owners_at = |member: &Client| {
+            Vec::from_iter(member.snapshot().owners([key], 2).iter().map(|owner| owner.id))
         };
-        let first = owners_at(cluster.members[0].clone()).await;
+        let first = owners_at(&cluster.members[0]);
         assert_eq!(first.len(), 2);
         for member in &cluster.members {
-            let same = owners_at(member.clone()).await;
-            assert!(same.iter().map(|row| row.id).eq(first.iter().map(|row| row.id)), "{key}");
+            assert_eq!(owners_at(member), first, "{key}");
         }
-        let owns = cluster.members[0].request(first[0].id, vec![key]).await;
+        let owns = cluster.members[0].request(first[0], vec![key]).await;
         assert_eq!(owns, Ok("true".into()));
-        owners.insert(key, (first[0].id, first[1].id));
+        owners.insert(key, (first[0], first[1]));
     }
     assert_eq!(
         owners.values().map(|(owner, _)| owner).collect::<BTreeSet<_>>().len(),
@@ -109,12 +118,7 @@ pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
     leaver.leave().await.expect("member was running");
     cluster.converge::<D>().await;
     for (key, (owner, next)) in owners {
-        let now = cluster.members[0]
-            .owner([key])
-            .await
-            .expect("member is running")
-            .expect("three members are live")
-            .id;
+        let now = cluster.members[0].snapshot().owner([key]).expect("three members are live").id;
         assert_eq!(now, if owner == id { next } else { owner });
     }
     cluster.stop::<D>().await;
@@ -146,7 +150,7 @@ pub(crate) async fn history_records_epoch_of_each_event<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let [one, two] = [0, 1].map(|n| cluster.members[n].clone());
     let epoch = |member: Option<Member>| member.expect("member is known").epoch;
-    let before = epoch(one.member(two.id()).await.expect("member is running"));
+    let before = epoch(one.snapshot().member(two.id()).cloned());
     two.set_tags([("role", "db")]).await.expect("tags are valid");
     let id = two.id();
     let has_changed =

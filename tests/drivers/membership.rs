@@ -274,12 +274,8 @@ pub(crate) async fn restarted_member_rejoins_with_higher_epoch<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(MEMBERS).await;
     let crashed = cluster.members.pop().expect("cluster is not empty");
     let id = crashed.id();
-    let epoch = crashed
-        .member(id)
-        .await
-        .expect("member is running")
-        .expect("view contains the local member")
-        .epoch;
+    let epoch =
+        crashed.snapshot().member(id).cloned().expect("view contains the local member").epoch;
     crashed.abort().await.expect("member was running");
     cluster
         .wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down))
@@ -319,8 +315,7 @@ pub(crate) async fn tags_propagate_to_all_members<D: Driver>() {
     let seen =
         move |view: View<'_>| view.member(&id).is_some_and(|member| member.tags == b"role=db\n");
     cluster.wait_for_all::<D>("tags everywhere", seen).await;
-    let row =
-        cluster.members[1].member(id).await.expect("member is running").expect("member is known");
+    let row = cluster.members[1].snapshot().member(id).cloned().expect("member is known");
     assert_eq!(row.tag("role"), Some("db"));
     assert!(cluster.members[0].set_tags([("role", "a".repeat(TAGS_MAX))]).await.is_err());
     cluster.stop::<D>().await;

@@ -185,7 +185,7 @@ pub(crate) async fn r18_revocation_propagates_and_persists<D: Driver>() {
     let stopped = cluster.members.remove(1);
     stopped.stop().await.expect("member was running");
     let restarted = cluster.builder::<D>(1).start().await.expect("data directory is unlocked");
-    let stored = restarted.member(id).await.expect("member is running").map(|view| view.state);
+    let stored = restarted.snapshot().member(id).cloned().map(|view| view.state);
     assert_eq!(
         stored,
         Some(State::Revoked),

@@ -29,22 +29,22 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
         builder.start().await.expect("enrolment succeeds")
     };
     let liar = start("liar", Grant::default()).await;
-    let mut watch = liar.watch().await.expect("member is running");
+    let mut watch = liar.watch();
     let admin = start("admin", Grant::default().with_name("admin-1").with_role("admin")).await;
     for member in [&liar, &admin] {
         let joined = member.wait_for(|view| view.is_ready() && view.live() == 2);
         D::within("join", joined).await.expect("member is running");
         for key in 0..16 {
-            let owner = member.with_role("admin").owner([key]).await.expect("member is running");
-            assert_eq!(owner.map(|owner| owner.id), Some(admin.id()));
+            let admins = member.snapshot().among(|member| member.has_role("admin"));
+            assert_eq!(admins.owner([key]).map(|owner| owner.id), Some(admin.id()));
         }
-        let row = member.member(liar.id()).await.expect("member is running");
+        let row = member.snapshot().member(liar.id()).cloned();
         assert_eq!(row.map(|row| (row.name, row.roles.len())), Some((None, 0)));
     }
     loop {
         let live = D::within("watch", watch.next()).await.expect("member is running");
-        if live.members.contains_key(&admin.id()) {
-            assert_eq!(live.me.name, None);
+        if live.member(admin.id()).is_some() {
+            assert_eq!(live.me().name, None);
             break;
         }
     }
@@ -87,7 +87,7 @@ pub(crate) async fn r18_revoked_member_is_not_ready_and_owns_no_keys<D: Driver>(
     let peer = &cluster.members[0];
     assert_eq!(peer.request(revoked.id(), "secret").await, Err(CallError::UnknownMember));
     for key in 0..16 {
-        assert_eq!(revoked.owns([key]).await, Ok(false));
+        assert!(!revoked.snapshot().owns([key]));
     }
     assert!(revoked.joined().await.is_err());
     revoked.stop().await.ok();

@@ -8,9 +8,7 @@
 //! over to their new owners. The bug is that a handed-over counter overwrites any increments that
 //! the new owner has already applied.
 
-use ifrit_driver::{
-    Builder, Bytes, Client, Context, Failure, Handlers, driver::Runtime, error::Stopped,
-};
+use ifrit_driver::{Builder, Bytes, Client, Context, Failure, Handlers, driver::Runtime};
 use ifrit_sim::app::Simulation;
 use std::{
     collections::BTreeMap,
@@ -120,7 +118,7 @@ impl Counters {
         let [op, key, number] = words[..] else {
             return Err(Failure::new(400, "expected `add KEY NUMBER` or `set KEY NUMBER`"));
         };
-        if !context.client()?.owns(key).await? {
+        if !context.client()?.snapshot().owns(key) {
             return Err(Failure::new(421, "another member owns this key: retry the request"));
         }
         let number = number.parse::<u64>()?;
@@ -132,15 +130,15 @@ impl Counters {
     }
 
     /// Hands counters over to their new owners whenever the set of live members changes.
-    async fn hand_over(self, client: Client, has_bug: bool) -> Result<(), Stopped> {
+    async fn hand_over(self, client: Client, has_bug: bool) {
         // The bug: `set` overwrites what the new owner has counted in the meantime.
         let op = if has_bug { "set" } else { "add" };
 
-        let mut watch = client.watch().await?;
+        let mut watch = client.watch();
         while watch.next().await.is_some() {
             let keys: Vec<String> = self.lock().keys().cloned().collect();
             for key in keys {
-                if client.owns(&key).await? {
+                if client.snapshot().owns(&key) {
                     continue;
                 }
 
@@ -148,7 +146,6 @@ impl Counters {
                 request(&client, op, &key, number).await;
             }
         }
-        Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
@@ -159,7 +156,7 @@ impl Counters {
 /// Sends a request to the owner of `key`, retrying until it succeeds.
 async fn request(client: &Client, op: &str, key: &str, number: u64) -> u64 {
     loop {
-        if let Ok(Some(owner)) = client.owner(key).await
+        if let Some(owner) = client.snapshot().owner(key)
             && let Ok(response) = client.request(owner.id, format!("{op} {key} {number}")).await
         {
             return String::from_utf8_lossy(&response).parse().expect("response is a number");

@@ -46,7 +46,8 @@ async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
 
 /// Returns the state of `of` in the view of `at`.
 fn state(net: &mut Simulation, at: &Client, of: &Client) -> Option<State> {
-    net.run(at.member(of.id())).expect("member is running").map(|member| member.state)
+    let id = of.id();
+    net.run(at.query(move |node| node.view().state_of(&id))).expect("member is running")
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn crash_aborts_tasks_and_restart_rejoins() {
     let received = std::iter::from_fn(|| events.try_next());
     let is_down = |event: &Event| matches!(event, Event::Down { .. });
     assert_eq!(received.filter(is_down).count(), 1);
-    assert!(net.run(members[4].members()).is_err(), "old client should have stopped");
+    assert!(members[4].snapshot().readiness().is_err(), "old client should have stopped");
     let restarted = net.restart(4);
     assert_eq!(restarted.id(), members[4].id());
     assert_eq!(net.run(members[0].request(restarted.id(), "again")), Ok("again".into()));
@@ -356,7 +357,8 @@ fn roles_services_upgrades_and_revocation_can_be_tested() {
         let (server, starts) = net.start_with(1, &grant, database).remove(0);
         let offered = |net: &mut Simulation| {
             net.run_for(Duration::from_secs(5));
-            let owner = net.run(reader.with_role("db").owner("key")).expect("member is running");
+            let owner =
+                reader.snapshot().among(|member| member.has_role("db")).owner("key").cloned();
             let instances = net.run(reader.services().lookup("db")).expect("view is complete");
             (owner.is_some_and(|owner| owner.id == server.id()), instances.len())
         };
@@ -574,18 +576,18 @@ fn leaving_member_owns_no_keys_before_it_refuses_requests() {
     net.run(other.wait_for(|view| view.live() == 3)).unwrap();
 
     let (result, ()) = net.run(join(leaver.leave(), async {
-        let mut watch = other.watch().await.unwrap();
-        while watch.next().await.unwrap().members.contains_key(&leaver.id()) {}
+        let mut watch = other.watch();
+        while watch.next().await.unwrap().peers().any(|peer| peer.id == leaver.id()) {}
 
-        let member = other.member(leaver.id()).await.unwrap().unwrap();
+        let member = other.snapshot().member(leaver.id()).cloned().unwrap();
         assert!(member.is_draining && member.state == State::Live);
         for key in 0..=u8::MAX {
-            assert_ne!(other.owner([key]).await.unwrap().unwrap().id, leaver.id());
+            assert_ne!(other.snapshot().owner([key]).unwrap().id, leaver.id());
         }
 
         // A leaving member keeps its keys if no other member can own them, and still serves requests.
         let id = leaver.id();
-        assert_eq!(other.among(move |member| member.id == id).owner("").await, Ok(Some(member)));
+        assert_eq!(other.snapshot().among(|member| member.id == id).owner(""), Some(&member));
         assert_eq!(other.request(id, "hello").await, Ok("hello".into()));
         assert!(leaver.stopping().now_or_never().is_none());
 

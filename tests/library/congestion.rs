@@ -77,7 +77,7 @@ fn site_reports_congestion_after_each_outage_and_then_settles() {
 
         assert_eq!(problems(&mut net, &members, 10), [].into());
         for member in &members {
-            assert_eq!(net.run(member.peers()).expect("the member runs").len(), 9);
+            assert_eq!(member.snapshot().peers().count(), 9);
         }
     }
 }

@@ -3,10 +3,12 @@
 
 use ifrit_core::MemberId;
 use ifrit_driver::{
-    Bytes, Client, Event, Events, Failure, Handlers, Limits, Member, Snapshot, State, Watch,
-    error::{CallError, ShutdownError},
+    Bytes, Client, Event, Events, Failure, Handlers, Limits, Member, Readiness, Snapshot, State,
+    Watch,
+    error::{CallError, ShutdownError, Stopped},
     values::{ValueChange, ValueWatch},
 };
+use ifrit_node::Node;
 use ifrit_sim::app::Simulation;
 use ifrit_tests::repeatable;
 use proptest::prelude::*;
@@ -52,7 +54,7 @@ struct Follower {
 impl Follower {
     async fn new(client: Client) -> Self {
         let events = client.events();
-        let mut watch = client.watch().await.expect("member is running");
+        let mut watch = client.watch();
         let live = watch.next().await.expect("the first item is immediate");
         let value_watch = client.values().watch("").await.expect("member is running");
         let (from_events, values) = Default::default();
@@ -78,15 +80,21 @@ impl Follower {
     }
 
     async fn query(&self) -> Knowledge {
-        let members = self.client.members().await.expect("member is running");
-        let mut owners = Vec::new();
-        for key in KEYS {
-            let owner = self.client.owner(key).await.expect("member is running");
-            owners.push(owner.map(|owner| owner.id));
-        }
+        let read = |node: &Node| {
+            let view = node.view();
+            let me = Member::in_view(view.me(), &view, State::Expired);
+            (Snapshot::new(me, view.members().map(Member::new)), view.is_ready())
+        };
+        let (view, is_ready) = self.client.query(read).await.expect("member is running");
+        let owners = KEYS.map(|key| view.owner(key).filter(|_| is_ready).map(|owner| owner.id));
+
         let values = self.client.values().find("").await.expect("member is running");
         let values = values.into_iter().map(|found| ((found.member, found.key), found.value));
-        Knowledge { members: table(&members), owners, values: values.collect() }
+        Knowledge {
+            members: table(view.members()),
+            owners: owners.into(),
+            values: values.collect(),
+        }
     }
 
     /// Compares the subscriptions with a query, at the next moment at which nothing changes.
@@ -99,7 +107,7 @@ impl Follower {
             }
         }
         let watched = Knowledge {
-            members: table(self.live.members.values().chain([&self.live.me])),
+            members: table(self.live.members()),
             owners: KEYS.map(|key| self.live.owner(key).map(|owner| owner.id)).into(),
             values: self.values.clone(),
         };
@@ -228,6 +236,48 @@ fn joined(net: &mut Simulation, count: usize) -> Vec<Client> {
 }
 
 #[test]
+fn snapshot_has_completed_writes_and_received_events() {
+    let mut net = crate::simulation(1);
+    let members = joined(&mut net, 3);
+    let me = &members[0];
+
+    // The later writes exceed the rate at which a member signs its notes.
+    net.run(async {
+        for number in (0..50).map(|number| number.to_string()) {
+            me.set_tag("number", &number).await.expect("tag is valid");
+            assert_eq!(me.snapshot().me().tag("number"), Some(&*number));
+        }
+    });
+
+    let (before, mut events) = (me.snapshot(), me.events());
+    net.crash(2);
+    net.run(async {
+        while !matches!(events.next().await, Some(Event::Down { .. })) {}
+        assert_eq!(me.snapshot().member(members[2].id()), None);
+    });
+    assert!(before.member(members[2].id()).is_some(), "a snapshot never changes");
+}
+
+#[test]
+fn snapshot_names_no_owner_before_the_join_or_after_the_stop() {
+    let mut net = crate::simulation(1);
+    let members = joined(&mut net, 2);
+    net.cut(&[0, 1]);
+    let me = net.start(1, |builder| builder.start()).remove(0);
+    let status = || (me.snapshot().readiness(), me.snapshot().owner("key").is_some());
+    assert_eq!(status(), (Ok(Readiness::Joining), false));
+
+    net.heal();
+    net.run(me.joined()).expect("its seeds are reachable");
+    assert_eq!(status(), (Ok(Readiness::Ready), true));
+    assert_eq!(me.snapshot().peers().count(), members.len());
+
+    net.run(me.stop()).expect("nothing is pending");
+    assert_eq!(status(), (Err(Stopped), false));
+    assert!(net.run(me.watch().next()).is_none());
+}
+
+#[test]
 fn values_of_an_earlier_generation_are_never_shown_again() {
     for downtime in [Duration::ZERO, 10 * SECOND] {
         let mut net = crate::simulation(1);
@@ -236,7 +286,8 @@ fn values_of_an_earlier_generation_are_never_shown_again() {
         net.run(members[4].values().set("ready", "yes")).expect("value fits");
         net.run_for(2 * SECOND);
         let generation = |net: &mut Simulation| {
-            net.run(members[0].member(id)).ok().flatten().map(|m| m.generation)
+            let read = move |node: &Node| node.view().member(&id).map(|member| member.generation);
+            net.run(members[0].query(read)).expect("member is running")
         };
         let first_generation = generation(&mut net);
         assert_eq!(net.run(members[0].values().find("")).map(|found| found.len()), Ok(1));

@@ -25,15 +25,13 @@ fn cluster(seed: u64, count: usize) -> (Simulation, Vec<Client>) {
     (net, members)
 }
 
-fn is_draining(net: &mut Simulation, observer: &Client, member: MemberId) -> bool {
-    net.run(observer.member(member))
-        .expect("the observer runs")
-        .is_some_and(|member| member.is_draining)
+fn is_draining(observer: &Client, member: MemberId) -> bool {
+    observer.snapshot().member(member).is_some_and(|member| member.is_draining)
 }
 
 /// Returns the members that are draining by their own account.
-fn draining(net: &mut Simulation, members: &[Client]) -> Vec<usize> {
-    (0..members.len()).filter(|n| is_draining(net, &members[*n], members[*n].id())).collect()
+fn draining(members: &[Client]) -> Vec<usize> {
+    (0..members.len()).filter(|n| members[*n].snapshot().me().is_draining).collect()
 }
 
 /// Sends large requests for the rest of the test.
@@ -52,16 +50,14 @@ fn upload(net: &mut Simulation, from: &Client, to: MemberId) {
 #[test]
 fn r37_draining_and_its_end_are_known_when_the_call_returns() {
     let (mut net, members) = cluster(1, 12);
-    let mut watch = net.run(members[1].watch()).unwrap();
+    let mut watch = members[1].watch();
     net.run(watch.next());
 
     for flag in [true, false, true, false] {
         net.run(members[0].set_draining(flag)).unwrap();
-        assert!(
-            members.iter().all(|observer| is_draining(&mut net, observer, members[0].id()) == flag)
-        );
+        assert!(members.iter().all(|observer| is_draining(observer, members[0].id()) == flag));
 
-        let changes = net.run(watch.next()).unwrap().changes;
+        let changes = net.run(watch.next()).unwrap().changes();
         let is_reported = if flag {
             matches!(changes[..], [Change::Removed(_)])
         } else {
@@ -85,7 +81,7 @@ fn r37_member_that_is_still_joining_waits_until_its_draining_is_known() {
     assert!(!net.run(me.query(|node| node.view().is_ready())).unwrap());
 
     net.run(me.set_draining(true)).unwrap();
-    assert!(members[1..].iter().all(|observer| is_draining(&mut net, observer, me.id())));
+    assert!(members[1..].iter().all(|observer| is_draining(observer, me.id())));
 }
 
 #[test]
@@ -96,18 +92,16 @@ fn r37_member_that_starts_as_draining_knows_its_future_keys() {
     net.run_for(SECOND);
 
     let keys = || (0..100u8).map(|key| [key]);
-    let owned = |net: &mut Simulation| -> Vec<_> {
-        keys()
-            .filter(|key| net.run(members[0].owner(key)).unwrap().unwrap().id == me.id())
-            .collect()
+    let owned = || {
+        let snapshot = members[0].snapshot();
+        Vec::from_iter(keys().filter(|key| snapshot.owner(key).unwrap().id == me.id()))
     };
-    assert!(owned(&mut net).is_empty());
+    assert!(owned().is_empty());
 
-    let later =
-        net.run(async { me.watch().await.unwrap().next().await.unwrap() }).as_if_serving(me.id());
+    let later = me.snapshot().as_if_serving(me.id());
     let expected = Vec::from_iter(keys().filter(|key| later.owner(key).unwrap().id == me.id()));
     net.run(me.set_draining(false)).unwrap();
-    assert!(!expected.is_empty() && owned(&mut net) == expected);
+    assert!(!expected.is_empty() && owned() == expected);
 }
 
 #[test]
@@ -116,11 +110,11 @@ fn r37_application_cannot_cancel_the_draining_of_a_departure() {
     let interfere = async {
         sleep(MILLISECOND * 100).await;
         members[0].set_draining(false).await.unwrap();
-        members[1].member(members[0].id()).await.unwrap().unwrap()
+        members[1].snapshot().member(members[0].id()).cloned()
     };
 
     let (left, seen) = net.run(join(members[0].leave(), interfere));
-    assert!(left.is_ok() && (seen.is_draining || !seen.state.is_live()), "{left:?} {seen:?}");
+    assert!(left.is_ok() && seen.as_ref().is_none_or(|seen| seen.is_draining), "{left:?} {seen:?}");
 }
 
 #[test]
@@ -129,16 +123,16 @@ fn r37_only_a_member_that_has_left_drains_until_it_has_joined() {
 
     net.run(members[1].stop()).unwrap();
     let restarted = net.restart(1);
-    assert!(!is_draining(&mut net, &restarted, restarted.id()));
+    assert!(!is_draining(&restarted, restarted.id()));
 
     net.run_for(SECOND * 5);
     net.run(restarted.leave()).unwrap();
     let returned = net.restart(1);
-    assert!(is_draining(&mut net, &returned, returned.id()));
+    assert!(is_draining(&returned, returned.id()));
 
     net.run(returned.joined()).unwrap();
     net.run_for(SECOND);
-    assert!(net.run(members[0].peers()).unwrap().iter().any(|peer| peer.id == returned.id()));
+    assert!(members[0].snapshot().peers().any(|peer| peer.id == returned.id()));
 }
 
 #[test]
@@ -150,8 +144,8 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
         net.set_member_loss(3, 0.5);
         net.run_for(SECOND * 60);
         for _ in 0..30 {
-            assert_eq!(draining(&mut net, &members), [3]);
-            assert!(net.run(members[0].peers()).unwrap().iter().all(|peer| peer.id != lossy));
+            assert_eq!(draining(&members), [3]);
+            assert!(members[0].snapshot().peers().all(|peer| peer.id != lossy));
             net.run_for(SECOND);
         }
         let problems = net.run(members[3].problems()).unwrap();
@@ -159,7 +153,7 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
 
         net.set_member_loss(3, 0.0);
         net.run_for(SECOND * 10);
-        assert!(net.run(members[0].peers()).unwrap().iter().any(|peer| peer.id == lossy));
+        assert!(members[0].snapshot().peers().any(|peer| peer.id == lossy));
     }
 }
 
@@ -172,7 +166,7 @@ fn r38_lossy_host_drains_after_its_route_has_become_longer() {
 
         net.set_member_loss(3, 0.6);
         net.run_for(SECOND * 40);
-        assert_eq!(draining(&mut net, &members), [3], "{delay_ms} ms");
+        assert_eq!(draining(&members), [3], "{delay_ms} ms");
     }
 }
 
@@ -186,7 +180,7 @@ fn r38_link_that_fills_up_gradually_drains_nobody() {
         upload(&mut net, &members[0], to.id());
         for _ in 0..seconds / 5 {
             net.run_for(SECOND * 5);
-            assert!(!is_draining(&mut net, &members[0], members[0].id()));
+            assert!(!is_draining(&members[0], members[0].id()));
         }
     }
 }
@@ -199,7 +193,7 @@ fn r38_can_be_disabled() {
 
     net.set_member_loss(3, 0.5);
     net.run_for(SECOND * 60);
-    assert_eq!(draining(&mut net, &members), [0; 0]);
+    assert_eq!(draining(&members), [0; 0]);
 }
 
 #[test]
@@ -207,7 +201,7 @@ fn r38_loss_everywhere_drains_a_tenth() {
     let (mut net, members) = cluster(1, 8);
     net.set_loss(0.45);
     net.run_for(SECOND * 90);
-    assert!(draining(&mut net, &members).len() <= 1);
+    assert!(draining(&members).len() <= 1);
 }
 
 #[test]
@@ -216,7 +210,7 @@ fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
     let run = |net: &mut Simulation, seconds| {
         for _ in 0..seconds {
             net.run_for(SECOND);
-            assert_eq!(draining(net, &members), [0; 0]);
+            assert_eq!(draining(&members), [0; 0]);
         }
     };
 

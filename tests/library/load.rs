@@ -79,7 +79,7 @@ fn dropped_call_does_not_open_its_stream_later() {
         let open = join_all((0..SHARE).map(|_| me.open_stream(peer.id()))).await;
         assert!(timeout(Duration::from_secs(1), me.open_stream(peer.id())).await.is_err());
         // The loop has handled the cancellation once it answers a later call.
-        me.readiness().await.unwrap();
+        me.query(|_| ()).await.unwrap();
 
         drop(open);
         me.open_stream(peer.id()).await.unwrap();

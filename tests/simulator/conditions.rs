@@ -79,7 +79,7 @@ fn preset_sets_the_time_to_detect_a_crash() {
         let members = start(&mut net);
         net.crash(2);
         net.run_for(Duration::from_secs(5));
-        net.run(members[0].peers()).unwrap().len()
+        members[0].snapshot().peers().count()
     });
     assert_eq!(peers, [1, 2]);
 }

@@ -3,7 +3,7 @@
 use crate::member::Response;
 use ifrit::{Event, Member, MemberId, Snapshot};
 use ifrit_core::view::State;
-use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -23,14 +23,9 @@ impl History {
     /// Returns the member that owns `key` while all members but the `absent` one are serving.
     pub(crate) fn owner(&self, key: usize, absent: Option<usize>) -> usize {
         let serving = self.ids.iter().filter(|(member, _)| Some(**member) != absent);
-        let members = serving.map(|(_, id)| (*id, Member::placeholder(*id, State::Live)));
-        let snapshot = Snapshot {
-            members: Arc::new(members.collect()),
-            me: Member::placeholder(MemberId([0; _]), State::Expired),
-            is_ready: true,
-            changes: Vec::new(),
-            draining: BTreeMap::new(),
-        };
+        let members = serving.map(|(_, id)| Member::placeholder(*id, State::Live));
+        let snapshot =
+            Snapshot::new(Member::placeholder(MemberId([0; _]), State::Expired), members);
 
         let owner = snapshot.owner(key.to_string()).expect("members are serving");
         self.member(owner.id)

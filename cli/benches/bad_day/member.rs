@@ -102,12 +102,12 @@ pub(crate) async fn serve(
 }
 
 async fn report_health(me: Client, output: impl Fn(Output)) {
-    let mut watch = me.watch().await.expect("the member is running");
+    let mut watch = me.watch();
     let detection_bound = Params::derive(me.cluster()).detection;
     let mut reported = None;
 
     while let Some(snapshot) = watch.next().await {
-        let is_serving = snapshot.is_ready && !snapshot.me.is_draining;
+        let is_serving = snapshot.is_ready() && !snapshot.me().is_draining;
         if reported.replace(is_serving) != Some(is_serving) {
             output(Output::Health { id: me.id(), is_serving, detection_bound });
         }

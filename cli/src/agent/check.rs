@@ -50,7 +50,7 @@ pub(super) async fn run(
     service: &ServiceDefinition,
     client: &Client,
 ) -> (Outcome, bool) {
-    let advertised = advertised(client).await;
+    let advertised = advertised(client);
     let targets = targets(probe, service, &advertised);
     let deadline = Instant::now() + probe.timeout;
 
@@ -96,14 +96,14 @@ fn targets(
 pub(super) async fn validate(probe: &HealthProbe, client: &Client) -> anyhow::Result<()> {
     if probe.target.authority.is_some() {
         let key = if probe.target.scheme == "tcp" { "check.tcp" } else { "check.http" };
-        resolve(&probe.target, &advertised(client).await).await.context(key)?;
+        resolve(&probe.target, &advertised(client)).await.context(key)?;
     }
     Ok(())
 }
 
 /// Returns the agent's addresses, which are none once it has stopped.
-async fn advertised(client: &Client) -> Vec<SocketAddr> {
-    client.member(client.id()).await.ok().flatten().map(|me| me.addrs).unwrap_or_default()
+fn advertised(client: &Client) -> Vec<SocketAddr> {
+    client.snapshot().me().addrs.clone()
 }
 
 /// Returns the target's addresses on this host. A client of the API must not reach other hosts

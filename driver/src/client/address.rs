@@ -377,15 +377,14 @@ async fn check_host<R: Runtime>(
     address.log_resolution(found.is_some());
 
     let client = client.upgrade()?;
-    let current = client.member(client.id()).await?.map(|own| own.addrs);
     let delay = if found.is_some() { LOOKUP_INTERVAL } else { CHECK_INTERVAL };
     let found = found.map(|addrs| client.with_port(addrs));
 
     // The application may have set the addresses during the lookup.
     let has_host = address.targets().host.is_some();
     if has_host
-        && found != current
         && let Some(addrs) = found
+        && addrs != client.snapshot().me().addrs
     {
         tracing::info!("the host name resolves to new addresses; now advertising {addrs:?}");
         if let Err(error) = client.publish_addrs(addrs).await {

@@ -2,7 +2,7 @@
 
 use super::{CONDITION_PERIOD, Client, Shared, Stopped};
 use crate::driver::{
-    inbox::{Call, Peer},
+    inbox::{Call, Completion, Peer},
     signal::{Signal, signal},
 };
 use async_channel::WeakSender;
@@ -46,10 +46,9 @@ impl WeakClient {
         let (reply, result) = oneshot::channel();
         let mut once = Some((f, reply));
         let query = move |node: &mut Node, _| {
-            if let Some((f, reply)) = once.take() {
-                _ = reply.send(f(node));
-            }
-            true
+            let (f, reply) = once.take()?;
+            let output = f(node);
+            Some(Box::new(move || drop(reply.send(output))) as Completion)
         };
 
         self.upgrade()?.call(Call::Apply(Box::new(query))).await?;

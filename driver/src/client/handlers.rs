@@ -70,7 +70,7 @@ impl Handlers {
     ///
     /// let handlers = Handlers::new().on_request(|context: Context, body: Bytes| async move {
     ///     let me = context.client()?; // for sending requests or inspecting the view
-    ///     let others = me.peers().await?.len();
+    ///     let others = me.snapshot().peers().count();
     ///     match &body[..] {
     ///         b"count" => Ok(others.to_string()),
     ///         _ => Err(Failure::new(400, "unknown request")),

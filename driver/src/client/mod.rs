@@ -20,10 +20,10 @@ pub mod metrics;
 mod note;
 mod owners;
 mod shutdown;
+mod snapshot;
 mod stream;
 mod topic;
 pub mod values;
-mod watch;
 
 pub use self::{
     builder::Builder,
@@ -31,11 +31,10 @@ pub use self::{
     context::{Context, WeakClient},
     events::{Broadcasts, Events},
     handlers::Handlers,
-    owners::Among,
     shutdown::Shutdown,
+    snapshot::{Change, Snapshot, Watch},
     stream::{MessageStream, StreamReceiver, StreamSender},
     topic::TopicClient,
-    watch::{Change, Snapshot, Watch},
 };
 pub use crate::driver::{Runtime, limits::Limits};
 pub use bytes::Bytes;
@@ -67,7 +66,8 @@ use crate::{
     clock::Clock,
     driver::{
         events::Publisher,
-        inbox::{Call, MessageFailure, OutgoingMessage, Ticket},
+        inbox::{Call, Completion, MessageFailure, OutgoingMessage, Ticket},
+        roster::SharedRoster,
         sequencer::Sequencer,
         signal::Signal,
         tasks::is_handler_of,
@@ -108,7 +108,7 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 /// | to | use |
 /// |---|---|
 /// | wait until this member has joined | [`joined`](Self::joined) |
-/// | find other members | [`peers`](Self::peers), [`watch`](Self::watch), [`owner`](Self::owner) |
+/// | find other members, and the owner of a key | [`snapshot`](Self::snapshot), [`watch`](Self::watch) |
 /// | follow changes and diagnose faults | [`events`](Self::events), [`problems`](Self::problems), [`explain`](Self::explain) |
 /// | send data to one member | [`request`](Self::request), [`send`](Self::send), [`open_stream`](Self::open_stream) |
 /// | send data to all members | [`broadcast`](Self::broadcast), [`values`](Self::values), [`set_tags`](Self::set_tags) |
@@ -143,6 +143,7 @@ struct LocalMember {
     cluster: ClusterParams,
     clock: Clock,
     warnings: Vec<Warning>,
+    roster: SharedRoster,
     events: Publisher<Event>,
     broadcasts: Publisher<Broadcast>,
     address: AutoAddress,
@@ -209,7 +210,7 @@ impl Client {
     /// ```no_run
     /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// me.joined().await?;
-    /// for peer in me.peers().await? {
+    /// for peer in me.snapshot().peers() {
     ///     println!("{peer}");
     /// }
     /// # Ok(()) }
@@ -225,6 +226,10 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn joined(&self) -> Result<(), JoinError> {
+        if self.snapshot().is_ready() {
+            return Ok(());
+        }
+
         // The deadline is set on the event loop, whose clock may be virtual.
         let mut deadline = None;
         let has_outcome = move |now: Mono, node: &Node| match node.view().readiness() {
@@ -236,7 +241,7 @@ impl Client {
         };
         self.wait(has_outcome).await?;
 
-        match self.readiness().await? {
+        match self.snapshot().readiness()? {
             Readiness::Ready => Ok(()),
             Readiness::Joining if !self.shared.member.is_announced.load(Ordering::Relaxed) => {
                 Err(JoinError::Unannounced)
@@ -249,15 +254,6 @@ impl Client {
             Readiness::Revoked => Err(JoinError::Revoked),
             Readiness::Left => Err(Stopped.into()),
         }
-    }
-
-    /// Returns whether this member is currently part of the cluster, and if not, why. A member is
-    /// ready from joining until it leaves, is revoked or its certificate expires.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn readiness(&self) -> Result<Readiness, Stopped> {
-        self.query(|node| node.view().readiness()).await
     }
 
     /// Waits until `condition` returns `true`.
@@ -280,36 +276,6 @@ impl Client {
         condition: impl FnMut(Mono, &Node) -> bool + Send + 'static,
     ) -> Result<(), Stopped> {
         self.downgrade().wait(condition).await
-    }
-
-    /// Returns the other live members, sorted by id.
-    ///
-    /// The result omits members that are [draining](Member::is_draining), because they take no new work. To track
-    /// changes, use [`Client::watch`].
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn peers(&self) -> Result<Vec<Member>, Stopped> {
-        let mut peers = self.query(watch::live_members).await?;
-        peers.retain(|peer| !peer.is_draining);
-        Ok(peers)
-    }
-
-    /// Returns all known members in any [`State`], including this member, sorted by id. Takes time linear in the
-    /// number of members.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
-        self.query(|node| node.view().members().map(Member::new).collect()).await
-    }
-
-    /// Returns the member with the given id, or `None` if it is unknown or has expired.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
-        self.query(move |node| node.view().member(&id).map(Member::new)).await
     }
 
     /// Explains a member's state, including any signed evidence. Returns `None` if the member has
@@ -425,7 +391,7 @@ impl Client {
     /// ```no_run
     /// # use std::time::Duration;
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// for peer in me.peers().await? {
+    /// for peer in me.snapshot().peers() {
     ///     let response = me.request(peer.id, "how are you?").timeout(Duration::from_secs(1)).await?;
     ///     println!("{}: {response:?}", peer.id);
     /// }
@@ -452,7 +418,7 @@ impl Client {
     /// ```no_run
     /// # use futures_util::StreamExt;
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let databases = me.peers().await?.into_iter().filter(|peer| peer.tag("role") == Some("db"));
+    /// let databases = me.snapshot().peers().filter(|peer| peer.tag("role") == Some("db"));
     /// let mut responses = me.request_each(databases.map(|peer| peer.id), "version");
     /// while let Some((member, response)) = responses.next().await {
     ///     println!("{member}: {response:?}");
@@ -530,7 +496,7 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// for peer in me.peers().await? {
+    /// for peer in me.snapshot().peers() {
     ///     me.send(peer.id, "invalidate user/17").await?;
     /// }
     /// # Ok(()) }
@@ -780,13 +746,11 @@ impl Client {
         let attempt = move |node: &mut Node, now: Now| {
             let outcome = operation(node, now);
             if matches!(outcome, Err(ClientError::Refused(Refused::Backpressure))) {
-                return false;
+                return None;
             }
 
-            if let Some(reply) = reply.take() {
-                _ = reply.send(outcome);
-            }
-            true
+            let reply = reply.take()?;
+            Some(Box::new(move || drop(reply.send(outcome))) as Completion)
         };
 
         self.call(Call::Apply(Box::new(attempt))).await?;

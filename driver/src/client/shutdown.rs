@@ -24,14 +24,14 @@ use std::{
 impl Client {
     /// Sets whether this member is [draining](super::Member::is_draining), and waits until the other members know.
     ///
-    /// A draining member stays live and keeps serving, but owns no keys, and [`Client::peers`] omits it. Use this to
+    /// A draining member stays live and keeps serving, but owns no keys, and [`Snapshot::peers`] omits it. Use this to
     /// hand over a shard before the member leaves, for as long as that takes:
     ///
     /// ```
     /// # async fn hand_over(_: &ifrit_driver::Client) {}
     /// # async fn example(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// me.set_draining(true).await?;
-    /// hand_over(&me).await; // sends each entry to `me.owner(key)`
+    /// hand_over(&me).await; // sends each entry to its new owner
     /// me.leave().await?;
     /// # Ok(()) }
     /// ```
@@ -77,10 +77,10 @@ impl Client {
     ///    member holds data, do so, and hand the data over before you call this method.**
     /// 2. The member finishes its work, as in [`Client::stop`]. It also waits until its neighbours have its last
     ///    [values](Client::values).
-    /// 3. The member tells all members that it has left, and stops. By then, [`Client::owner`] returns `None` on
+    /// 3. The member tells all members that it has left, and stops. By then, [`Snapshot::owner`] returns `None` on
     ///    this member.
     ///
-    /// A request that is routed with [`Client::owner`] or [`Client::watch`] therefore does not fail, provided that
+    /// A request that is routed with [`Snapshot::owner`] or [`Client::watch`] therefore does not fail, provided that
     /// it reaches the member before the first step ends. A later request, such as one that has waited for
     /// [capacity](Client#isolation), fails with
     /// `Refused` or `Unreachable`, and can safely be sent to the new owner.

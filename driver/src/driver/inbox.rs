@@ -32,8 +32,10 @@ pub(crate) type StreamReply<T> = oneshot::Sender<Result<T, StreamError>>;
 pub(crate) type MessageReply = oneshot::Sender<Result<(), MessageFailure>>;
 /// Callback for each event, and once with `None` when it is added. Returns `false` to be removed.
 pub(crate) type Observer = Box<dyn FnMut(&Node, Option<&Event>) -> bool + Send>;
-/// An operation on the node. Returns `false` to be retried, because of back-pressure.
-pub(crate) type Operation = Box<dyn FnMut(&mut Node, Now) -> bool + Send>;
+/// An operation on the node. Returns `None` to be retried, because of back-pressure.
+pub(crate) type Operation = Box<dyn FnMut(&mut Node, Now) -> Option<Completion> + Send>;
+/// Passes the outcome of an operation to its caller.
+pub(crate) type Completion = Box<dyn FnOnce() + Send>;
 /// Result of a handler: the response body or a failure.
 pub(crate) type HandlerResult = Result<Bytes, Failure>;
 

@@ -24,6 +24,7 @@ mod packets;
 mod pause;
 mod persister;
 pub(crate) mod registry;
+pub(crate) mod roster;
 mod run_queue;
 mod runtime;
 mod send_failures;
@@ -51,13 +52,15 @@ use self::{
     events::Publisher,
     handler::{HandlerPool, Job},
     inbox::{
-        AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, ShutdownMode, TaskResult,
+        AsyncFn, Call, Completion, HandlerResult, JobId, Message, Observer, Peer, ShutdownMode,
+        TaskResult,
     },
     lendable::Lendable,
     log::EventLog,
     pause::{LoopTimer, cooperative, when, yield_now},
     persister::Persister,
     registry::Registry,
+    roster::SharedRoster,
     run_queue::RunQueue,
     signal::Trigger,
     socket::{BufferedSocket, Path},
@@ -128,6 +131,9 @@ pub(crate) struct Driver<R: Runtime> {
     calls: Pin<Box<Receiver<Call>>>,
     /// A command that the node rejected because of back-pressure. Later calls queue behind it.
     deferred_call: Option<Call>,
+    /// The operations whose callers wait until their effects are in the roster.
+    completions: Vec<Completion>,
+    roster: SharedRoster,
     events: Publisher<Event>,
     /// Time until which startup events and broadcasts are buffered for the first subscriber.
     backlog_until: Option<Mono>,
@@ -164,6 +170,7 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) node_slot: Option<crate::internals::NodeSlot>,
     pub(crate) clock: Clock,
     pub(crate) calls: Receiver<Call>,
+    pub(crate) roster: SharedRoster,
     pub(crate) events: Publisher<Event>,
     pub(crate) broadcasts: Publisher<Broadcast>,
     pub(crate) store: Option<Store>,
@@ -225,6 +232,8 @@ impl<R: Runtime> Driver<R> {
             results: Box::pin(results),
             calls: Box::pin(config.calls),
             deferred_call: None,
+            completions: Vec::new(),
+            roster: config.roster,
             events: config.events,
             backlog_until,
             log: EventLog::default(),
@@ -313,8 +322,7 @@ impl<R: Runtime> Driver<R> {
 
         // The node fires its timers and reads its links only once its other output has been taken. New input could
         // keep producing such output, so input waits until the node is idle.
-        let has_output = self.node_state == NodeState::Busy && self.is_online();
-        if !has_output {
+        if !self.has_output() {
             now = self.handle_input(now, reason);
         }
 
@@ -324,8 +332,28 @@ impl<R: Runtime> Driver<R> {
         }
         self.write_trace();
 
+        // Until then, the roster may lack changes whose events the node has yet to emit.
+        if !self.has_output() {
+            self.wake_callers(now);
+        }
+
         self.handle_timers(now);
         self.has_ended(now)
+    }
+
+    fn has_output(&self) -> bool {
+        self.node_state == NodeState::Busy && self.is_online()
+    }
+
+    /// Completes operations and conditions, whose effects their callers then find in the roster.
+    fn wake_callers(&mut self, now: Now) {
+        let view = self.node.view();
+        self.roster.update(&view, (!self.completions.is_empty()).then(|| view.me()));
+
+        for complete in self.completions.drain(..) {
+            complete();
+        }
+        self.conditions.check(now.mono, &self.node);
     }
 
     /// Processes input, up to a budget per source. Returns the updated time.
@@ -364,7 +392,6 @@ impl<R: Runtime> Driver<R> {
         }
 
         self.persister.retry(&self.tasks, now.mono);
-        self.conditions.check(now.mono, &self.node);
     }
 
     fn on_wake(&mut self, now: Now, reason: WakeReason) {
@@ -527,6 +554,7 @@ impl<R: Runtime> Driver<R> {
     fn on_event(&mut self, now: Now, event: NodeEvent) {
         match event {
             NodeEvent::Event(event) => {
+                self.roster.update(&self.node.view(), event.member().map(|member| member.id));
                 self.conditions.schedule_check();
                 self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
                 self.log.write(&event, now.mono);
@@ -696,12 +724,10 @@ impl<R: Runtime> Driver<R> {
 
     fn on_call(&mut self, now: Now, call: Call) {
         match call {
-            Call::Apply(mut operation) => {
-                let is_done = operation(&mut self.node, now);
-                if !is_done {
-                    self.deferred_call = Some(Call::Apply(operation));
-                }
-            }
+            Call::Apply(mut operation) => match operation(&mut self.node, now) {
+                Some(completion) => self.completions.push(completion),
+                None => self.deferred_call = Some(Call::Apply(operation)),
+            },
             // The caller was dropped, and its cancellation may have been lost because the queue was
             // full.
             Call::Request { reply, .. } if reply.is_canceled() => {}
@@ -929,6 +955,8 @@ impl<R: Runtime> Drop for Driver<R> {
                 "member stopped after a panic; please report this unless your query caused it"
             );
         }
+
+        self.roster.end();
 
         // Queued calls and results own reply channels. Dropping them wakes their callers.
         self.calls.close();

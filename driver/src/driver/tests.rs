@@ -108,6 +108,7 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
     let (calls, receiver) = async_channel::bounded(64);
     let config = DriverConfig {
         is_announced: true,
+        roster: SharedRoster::new(&node.view()),
         stopping: signal::signal().0,
         node_slot: None,
         udp: BufferedSocket::new(socket),

@@ -75,7 +75,7 @@ impl CallKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Route {
-    /// With `Client::owner`.
+    /// With `Snapshot::owner`.
     #[default]
     Owner,
     /// In the latest snapshot of `Client::watch`.

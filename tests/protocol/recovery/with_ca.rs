@@ -81,7 +81,7 @@ fn await_recovery(net: &mut Simulation, running: &[(Client, usize)]) -> Result<(
 
     net.run_for(RECOVERY_BOUND);
     for (client, member) in running {
-        let peers = net.run(client.peers()).map_err(|error| error.to_string())?;
+        let peers = Vec::from_iter(client.snapshot().peers().cloned());
         let is_running = |id| running.iter().any(|(other, _)| other.id() == id);
         if peers.len() + 1 != running.len() || !peers.iter().all(|peer| is_running(peer.id)) {
             return Err(format!(

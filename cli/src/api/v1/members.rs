@@ -86,7 +86,7 @@ pub(super) async fn list(
 ) -> Result<Json<Vec<MemberRow>>, ApiError> {
     let _scan = agent.scan.lock().await;
     if !filter.partial {
-        check_ready(&agent).await?;
+        check_ready(&agent)?;
     }
 
     let hide_after =
@@ -126,24 +126,25 @@ pub(super) async fn owners(
     Params(Candidates { count, role, tag }): Params<Candidates>,
 ) -> Result<Json<Vec<MemberRow>>, ApiError> {
     let _scan = agent.scan.lock().await;
-    check_ready(&agent).await?;
+    check_ready(&agent)?;
 
-    let candidates = agent.client.among(move |member| {
+    let candidates = agent.client.snapshot().among(|member| {
         role.iter().all(|role| member.has_role(role))
             && tag.iter().all(|tag| tags::matches(&member.tags, tag))
     });
-    let owners = candidates.owners(key, count.unwrap_or(1).into()).await?;
+    let owners = candidates.owners(key, count.unwrap_or(1).into());
+    let owners = Vec::from_iter(owners.iter().map(|owner| owner.id));
 
     let now = agent.client.now().mono;
     let rows = agent.client.query(move |node| {
-        let members = owners.iter().filter_map(|owner| node.view().member(&owner.id));
+        let members = owners.iter().filter_map(|owner| node.view().member(owner));
         members.map(|member| MemberRow::new(&member, &node.view(), now)).collect()
     });
     Ok(Json(rows.await?))
 }
 
-async fn check_ready(agent: &Agent) -> Result<(), ApiError> {
-    match agent.client.readiness().await? {
+fn check_ready(agent: &Agent) -> Result<(), ApiError> {
+    match agent.client.snapshot().readiness()? {
         ifrit::Readiness::Ready => Ok(()),
         reason => Err(ApiError::unavailable(reason)),
     }

@@ -14,6 +14,7 @@ use crate::{
         DRAIN_TIMEOUT, Driver, DriverConfig, Runtime, STOP_TIMEOUT, Socket,
         events::Publisher,
         registry::Registry,
+        roster::SharedRoster,
         signal::signal,
         socket::BufferedSocket,
         tasks::{Spawner, in_span},
@@ -149,6 +150,7 @@ impl<R: Runtime> Builder<R> {
         let has_cancelled_calls = Arc::<AtomicBool>::default();
         let (on_stopping, stopping) = signal();
         let (on_closed, closed) = signal();
+        let roster = SharedRoster::new(&node.view());
         let driver = Driver::new(DriverConfig {
             runtime: runtime.clone(),
             udp: BufferedSocket::new(socket),
@@ -156,6 +158,7 @@ impl<R: Runtime> Builder<R> {
             node_slot,
             clock: clock.clone(),
             calls: received,
+            roster: roster.clone(),
             events: events.clone(),
             broadcasts: broadcasts.clone(),
             store,
@@ -174,6 +177,7 @@ impl<R: Runtime> Builder<R> {
             cluster,
             clock,
             warnings,
+            roster,
             events,
             broadcasts,
             address: address.clone(),

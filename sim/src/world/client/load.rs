@@ -165,8 +165,8 @@ impl Loop {
 
         match (self.to, self.load.route) {
             _ if self.load.call == CallKind::Broadcast => None,
-            (Some(to), _) => self.client.member(to).await.ok()?.filter(|to| to.state.is_live()),
-            (None, Route::Owner) => self.client.owner(key).await.ok()?,
+            (Some(to), _) => self.client.snapshot().member(to).cloned(),
+            (None, Route::Owner) => self.client.snapshot().owner(key).cloned(),
             (None, Route::Watch) => self.snapshot().await?.owner(key).cloned(),
         }
     }
@@ -174,7 +174,7 @@ impl Loop {
     /// Returns the latest snapshot of this loop's watch.
     async fn snapshot(&mut self) -> Option<&Snapshot> {
         if self.watch.is_none() {
-            let mut watch = self.client.watch().await.ok()?;
+            let mut watch = self.client.watch();
             let first = watch.next().await?;
             self.watch = Some((watch, first));
         }

@@ -8,12 +8,12 @@ use super::{
 use crate::world::{Publication, loads::Departure};
 use futures_util::{
     TryFutureExt,
-    future::{try_join, try_join_all, try_join3},
+    future::{try_join, try_join3},
 };
-use ifrit_core::{MemberId, Mono, Notification, Refused, view::Readiness};
+use ifrit_core::{MemberId, Mono, Notification, Refused};
 use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Client, Handlers,
-    error::{MessageError, StartError, Stopped},
+    error::{MessageError, StartError},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -41,7 +41,7 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
             async {}
         })
         .on_request(|context, body| async move {
-            if body == OWNERS { Ok(owners(&context.client()?).await?) } else { Ok(body) }
+            if body == OWNERS { Ok(owners(&context.client()?)) } else { Ok(body) }
         })
         .on_stream(|_, mut stream| async move {
             while let Some(message) = stream.recv().await? {
@@ -57,9 +57,9 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
 }
 
 /// Returns the ids of the owners of some keys.
-async fn owners(client: &Client) -> Result<Bytes, Stopped> {
-    let owners = try_join_all((0..OWNED_KEYS).map(|key| client.owner([key]))).await?;
-    Ok(owners.iter().flatten().flat_map(|owner| owner.id.0).collect())
+fn owners(client: &Client) -> Bytes {
+    let snapshot = client.snapshot();
+    (0..OWNED_KEYS).filter_map(|key| snapshot.owner([key])).flat_map(|owner| owner.id.0).collect()
 }
 
 /// Sends a request, a message and a stream at once.
@@ -79,13 +79,12 @@ async fn send_one_of_each(client: &Client, to: MemberId) -> Result<(), String> {
 
 /// Checks that the client tells its application what its core knows about a member.
 async fn check_queries(client: &Client, member: MemberId, has_value: bool) -> Result<(), String> {
-    let values = client.values();
-    let queries = try_join3(client.readiness(), client.peers(), values.find(Publication::KEY));
-    let (readiness, peers, values) = queries.await.map_err(|error| error.to_string())?;
+    let snapshot = client.snapshot();
+    let values = client.values().find(Publication::KEY).await.map_err(|error| error.to_string())?;
 
-    if readiness != Readiness::Ready {
-        Err("`readiness` says that the sender is not ready".into())
-    } else if peers.iter().all(|peer| peer.id != member) {
+    if !snapshot.is_ready() {
+        Err("its snapshot says that the sender is not ready".into())
+    } else if snapshot.peers().all(|peer| peer.id != member) {
         Err("`peers` does not return it".into())
     } else if has_value && values.iter().all(|value| value.member != member) {
         Err("`find` does not return its value".into())
@@ -96,8 +95,11 @@ async fn check_queries(client: &Client, member: MemberId, has_value: bool) -> Re
 
 async fn compare_owners(client: &Client, with: MemberId) -> Result<(), String> {
     let theirs = client.request(with, OWNERS).await.map_err(|error| format!("request: {error}"))?;
-    let own = owners(client).await.map_err(|error| error.to_string())?;
-    if own == theirs { Ok(()) } else { Err("they disagree on the owner of a key".into()) }
+    if owners(client) == theirs {
+        Ok(())
+    } else {
+        Err("they disagree on the owner of a key".into())
+    }
 }
 
 /// Broadcasts `body`, and waits for the same from `peers` other members.

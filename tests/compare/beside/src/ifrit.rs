@@ -76,13 +76,16 @@ pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
         builder = builder.seed_addr(addr(0));
     }
     let client = builder.start().await?;
-    let (mut members, mut values) = (client.watch().await?, client.values().watch("").await?);
+    let (mut members, mut values) = (client.watch(), client.values().watch("").await?);
     loop {
         select! {
             live = members.next() => {
                 let live = live.context("the member has stopped")?;
-                report_view(names(live.members.values().chain(live.draining.values())));
-                println!("draining {}", Vec::from_iter(names(live.draining.values())).join(" "));
+                let others = || live.members().filter(|member| member.id != client.id());
+                report_view(names(others()));
+
+                let draining = names(others().filter(|member| member.is_draining));
+                println!("draining {}", Vec::from_iter(draining).join(" "));
             }
             Some(change) = values.next() => {
                 if let ValueChange::Set(new) = change {

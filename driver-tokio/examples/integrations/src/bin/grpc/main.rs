@@ -20,7 +20,7 @@ async fn main() -> Result<()> {
     let cluster = Cluster::new().await?;
     let me = cluster.member("client").await?.start().await?;
     me.joined().await?;
-    let client = HealthClient::new(transport::balance(&me).await?);
+    let client = HealthClient::new(transport::balance(&me)?);
 
     let mut servers = Vec::new();
     for name in SERVERS {
@@ -31,7 +31,7 @@ async fn main() -> Result<()> {
         // The calls that go to a crashed server fail, until it is reported down.
         let crash = async {
             server.abort().await?;
-            wait_until("the server is down", async || !is_live(&me, server.id()).await).await
+            wait_until("the server is down", async || !is_live(&me, server.id())).await
         };
         under_load(&format!("{name} crashes"), &client, crash).await?;
 
@@ -64,12 +64,12 @@ async fn start_server(cluster: &Cluster, name: &str, observer: &Client) -> Resul
     let server = transport::serve(cluster.member(name).await?, service).start().await?;
 
     server.joined().await?;
-    wait_until("the server is live", async || is_live(observer, server.id()).await).await?;
+    wait_until("the server is live", async || is_live(observer, server.id())).await?;
     Ok(server)
 }
 
-async fn is_live(observer: &Client, id: MemberId) -> bool {
-    observer.peers().await.is_ok_and(|peers| peers.iter().any(|peer| peer.id == id))
+fn is_live(observer: &Client, id: MemberId) -> bool {
+    observer.snapshot().peers().any(|peer| peer.id == id)
 }
 
 /// Makes calls at a fixed rate, without retries, while `step` runs. Returns how many failed.

@@ -57,10 +57,10 @@ where
 }
 
 /// Balances calls over the servers that are live and not draining.
-pub async fn balance(me: &Client) -> anyhow::Result<Balanced> {
+pub fn balance(me: &Client) -> anyhow::Result<Balanced> {
     let topic = me.topic(TOPIC)?;
-    let servers = me.watch().await?.flat_map(move |snapshot| {
-        let changes = snapshot.changes.into_iter().filter_map(|change| translate(&topic, change));
+    let servers = me.watch().flat_map(move |snapshot| {
+        let changes = snapshot.changes().into_iter().filter_map(|change| translate(&topic, change));
         stream::iter(Vec::from_iter(changes.map(Ok::<_, Infallible>)))
     });
 
