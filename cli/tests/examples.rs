@@ -142,3 +142,49 @@ fn readme_example_greets_its_peer_and_prints_changes() {
     b.kill();
     wait_for_line(&a, "is down");
 }
+
+#[test]
+fn tutorial_cache_serves_on_any_member() {
+    let cluster = ExampleCluster::new();
+    let [mut a, mut b] = ["a", "b"].map(|name| cluster.start("simple_cache", name, &[]));
+    for member in [&a, &b] {
+        wait_for_line(member, "is ready");
+    }
+
+    // Repeat the write, because the key may still be changing owners.
+    let is_shared = || {
+        type_line(&mut a, "colour=blue");
+        common::pause(std::time::Duration::from_millis(100));
+        type_line(&mut b, "colour");
+        b.output()[0].contains("colour had Some(\"blue\")").then_some(())
+    };
+    wait_with_context("the other member reads the value", is_shared, String::new);
+}
+
+#[test]
+fn examples_leave_on_sigterm_and_ctrl_c() {
+    let cluster = ExampleCluster::new();
+    let observer = cluster.start("join_with_invite", "observer", &[]);
+    wait_for_line(&observer, "has joined");
+
+    let programs: [(&str, &[&str], &str); 8] = [
+        ("simple_cache", &[], "is ready"),
+        ("cache", &[], "is ready"),
+        ("replicated_register", &[], "is ready"),
+        ("work_queue", &[], "is waiting"),
+        ("request_forwarding", &["127.0.0.1:0"], "is serving"),
+        ("http_over_streams", &[], "is serving"),
+        ("file_transfer", &[], "files for"),
+        ("join_with_invite", &[], "has joined"),
+    ];
+    for (number, (program, args, ready)) in programs.into_iter().enumerate() {
+        let has_seen = |text| (observer.output()[0].matches(text).count() > number).then_some(());
+        let mut member = cluster.start(program, program, args);
+        wait_for_line(&member, ready);
+        wait_with_context(program, || has_seen("is up"), || observer.output().concat());
+
+        member.signal(["-TERM", "-INT"][number % 2]);
+        assert_eq!(member.wait(), Some(0), "{program}: {:?}", member.output());
+        wait_with_context(program, || has_seen("has left"), || observer.output().concat());
+    }
+}

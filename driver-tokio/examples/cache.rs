@@ -1,4 +1,5 @@
-//! A sharded cache. Enter `KEY=VALUE` to store or `KEY` to read, on any member.
+//! A sharded cache that hands its entries over. Enter `KEY=VALUE` to store or `KEY` to read, on any member. Most
+//! caches need no hand-over, and can follow `simple_cache` instead.
 //!
 //! ```sh
 //! cargo run --example cache -- DIR
@@ -7,9 +8,14 @@
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
 //! member's identity is in DIR.
 //!
-//! Each key is stored on the member that owns it, and moves when its owner changes. At the end of its
-//! input, a member hands its entries over and leaves, so a rolling restart loses none. The entries of a
-//! member that crashes are lost; use `owners(key, 2)` for replication.
+//! Each key is stored on the member that owns it, and moves when its owner changes. On `SIGTERM`, on Ctrl-C or at the
+//! end of its input, a member hands its entries over and leaves, so a rolling restart loses none. The limits are:
+//!
+//! - The entries of a member that crashes are lost. So are those that have not moved when the supervisor's grace period
+//!   ends; a hand-over moves 64 KiB per round trip.
+//! - While entries move, a read can return a value that has been overwritten.
+//! - The last write wins by the owners' clocks, so clock skew can undo a write that follows a change of owner.
+//! - A command to delete a key would need a tombstone.
 
 use futures_util::StreamExt;
 use ifrit::{
@@ -18,6 +24,7 @@ use ifrit::{
 };
 use std::{
     collections::BTreeMap,
+    pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -26,6 +33,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader, stdin},
+    signal::unix::{SignalKind, signal},
     time::{Instant, sleep, timeout},
 };
 
@@ -55,17 +63,36 @@ async fn main() -> Result<(), Error> {
 
     let cache = Cache::start(ifrit::builder().data_dir(dir).invite(invite)).await?;
     cache.me.joined().await?;
+
+    let mut shutdown = pin!(shutdown_signal()?);
     println!("{} is ready", cache.me.id());
 
     let mut lines = BufReader::new(stdin()).lines();
-    while let Some(line) = lines.next_line().await? {
+    while let Some(line) =
+        tokio::select! { line = lines.next_line() => line?, () = &mut shutdown => None }
+    {
         match cache.request(&line).await {
             Ok(reply) => println!("{reply}"),
             Err(error) => println!("{}: {error}", key_of(&line)),
         }
     }
+    cache.leave().await?;
 
-    timeout(HAND_OVER_TIMEOUT, cache.leave()).await.map_err(|_| "the hand-over timed out")?
+    // Returning would wait until tokio's `stdin` has read another line.
+    std::process::exit(0)
+}
+
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 /// One member of the cache.
@@ -127,11 +154,8 @@ impl Cache {
     pub(crate) async fn leave(&self) -> Result<(), Error> {
         self.me.set_draining(true).await?;
 
-        while !self.shard.entries().is_empty() {
-            // The last member has nobody to hand its entries to.
-            if self.me.snapshot().members().all(|member| member.id == self.me.id()) {
-                break;
-            }
+        // If all members leave, there is nobody to hand the entries to.
+        while !self.shard.entries().is_empty() && self.me.snapshot().peers().next().is_some() {
             sleep(RETRY_DELAY).await;
         }
         Ok(self.me.leave().await?)
@@ -414,18 +438,17 @@ mod tests {
     }
 
     #[test]
-    fn cache_keeps_serving_after_a_crash() {
+    fn members_that_leave_together_do_not_wait_for_each_other() {
         let mut net = Simulation::new(1);
         let members = net.start_with(3, &Default::default(), cache);
-        let (_, survivor) = &members[0];
         net.run_for(SECOND * 5);
-
-        net.crash(2);
-        net.run_for(SECOND * 10);
-
         for key in 0..20 {
-            net.run(survivor.request(&format!("{key}=value"))).unwrap();
-            assert!(net.run(survivor.request(&key.to_string())).unwrap().starts_with("value"));
+            net.run(members[0].1.request(&format!("{key}=value"))).unwrap();
         }
+
+        let began = net.now();
+        let results = net.run(join_all(members.iter().map(|(_, cache)| cache.leave())));
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
+        assert!(net.now() - began < SECOND * 5);
     }
 }

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use tokio::{
     fs::File,
     io::{AsyncReadExt, AsyncWriteExt},
+    signal::unix::{SignalKind, signal},
 };
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -46,19 +47,33 @@ async fn main() -> Result<(), Error> {
     me.joined().await?;
 
     match transfer {
-        Some(transfer) => run_sender(&me, transfer).await,
-        None => run_receiver(&me, &inbox).await,
+        Some(transfer) => run_sender(&me, transfer).await?,
+        None => run_receiver(&me, &inbox).await?,
     }
+    Ok(me.leave().await?)
 }
 
-/// Sends one file as soon as its recipient is live, and leaves.
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+/// Sends one file as soon as its recipient is live.
 async fn run_sender(me: &Client, transfer: Transfer) -> Result<(), Error> {
     let Transfer { to, path } = transfer;
     me.wait_for(move |view| view.member(&to).is_some_and(|member| member.state.is_live())).await?;
 
     let stream = me.open_stream(to).await?;
     send(stream, &path).await?;
-    Ok(me.leave().await?)
+    Ok(())
 }
 
 async fn send(mut stream: MessageStream, path: &Path) -> Result<(), Error> {
@@ -109,11 +124,14 @@ fn progress_bar(total_bytes: u64) -> Result<ProgressBar, Error> {
     Ok(bar)
 }
 
-/// Waits for Ctrl-C, while the handlers receive files.
+/// Waits for `SIGTERM` or Ctrl-C, while the handlers receive files.
 async fn run_receiver(me: &Client, inbox: &Path) -> Result<(), Error> {
     tokio::fs::create_dir_all(inbox).await?;
+
+    let shutdown = shutdown_signal()?;
     println!("files for {} are saved in {}", me.id(), inbox.display());
-    Ok(tokio::signal::ctrl_c().await?)
+    shutdown.await;
+    Ok(())
 }
 
 /// Returns handlers that save each incoming file in the directory `inbox`.

@@ -19,6 +19,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use ifrit::{Context, Failure, Handlers, MemberId, MessageStream, builder};
 use std::{convert::Infallible, pin::pin};
+use tokio::signal::unix::{SignalKind, signal};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -37,14 +38,29 @@ async fn main() -> Result<(), Error> {
     me.joined().await?;
 
     let Some(to) = member else {
+        let shutdown = shutdown_signal()?;
         println!("{} is serving", me.id());
-        return Ok(tokio::signal::ctrl_c().await?);
+        shutdown.await;
+        return Ok(me.leave().await?);
     };
 
     let stream = me.open_stream(to).await?;
     let greeting = get(stream, "/greeting").await?;
     println!("{greeting}");
     Ok(me.leave().await?)
+}
+
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 /// Serves HTTP on an incoming stream, and adds the caller's id to each request.

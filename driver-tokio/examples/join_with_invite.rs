@@ -1,4 +1,5 @@
-use ifrit::{Event, Handlers, builder};
+use ifrit::{Client, Event, Handlers, builder};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -11,10 +12,17 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .concurrency(64);
     let me = builder().data_dir(dir).invite(invite).handlers(handlers).start().await?;
 
-    let mut events = me.events();
-    println!("waiting for peers");
-    me.joined().await?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        () = greet_peers(&me) => {}
+        _ = terminate.recv() => {}
+        result = tokio::signal::ctrl_c() => result?,
+    }
+    Ok(me.leave().await?)
+}
 
+async fn greet_peers(me: &Client) {
+    let mut events = me.events();
     while let Some(event) = events.next().await {
         println!("{event}");
 
@@ -25,5 +33,4 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
         }
     }
-    Ok(())
 }

@@ -14,9 +14,13 @@ use ifrit::{Broadcast, Client, Handlers, MemberId, builder};
 use std::{
     collections::BTreeMap,
     future,
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-use tokio::io::{AsyncBufReadExt, BufReader, stdin};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader, stdin},
+    signal::unix::{SignalKind, signal},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -43,6 +47,8 @@ async fn main() -> Result<(), Error> {
     let mut broadcasts = me.broadcasts();
     me.joined().await?;
     catch_up(&me, &register).await?;
+
+    let mut shutdown = pin!(shutdown_signal()?);
     println!("{} is ready", me.id());
 
     let mut lines = BufReader::new(stdin()).lines();
@@ -55,10 +61,28 @@ async fn main() -> Result<(), Error> {
             },
             line = lines.next_line() => match line? {
                 Some(line) => on_input(&me, &register, &line).await?,
-                None => return Ok(me.leave().await?),
+                None => break,
             },
+            () = &mut shutdown => break,
         }
     }
+    me.leave().await?;
+
+    // Returning would wait until tokio's `stdin` has read another line.
+    std::process::exit(0)
+}
+
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 /// Applies a broadcast write, or catches up if some were lost.

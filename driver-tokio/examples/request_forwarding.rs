@@ -22,7 +22,10 @@ use std::{
     future,
     sync::{Mutex, PoisonError},
 };
-use tokio::net::TcpListener;
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type HttpError = (StatusCode, String);
@@ -51,18 +54,31 @@ async fn main() -> Result<(), Error> {
     Ok(me.leave().await?)
 }
 
-/// Serves HTTP on `addr` until Ctrl-C.
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+/// Serves HTTP on `addr` until `SIGTERM` or Ctrl-C.
 async fn serve_http(me: &Client, addr: &str) -> Result<(), Error> {
     let app = Router::new()
         .route("/visit/{name}", get(visit))
         .route("/members", get(members))
         .with_state(me.clone());
 
+    let shutdown = shutdown_signal()?;
     let listener = TcpListener::bind(addr).await?;
     println!("{} is serving http://{}", me.id(), listener.local_addr()?);
 
-    let stopped = async { _ = tokio::signal::ctrl_c().await };
-    axum::serve(listener, app).with_graceful_shutdown(stopped).await?;
+    axum::serve(listener, app).with_graceful_shutdown(shutdown).await?;
     Ok(())
 }
 

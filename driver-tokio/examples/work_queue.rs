@@ -19,7 +19,10 @@ use std::{
     path::PathBuf,
     time::Duration,
 };
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    task::{AbortHandle, JoinSet},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -42,13 +45,30 @@ async fn main() -> Result<(), Error> {
         .await?;
     me.joined().await?;
 
+    let shutdown = shutdown_signal()?;
     if is_worker {
         println!("{} is waiting for jobs", me.id());
-        return Ok(tokio::signal::ctrl_c().await?);
+        shutdown.await;
+    } else {
+        tokio::select! {
+            result = Scheduler::new(files).run(&me) => result?,
+            () = shutdown => {}
+        }
     }
-
-    Scheduler::new(files).run(&me).await?;
     Ok(me.leave().await?)
+}
+
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 /// Performs a job on a worker.
