@@ -142,9 +142,9 @@ async fn wait_for_convergence(
     members: &[Client],
 ) -> Result<(), ClusterError> {
     let count = members.len();
-    let waits = members
-        .iter()
-        .map(|member| member.wait_for(move |view| view.joined() && view.live() == count));
+    let waits = members.iter().map(|member| {
+        member.diagnostics().wait_for(move |view| view.joined() && view.live() == count)
+    });
     let converged = pin!(try_join_all(waits));
     let timeout = pin!(runtime.sleep_until(runtime.now() + JOIN_TIMEOUT));
 

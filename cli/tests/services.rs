@@ -184,7 +184,10 @@ fn role_that_arrives_before_the_join_activates_its_service() {
 fn api_and_library_agree_on_owners() {
     let site = Site::new(3);
     let library = Attacker::hijack(&site);
-    library.runtime.block_on(library.client.wait_for(|view| view.live() == 5)).unwrap();
+    library
+        .runtime
+        .block_on(library.client.diagnostics().wait_for(|view| view.live() == 5))
+        .unwrap();
     for key in (0..8).map(|n| format!("user/{n}")) {
         let web = library.client.snapshot().among(|member| member.has_role("web"));
         let expected = Vec::from_iter(web.owners(&key, 2).iter().map(|it| it.id.to_string()));

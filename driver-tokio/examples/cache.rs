@@ -261,7 +261,7 @@ impl Shard {
 
         let Some((_, value)) = text.split_once('=') else { return self.read(&me, key).await };
         let previous = self.entries().get(key).map_or(0, |entry| entry.version);
-        let version = me.now().wall.as_unix_millis().max(previous.saturating_add(1));
+        let version = me.diagnostics().now().wall.as_unix_millis().max(previous.saturating_add(1));
         self.insert(key, Entry { version, value: value.to_owned() })?;
         Ok("stored".to_owned())
     }

@@ -69,7 +69,9 @@ fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
 /// Sends one file as soon as its recipient is live.
 async fn run_sender(me: &Client, transfer: Transfer) -> Result<(), Error> {
     let Transfer { to, path } = transfer;
-    me.wait_for(move |view| view.member(&to).is_some_and(|member| member.state.is_live())).await?;
+    me.diagnostics()
+        .wait_for(move |view| view.member(&to).is_some_and(|member| member.state.is_live()))
+        .await?;
 
     let stream = me.open_stream(to).await?;
     send(stream, &path).await?;

@@ -46,7 +46,7 @@
 //! The following are unsupported or break determinism:
 //! - sockets other than Ifrit's: `tokio::net` panics;
 //! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use
-//!   `tokio::time::Instant` and [`Client::now`] instead;
+//!   `tokio::time::Instant` and [`Diagnostics::now`](ifrit_driver::diagnostics::Diagnostics::now) instead;
 //! - comparing the `tokio::time::Instant`s of different members, whose runtimes have unrelated clocks. To measure
 //!   across members, use [`Runtime::now`](ifrit_driver::driver::Runtime::now);
 //! - threads (including `spawn_blocking`), smol timers, and operating system randomness.

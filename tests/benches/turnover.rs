@@ -55,7 +55,7 @@ async fn measure(replacements: u32) -> Vec<[u64; SIZES.len()]> {
             oldest.leave().await.unwrap();
         }
         if n % (replacements / SAMPLES).max(1) == 0 {
-            let known = members[0].0.query(|node| node.view().known()).await.unwrap();
+            let known = members[0].0.diagnostics().query(|node| node.view().known()).await.unwrap();
             let database = fs::metadata(root.path().join("ca").join(ca::DATABASE_FILE)).unwrap();
             let sizes =
                 [known as u64, resident_kb(), ca.ca().issued().unwrap(), database.len() / 1024];

@@ -19,6 +19,7 @@ pub(crate) async fn members_connect_over_ipv6<D: Driver>() {
     let reply = D::within("response", first.request(last.id(), "hello")).await;
     assert_eq!(reply, Ok("hello".into()));
     let known = first
+        .diagnostics()
         .explain(last.id())
         .await
         .expect("member is running")
@@ -42,8 +43,12 @@ pub(crate) async fn dual_stack_socket_connects_to_ipv4_members<D: Driver>() {
     cluster.add::<D>(|builder| builder.seed_addr(&name)).await;
     cluster.converge::<D>().await;
     let first = &cluster.members[0];
-    let seen =
-        dual_stack.explain(first.id()).await.expect("member is running").expect("member is known");
+    let seen = dual_stack
+        .diagnostics()
+        .explain(first.id())
+        .await
+        .expect("member is running")
+        .expect("member is known");
     assert_eq!(
         seen.now.expect("lease has not expired").suspicion.member.addrs,
         [first.local_addr()]

@@ -42,10 +42,12 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
     let invite = cluster.ca().invite().await.expect("invite is created");
     let third =
         D::builder().data_dir(dir.path()).invite(invite).start().await.expect("enrolment succeeds");
-    D::within("join", third.wait_for(|view| view.live() == 3)).await.expect("member is running");
+    D::within("join", third.diagnostics().wait_for(|view| view.live() == 3))
+        .await
+        .expect("member is running");
     let list = cluster.ca().revoke(revoked.id()).await.expect("member is known");
     one.set_revocations(list).await.expect("list is signed by the CA");
-    D::within("revocation propagation", third.wait_for(|view| view.live() == 2))
+    D::within("revocation propagation", third.diagnostics().wait_for(|view| view.live() == 2))
         .await
         .expect("member is running");
     let error =
@@ -66,7 +68,7 @@ pub(crate) async fn r9_new_member_does_not_wait_for_departed_members<D: Driver>(
         D::builder().data_dir(dir.path()).invite(invite).start().await.expect("enrolment succeeds");
     D::within("join", newcomer.joined()).await.expect("remaining member responds");
     println!("joined after {:?}", wall().since(began));
-    assert_eq!(newcomer.query(|node| node.view().unconfirmed()).await, Ok(false));
+    assert_eq!(newcomer.diagnostics().query(|node| node.view().unconfirmed()).await, Ok(false));
     newcomer.stop().await.expect("member was running");
     D::within("cluster stop", cluster.stop()).await;
 }

@@ -125,7 +125,8 @@ impl Cluster {
         what: &str,
         condition: impl Fn(View<'_>) -> bool + Clone + Send + 'static,
     ) {
-        let waits = self.members.iter().map(|member| member.wait_for(condition.clone()));
+        let waits =
+            self.members.iter().map(|member| member.diagnostics().wait_for(condition.clone()));
         for result in D::within(what, join_all(waits)).await {
             result.expect("member is running");
         }
@@ -133,7 +134,7 @@ impl Cluster {
 
     pub(crate) async fn assert_nobody_went_down(&self) {
         for member in &self.members {
-            for past in member.history().await.expect("member is running") {
+            for past in member.diagnostics().history().await.expect("member is running") {
                 assert!(!matches!(past.event, Event::Down { .. }), "{}", past.event);
             }
         }

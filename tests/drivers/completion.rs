@@ -103,7 +103,8 @@ pub(crate) async fn handler_that_leaves_runs_to_its_end_and_responds<D: Driver>(
     server.register(handlers).await.expect("name is free");
     let id = server.id();
     assert_eq!(D::within("response", client.request(id, "")).await, Ok("Ok(())".into()));
-    let has_left = client.wait_for(move |view| view.state_of(&id) == Some(State::Left));
+    let has_left =
+        client.diagnostics().wait_for(move |view| view.state_of(&id) == Some(State::Left));
     D::within("departure", has_left).await.expect("member is running");
     cluster.stop::<D>().await;
 }

@@ -160,7 +160,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
     let peer = D::builder().data_dir(other.path()).invite(invite(&ca).await);
     let peer = peer.start().await.expect("enrolment succeeds");
     let mut certificates = std::collections::BTreeSet::new();
-    let has_renewed_twice = peer.wait_for(move |view| {
+    let has_renewed_twice = peer.diagnostics().wait_for(move |view| {
         certificates.extend(view.certificate(&id).map(<[u8]>::to_vec));
         certificates.len() > 2
     });
@@ -170,7 +170,8 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
     // The certificate of the revoked member must not expire before the example's next check-in.
     ca.ca().set_lifetime(std::time::Duration::from_secs(3600)).expect("lifetime is saved");
     let horizon = ifrit_ca::wall() + std::time::Duration::from_secs(600);
-    let is_lasting = peer.wait_for(move |view| view.own_certificate().not_after > horizon);
+    let is_lasting =
+        peer.diagnostics().wait_for(move |view| view.own_certificate().not_after > horizon);
     D::within("renewal", is_lasting).await.expect("member is running");
     D::within("request", peer.request(id, "hello")).await.expect("example responds");
     peer.abort().await.expect("member was running");

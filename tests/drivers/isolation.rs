@@ -33,7 +33,8 @@ fn blocked_runtime_stays_live<D: Driver>(
         cluster.members.remove(0).abort().await.expect("member was running");
         cluster.converge::<Peers>().await;
         for peer in &cluster.members {
-            let history = peer.explain(blocked.id()).await.expect("member is running");
+            let history =
+                peer.diagnostics().explain(blocked.id()).await.expect("member is running");
             let history = history.expect("member is known").history;
             assert!(!history.iter().any(|past| matches!(past.event, Event::Down { .. })));
         }
@@ -99,7 +100,7 @@ async fn stall<D: Driver>() {
     let member = &cluster.members[0];
     let mut events = member.events();
     let stall = Duration::from_secs(2);
-    member.query(move |_| thread::sleep(stall)).await.expect("member is running");
+    member.diagnostics().query(move |_| thread::sleep(stall)).await.expect("member is running");
     let stalled = events
         .by_ref()
         .any(|event| async move { matches!(event, Event::Notice(Notice::Stalled { .. })) });

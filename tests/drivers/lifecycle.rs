@@ -31,7 +31,7 @@ pub(crate) async fn member_reports_own_identity_and_stops<D: Driver>() {
     let member = D::builder().identity(identity.clone()).start().await.expect("member starts");
     assert_eq!(member.id(), identity.id());
     assert!(member.local_addr().ip().is_loopback() && member.local_addr().port() != 0);
-    assert_eq!(member.query(|node| node.view().me()).await, Ok(identity.id()));
+    assert_eq!(member.diagnostics().query(|node| node.view().me()).await, Ok(identity.id()));
     assert_eq!(D::within("stop", member.stop()).await, Ok(()));
 }
 
@@ -40,7 +40,7 @@ pub(crate) async fn dropping_last_client_stops_member<D: Driver>() {
     let mut events = member.events();
     let second = member.clone();
     drop(member);
-    assert!(second.digest().await.is_ok(), "one client remains");
+    assert!(second.diagnostics().problems().await.is_ok(), "one client remains");
     drop(second);
     D::within("end of stream", async { while events.next().await.is_some() {} }).await;
 }
@@ -48,10 +48,10 @@ pub(crate) async fn dropping_last_client_stops_member<D: Driver>() {
 pub(crate) async fn calls_after_stop_fail<D: Driver>() {
     let member = start_single::<D>(&Cluster::new()).await;
     let target = member.id();
-    let forever = member.wait_for(|_| false);
+    let forever = member.diagnostics().wait_for(|_| false);
     let stop = async {
         // Calls are handled in order, so the `wait_for` is registered once this returns.
-        member.digest().await?;
+        member.diagnostics().problems().await?;
         member.stop().await
     };
     let (waited, stopped) = D::within("stop", join(forever, stop)).await;
@@ -67,7 +67,7 @@ pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {
     // This query blocks the event loop until all calls are queued. More calls are queued than the
     // loop can handle in its final iteration.
     let (open, gate) = std::sync::mpsc::sync_channel(1);
-    let blocking = member.query(move |_| gate.recv().is_ok());
+    let blocking = member.diagnostics().query(move |_| gate.recv().is_ok());
     let calls = (0..CALLS_MAX - 2).map(|_| member.digest());
     let release = async { open.send(()).is_ok() };
     let all = join4(blocking, member.stop(), join_all(calls), release);
@@ -115,7 +115,7 @@ pub(crate) async fn wildcard_bind_advertises_reachable_address<D: Driver>() {
         .start()
         .await
         .expect("member starts");
-    D::within("peer discovery", two.wait_for(|view| view.live() == 2))
+    D::within("peer discovery", two.diagnostics().wait_for(|view| view.live() == 2))
         .await
         .expect("member is running");
     // Override the detected address with a different port or an extra address, then reset it.
@@ -154,7 +154,7 @@ pub(crate) async fn second_agent_on_same_directory_is_rejected<D: Driver>() {
     let first = cluster.add::<D>(|builder| builder).await;
     let error = cluster.builder::<D>(0).start().await.expect_err("directory is locked");
     assert!(matches!(error, StartError::Store(_)), "{error}");
-    assert!(first.digest().await.is_ok(), "first member should keep running");
+    assert!(first.diagnostics().problems().await.is_ok(), "first member should keep running");
     cluster.stop::<D>().await;
 }
 
@@ -177,7 +177,7 @@ pub(crate) async fn panic_in_query_does_not_hang<D: Driver>() {
     let member = start_single::<D>(&Cluster::new()).await;
     let mut events = member.events();
     let broken: Result<(), _> =
-        D::within("query", member.query(|_| panic!("intentional panic"))).await;
+        D::within("query", member.diagnostics().query(|_| panic!("intentional panic"))).await;
     assert_eq!(broken, Err(Stopped));
     D::within("end of stream", async { while events.next().await.is_some() {} }).await;
     assert_eq!(
@@ -190,10 +190,10 @@ pub(crate) async fn dropped_wait_is_cleaned_up<D: Driver>() {
     let member = start_single::<D>(&Cluster::new()).await;
     let token = Arc::new(());
     let inside = Arc::clone(&token);
-    let forever = member.wait_for(move |_| Arc::strong_count(&inside) == 0);
+    let forever = member.diagnostics().wait_for(move |_| Arc::strong_count(&inside) == 0);
     assert!(forever.now_or_never().is_none(), "wait should still be pending when dropped");
     let is_released = move |_: View<'_>| Arc::strong_count(&token) == 1;
-    D::within("cleanup of the dropped wait", member.wait_for(is_released))
+    D::within("cleanup of the dropped wait", member.diagnostics().wait_for(is_released))
         .await
         .expect("member is running");
     member.stop().await.expect("member was running");
@@ -215,7 +215,8 @@ pub(crate) async fn junk_packets_are_counted_and_do_not_block_calls<D: Driver>()
         D::within("response during the flood", member.digest()).await.expect("member is running");
     }
     flood.join().expect("flood thread does not panic");
-    let counters = member.query(|node| node.counters()).await.expect("member is running");
+    let counters =
+        member.diagnostics().query(|node| node.counters()).await.expect("member is running");
     assert!(
         counters.transport.packets_in > 0
             && counters.transport.strays > 0

@@ -51,7 +51,9 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     };
     assert_eq!(D::within("member removal", left).await, (1, two.id(), true));
     let id = two.id();
-    let has_left = one.wait_for(move |view| view.state_of(&id) == Some(ifrit_driver::State::Left));
+    let has_left = one
+        .diagnostics()
+        .wait_for(move |view| view.state_of(&id) == Some(ifrit_driver::State::Left));
     D::within("departure", has_left).await.expect("member is running");
     assert_eq!(one.snapshot().peers().map(|peer| peer.id).collect::<Vec<_>>(), [three]);
     cluster.stop::<D>().await;
@@ -153,10 +155,12 @@ pub(crate) async fn history_records_epoch_of_each_event<D: Driver>() {
     let before = epoch(one.snapshot().member(two.id()).cloned());
     two.set_tags([("role", "db")]).await.expect("tags are valid");
     let id = two.id();
-    let has_changed =
-        one.wait_for(move |view| view.member(&id).is_some_and(|row| row.epoch > before));
+    let has_changed = one
+        .diagnostics()
+        .wait_for(move |view| view.member(&id).is_some_and(|row| row.epoch > before));
     D::within("a new note", has_changed).await.expect("member is running");
-    let explained = one.explain(id).await.expect("member is running").expect("member is known");
+    let explained =
+        one.diagnostics().explain(id).await.expect("member is running").expect("member is known");
     let up = explained
         .history
         .iter()

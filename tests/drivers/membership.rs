@@ -46,10 +46,17 @@ async fn add_echo_member<D: Driver>(cluster: &mut Cluster) -> Client {
 
 pub(crate) async fn members_join_and_converge<D: Driver>() {
     let cluster = Cluster::joined::<D>(MEMBERS).await;
-    let digest = cluster.members[0].digest().await.expect("member is running");
+    let digest = cluster.members[0]
+        .diagnostics()
+        .query(|node| node.view().digest())
+        .await
+        .expect("member is running");
     cluster.wait_for_all::<D>("equal digests", move |view| view.digest() == digest).await;
-    let explained =
-        cluster.members[0].explain(cluster.members[1].id()).await.expect("member is running");
+    let explained = cluster.members[0]
+        .diagnostics()
+        .explain(cluster.members[1].id())
+        .await
+        .expect("member is running");
     let explained = explained.expect("member is known").now.expect("lease has not expired");
     assert_eq!(explained.suspicion.member.addrs, [cluster.members[1].local_addr()]);
     assert!(!explained.monitors.is_empty() && explained.suspicion.accusations.is_empty());
@@ -57,13 +64,16 @@ pub(crate) async fn members_join_and_converge<D: Driver>() {
     // neighbours on any of the five rings.
     for member in &cluster.members {
         let agree = |view: View<'_>| view.neighbours().all(|id| view.agrees_with(id) == Some(true));
-        D::within("agreement between neighbours", member.wait_for(agree))
+        D::within("agreement between neighbours", member.diagnostics().wait_for(agree))
             .await
             .expect("member is running");
         for other in cluster.members.iter().map(Client::id) {
-            let is_neighbour =
-                member.query(move |node| node.view().neighbours().any(|id| *id == other)).await;
-            let known = member.agrees_with(other).await.expect("member is running").is_some();
+            let is_neighbour = member
+                .diagnostics()
+                .query(move |node| node.view().neighbours().any(|id| *id == other))
+                .await;
+            let agrees = member.diagnostics().query(move |node| node.view().agrees_with(&other));
+            let known = agrees.await.expect("member is running").is_some();
             assert_eq!(is_neighbour, Ok(known), "agreement is known for neighbours only");
         }
     }
@@ -143,7 +153,7 @@ pub(crate) async fn requests_to_a_busy_member_wait_and_it_stays_live<D: Driver>(
     let requests = join_all((0..5).map(|_| client.request(busy.id(), "hello").timeout(hour)));
     let observer = async {
         let received = |node: &Node| node.counters().app.requests_in;
-        while busy.query(received).await.expect("member is running") < 5 {}
+        while busy.diagnostics().query(received).await.expect("member is running") < 5 {}
         for _ in 0..3 {
             has_started.recv().await.expect("handler is registered");
         }
@@ -226,7 +236,9 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
     );
     let all_sent = async {
         let sent = |node: &Node| node.counters().app.requests_out as usize;
-        while client.query(sent).await.expect("member is running") < REQUESTS_PER_PEER / 2 {}
+        while client.diagnostics().query(sent).await.expect("member is running")
+            < REQUESTS_PER_PEER / 2
+        {}
     };
     D::within("all requests in flight", select(Box::pin(requests), pin!(all_sent))).await;
     // All requests were cancelled, so the next request is not blocked.
@@ -263,8 +275,12 @@ pub(crate) async fn crashed_member_is_marked_down_everywhere<D: Driver>() {
             "accuser should be a running member"
         );
     }
-    let explained =
-        cluster.members[0].explain(id).await.expect("member is running").expect("member is known");
+    let explained = cluster.members[0]
+        .diagnostics()
+        .explain(id)
+        .await
+        .expect("member is running")
+        .expect("member is known");
     assert!(explained.history.iter().any(|t| matches!(t.event, Event::Down { .. })));
     cluster.converge::<D>().await;
     cluster.stop::<D>().await;

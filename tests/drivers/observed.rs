@@ -18,7 +18,9 @@ use std::{
 pub(crate) async fn registry_exports_agent_metrics_while_member_runs<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let mut registry = Registry::default();
-    registry.register_collector(cluster.members[0].metrics().await.expect("member is running"));
+    registry.register_collector(
+        cluster.members[0].diagnostics().metrics().await.expect("member is running"),
+    );
     let scrape = || {
         let mut text = String::new();
         encode(&mut text, &registry).expect("writing to a String cannot fail");

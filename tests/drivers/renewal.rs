@@ -35,8 +35,10 @@ async fn echo(mut stream: MessageStream) -> Result<(), ifrit_driver::Failure> {
 }
 
 async fn certificate(client: &Client) -> Vec<u8> {
-    let own =
-        client.query(|node| node.view().certificate(&node.view().me()).map(<[u8]>::to_vec)).await;
+    let own = client
+        .diagnostics()
+        .query(|node| node.view().certificate(&node.view().me()).map(<[u8]>::to_vec))
+        .await;
     own.expect("member is running").expect("view contains the local certificate")
 }
 
@@ -58,7 +60,9 @@ pub(crate) async fn r18_stream_survives_automatic_renewal<D: Driver>() {
     for (member, other) in [(&one, second), (&two, first)] {
         let is_live =
             move |view: ifrit_core::view::View<'_>| state_of(&view, &other) == Some(State::Live);
-        D::within("peer discovery", member.wait_for(is_live)).await.expect("member is running");
+        D::within("peer discovery", member.diagnostics().wait_for(is_live))
+            .await
+            .expect("member is running");
     }
     let mut events = one.events();
     while events.try_next().is_some() {} // discard earlier events
@@ -73,7 +77,7 @@ pub(crate) async fn r18_stream_survives_automatic_renewal<D: Driver>() {
                     |id, before: &Vec<u8>| view.certificate(&id).is_some_and(|der| der != before);
                 new(first, &before[0]) && new(second, &before[1])
             };
-            D::within("renewed certificates", member.wait_for(is_renewed))
+            D::within("renewed certificates", member.diagnostics().wait_for(is_renewed))
                 .await
                 .expect("member is running");
         }
@@ -116,7 +120,9 @@ pub(crate) async fn r18_stream_survives_root_rotation<D: Driver>() {
     let second = two.id();
     let is_live =
         move |view: ifrit_core::view::View<'_>| state_of(&view, &second) == Some(State::Live);
-    D::within("peer discovery", one.wait_for(is_live)).await.expect("member is running");
+    D::within("peer discovery", one.diagnostics().wait_for(is_live))
+        .await
+        .expect("member is running");
     let mut stream = D::within("open stream", one.open_stream(second)).await.expect("stream opens");
     let mut events = one.events();
     let rotated =
@@ -135,14 +141,16 @@ pub(crate) async fn r18_stream_survives_root_rotation<D: Driver>() {
             *view.root() == root
                 && view.members().all(|member| is_signed_by_new_root(member.id) == Some(true))
         };
-        D::within("certificates from the new root", member.wait_for(done))
+        D::within("certificates from the new root", member.diagnostics().wait_for(done))
             .await
             .expect("member is running");
     }
     let third =
         D::builder().data_dir(dirs[2].path()).invite(first_invite).seed_addr(two.local_addr());
     let third = third.start().await.expect("invite from before the rotation is valid");
-    D::within("join", third.wait_for(|view| view.live() == 3)).await.expect("member is running");
+    D::within("join", third.diagnostics().wait_for(|view| view.live() == 3))
+        .await
+        .expect("member is running");
     stream.send(b"still there".to_vec()).await.expect("original stream is still open");
     assert_eq!(
         D::within("echo", stream.recv()).await.expect("stream is still open"),
@@ -152,7 +160,9 @@ pub(crate) async fn r18_stream_survives_root_rotation<D: Driver>() {
     two.stop().await.expect("member was running");
     let two = D::builder().data_dir(dirs[1].path()).seed_addr(one.local_addr());
     let two = two.start().await.expect("stored root and certificate match");
-    D::within("rejoin", two.wait_for(|view| view.live() == 3)).await.expect("member is running");
+    D::within("rejoin", two.diagnostics().wait_for(|view| view.live() == 3))
+        .await
+        .expect("member is running");
     let down = std::iter::from_fn(|| events.try_next());
     let down = down.filter(|event| matches!(event, Event::Expired { .. } | Event::Revoked { .. }));
     assert_eq!(down.count(), 0);

@@ -32,7 +32,7 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
     let mut watch = liar.watch();
     let admin = start("admin", Grant::default().with_name("admin-1").with_role("admin")).await;
     for member in [&liar, &admin] {
-        let joined = member.wait_for(|view| view.is_ready() && view.live() == 2);
+        let joined = member.diagnostics().wait_for(|view| view.is_ready() && view.live() == 2);
         D::within("join", joined).await.expect("member is running");
         for key in 0..16 {
             let admins = member.snapshot().among(|member| member.has_role("admin"));
@@ -62,14 +62,23 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
     let (newcomer, id) = (start("newcomer", Grant::default()).await, admin.id());
     for reader in [&liar, &newcomer] {
         let reader_id = reader.id();
-        D::within("join", reader.wait_for(move |view| view.is_ready() && view.live() == 3))
-            .await
-            .expect("member is running");
-        D::within("join", admin.wait_for(move |view| view.member(&reader_id).is_some()))
-            .await
-            .expect("member is running");
+        D::within(
+            "join",
+            reader.diagnostics().wait_for(move |view| view.is_ready() && view.live() == 3),
+        )
+        .await
+        .expect("member is running");
+        D::within(
+            "join",
+            admin.diagnostics().wait_for(move |view| view.member(&reader_id).is_some()),
+        )
+        .await
+        .expect("member is running");
         assert_eq!(admin.request(reader_id, "go").await, refused);
-        assert_eq!(reader.query(move |node| node.view().grant(&id).roles.len()).await, Ok(0));
+        assert_eq!(
+            reader.diagnostics().query(move |node| node.view().grant(&id).roles.len()).await,
+            Ok(0)
+        );
     }
     for member in [liar, admin, newcomer] {
         member.stop().await.expect("member was running");
@@ -81,7 +90,7 @@ pub(crate) async fn r18_revoked_member_is_not_ready_and_owns_no_keys<D: Driver>(
     let revoked = cluster.members.pop().expect("cluster has three members");
     let list = cluster.revoke(1, &[revoked.id()]);
     cluster.members[0].set_revocations(list).await.expect("list is signed by the CA");
-    let notified = revoked.wait_for(|view| view.readiness() == Readiness::Revoked);
+    let notified = revoked.diagnostics().wait_for(|view| view.readiness() == Readiness::Revoked);
     D::within("revocation", notified).await.expect("member is running");
     // The link is still open to deliver the proof, but carries nothing else.
     let peer = &cluster.members[0];

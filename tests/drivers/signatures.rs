@@ -57,8 +57,8 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
 pub(crate) async fn application_signature_cannot_forge_note<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let (member, victim) = (&cluster.members[0], &cluster.members[1]);
-    let (id, params) = (victim.id(), *victim.cluster());
-    let seen = member.query(move |node| {
+    let (id, params) = (victim.id(), *victim.diagnostics().cluster());
+    let seen = member.diagnostics().query(move |node| {
         let view = node.view();
         (view.note(&id).expect("member is known").to_vec(), view.key(&id).expect("member is known"))
     });

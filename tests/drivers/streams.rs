@@ -218,7 +218,7 @@ pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
                 // These calls give the event loop time to accept as much data as it can.
                 if (&mut send).now_or_never().is_none() {
                     for _ in 0..20 {
-                        opener.query(|_| ()).await.expect("member is running");
+                        opener.diagnostics().query(|_| ()).await.expect("member is running");
                     }
                     if (&mut send).now_or_never().is_none() {
                         return;
@@ -303,7 +303,7 @@ pub(crate) async fn cancelled_send_is_all_or_nothing<D: Driver>() {
                         // Some sends are dropped before the event loop receives the message, and
                         // some after.
                         if n % 2 == 0 {
-                            opener.query(|_| ()).await.expect("member is running");
+                            opener.diagnostics().query(|_| ()).await.expect("member is running");
                         }
                         if sender.send(message).now_or_never().is_none() {
                             dropped.push(n);

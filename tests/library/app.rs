@@ -47,7 +47,8 @@ async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
 /// Returns the state of `of` in the view of `at`.
 fn state(net: &mut Simulation, at: &Client, of: &Client) -> Option<State> {
     let id = of.id();
-    net.run(at.query(move |node| node.view().state_of(&id))).expect("member is running")
+    net.run(at.diagnostics().query(move |node| node.view().state_of(&id)))
+        .expect("member is running")
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn muted_member_responds_only_to_unaffected_peers() {
 fn paused_member_resumes_with_advanced_clock() {
     let mut net = crate::simulation(4);
     let members = net.start(4, echo);
-    let begin = members[3].now().mono;
+    let begin = members[3].diagnostics().now().mono;
     net.pause(3, Duration::from_secs(5));
     net.run_for(Duration::from_secs(4));
     let early = net.run(async {
@@ -165,7 +166,7 @@ fn paused_member_resumes_with_advanced_clock() {
     assert!(!matches!(early, Ok(Ok(_))), "paused member should not respond");
     net.run_for(SETTLE_TIME);
     assert_eq!(net.run(members[0].request(members[3].id(), "hello")), Ok("hello".into()));
-    assert!(members[3].now().mono.since(begin) > SETTLE_TIME);
+    assert!(members[3].diagnostics().now().mono.since(begin) > SETTLE_TIME);
 }
 
 #[test]
@@ -208,7 +209,8 @@ fn joined(seed: u64, count: usize) -> (Simulation, Vec<Client>) {
     let mut net = crate::simulation(seed);
     let members = net.start(count, echo);
     for member in &members {
-        net.run(member.wait_for(move |view| view.live() == count)).expect("member is running");
+        net.run(member.diagnostics().wait_for(move |view| view.live() == count))
+            .expect("member is running");
     }
     (net, members)
 }
@@ -449,7 +451,9 @@ fn instance_stays_listed_across_a_restart_in_place_but_not_after_a_crash() {
 #[test]
 fn revoking_the_members_that_expired_together_restores_lookups() {
     let (mut net, members) = joined(1, 1);
-    let lease = net.run(members[0].query(|node| node.view().params().lease)).expect("it runs");
+    let lease = net
+        .run(members[0].diagnostics().query(|node| node.view().params().lease))
+        .expect("it runs");
     let mut watch = members[0].services().watch();
     let mut wait_for = |net: &mut Simulation, is_mass_expiry: bool| {
         let is_reached = |catalog: Catalog| catalog.is_mass_expiry() == is_mass_expiry;
@@ -489,11 +493,11 @@ fn time_jumps_while_all_members_have_stopped() {
     net.run(members[0].stop()).expect("nothing is unfinished");
     net.crash(1);
 
-    let began = members[0].now().mono;
+    let began = members[0].diagnostics().now().mono;
     net.run_for(year / 2);
     net.run(async { _ = tokio::spawn(pending::<()>()) });
     net.run_for(year / 2);
-    assert_eq!(members[0].now().mono.since(began), year);
+    assert_eq!(members[0].diagnostics().now().mono.since(began), year);
 }
 
 #[test]
@@ -505,7 +509,7 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
             let clock = client.clone();
             let sleeper = tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_millis(777)).await;
-                clock.now().mono.since(Mono::ORIGIN)
+                clock.diagnostics().now().mono.since(Mono::ORIGIN)
             });
             Ok::<_, StartError>((client, sleeper))
         })
@@ -513,7 +517,7 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
 
     let own = net.run(async {
         tokio::time::sleep(Duration::from_millis(333)).await;
-        member.now().mono.since(Mono::ORIGIN)
+        member.diagnostics().now().mono.since(Mono::ORIGIN)
     });
     assert_eq!(own, Duration::from_millis(333));
 
@@ -558,7 +562,11 @@ fn unannounced_member_is_unknown_until_its_handlers_are_registered() {
         late.register(handlers).await.expect("the topic is free");
         late.announce().await.expect("member is running");
 
-        first.wait_for(move |view| view.state_of(&id) == Some(State::Live)).await.unwrap();
+        first
+            .diagnostics()
+            .wait_for(move |view| view.state_of(&id) == Some(State::Live))
+            .await
+            .unwrap();
         assert_eq!(first.request(id, "hello").await, Ok("hello".into()));
         late.joined().await.expect("member is running");
     });
@@ -573,7 +581,7 @@ fn leaving_member_owns_no_keys_before_it_refuses_requests() {
     let mut net = crate::simulation(1);
     let members = net.start(3, echo);
     let (other, leaver) = (&members[0], &members[1]);
-    net.run(other.wait_for(|view| view.live() == 3)).unwrap();
+    net.run(other.diagnostics().wait_for(|view| view.live() == 3)).unwrap();
 
     let (result, ()) = net.run(join(leaver.leave(), async {
         let mut watch = other.watch();
@@ -603,7 +611,7 @@ fn stop_waits_for_own_requests_and_rejects_further_ones() {
     let mut net = crate::simulation(1);
     let members = net.start(2, echo);
     let (me, to) = (&members[0], members[1].id());
-    net.run(me.wait_for(|view| view.live() == 2)).unwrap();
+    net.run(me.diagnostics().wait_for(|view| view.live() == 2)).unwrap();
 
     let requests = async { (me.request(to, "one").await, me.request(to, "two").await) };
     let (responses, result) = net.run(join(requests, me.stop()));

@@ -14,7 +14,7 @@ fn problems(net: &mut Simulation, members: &[Client], seconds: u32) -> BTreeSet<
     for _ in 0..seconds {
         net.run_for(SECOND);
         for member in members {
-            let open = net.run(member.problems()).expect("the member runs");
+            let open = net.run(member.diagnostics().problems()).expect("the member runs");
             kinds.extend(open.iter().map(|open| open.problem.kind()));
         }
     }
@@ -22,7 +22,7 @@ fn problems(net: &mut Simulation, members: &[Client], seconds: u32) -> BTreeSet<
 }
 
 fn sent(net: &mut Simulation, member: &Client) -> u64 {
-    net.run(member.sample()).expect("the member runs").node.transport.bytes_out
+    net.run(member.diagnostics().sample()).expect("the member runs").node.transport.bytes_out
 }
 
 #[test]

@@ -85,7 +85,8 @@ impl Follower {
             let me = Member::in_view(view.me(), &view, State::Expired);
             (Snapshot::new(me, view.members().map(Member::new)), view.is_ready())
         };
-        let (view, is_ready) = self.client.query(read).await.expect("member is running");
+        let (view, is_ready) =
+            self.client.diagnostics().query(read).await.expect("member is running");
         let owners = KEYS.map(|key| view.owner(key).filter(|_| is_ready).map(|owner| owner.id));
 
         let values = self.client.values().find("").await.expect("member is running");
@@ -229,7 +230,7 @@ fn joined(net: &mut Simulation, count: usize) -> Vec<Client> {
             .start()
     });
     for member in &members {
-        net.run(member.wait_for(move |view| view.joined() && view.live() >= count))
+        net.run(member.diagnostics().wait_for(move |view| view.joined() && view.live() >= count))
             .expect("member is running");
     }
     members
@@ -287,7 +288,7 @@ fn values_of_an_earlier_generation_are_never_shown_again() {
         net.run_for(2 * SECOND);
         let generation = |net: &mut Simulation| {
             let read = move |node: &Node| node.view().member(&id).map(|member| member.generation);
-            net.run(members[0].query(read)).expect("member is running")
+            net.run(members[0].diagnostics().query(read)).expect("member is running")
         };
         let first_generation = generation(&mut net);
         assert_eq!(net.run(members[0].values().find("")).map(|found| found.len()), Ok(1));
@@ -333,7 +334,11 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
     net.crash(3);
     net.run(async {
         let down = async {
-            client.wait_for(move |view| view.state_of(&id) == Some(State::Down)).await.ok();
+            client
+                .diagnostics()
+                .wait_for(move |view| view.state_of(&id) == Some(State::Down))
+                .await
+                .ok();
             Instant::now()
         };
         let (down, received, response) =

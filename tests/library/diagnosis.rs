@@ -31,7 +31,7 @@ fn next(net: &mut Simulation, events: &mut Events, is_wanted: impl Fn(&Event) ->
 }
 
 fn is_open(net: &mut Simulation, member: &Client, problem: ProblemKind) -> bool {
-    let open = net.run(member.problems()).expect("member is running");
+    let open = net.run(member.diagnostics().problems()).expect("member is running");
     open.iter().any(|open| open.problem.kind() == problem)
 }
 
@@ -142,7 +142,8 @@ fn explanation_tells_a_partition_from_a_crash() {
         fault(&mut net);
         net.run_for(Duration::from_secs(20));
 
-        let report = net.run(members[0].explain(members[4].id())).expect("member is running");
+        let report =
+            net.run(members[0].diagnostics().explain(members[4].id())).expect("member is running");
         report.expect("member is known").summary.to_string()
     };
 
@@ -164,7 +165,8 @@ fn restarts_are_not_explained_as_rebuttals_or_pauses() {
         net.run_for(Duration::from_secs(20));
     }
 
-    let report = net.run(members[0].explain(members[4].id())).expect("member is running");
+    let report =
+        net.run(members[0].diagnostics().explain(members[4].id())).expect("member is running");
     let text = report.expect("member is known").summary.to_string();
     assert!(!text.contains("rebutted") && !text.contains("pauses"), "{text}");
 }

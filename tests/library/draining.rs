@@ -78,7 +78,7 @@ fn r37_member_that_is_still_joining_waits_until_its_draining_is_known() {
     net.run(members[0].stop()).unwrap();
     let me = net.restart(0);
     net.run_for(SECOND / 2);
-    assert!(!net.run(me.query(|node| node.view().is_ready())).unwrap());
+    assert!(!net.run(me.diagnostics().query(|node| node.view().is_ready())).unwrap());
 
     net.run(me.set_draining(true)).unwrap();
     assert!(members[1..].iter().all(|observer| is_draining(observer, me.id())));
@@ -148,7 +148,7 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
             assert!(members[0].snapshot().peers().all(|peer| peer.id != lossy));
             net.run_for(SECOND);
         }
-        let problems = net.run(members[3].problems()).unwrap();
+        let problems = net.run(members[3].diagnostics().problems()).unwrap();
         assert!(problems.iter().any(|open| open.problem == Problem::SelfDrained));
 
         net.set_member_loss(3, 0.0);

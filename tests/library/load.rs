@@ -41,7 +41,9 @@ fn pair(handlers: fn() -> Handlers) -> (Simulation, Client, Client) {
     net.set_delay(Duration::from_millis(10), Duration::from_millis(10));
 
     let members = net.start(2, move |builder| builder.handlers(handlers()).start());
-    net.run(join_all(members.iter().map(|member| member.wait_for(|view| view.live() == 2))));
+    net.run(join_all(
+        members.iter().map(|member| member.diagnostics().wait_for(|view| view.live() == 2)),
+    ));
     (net, members[0].clone(), members[1].clone())
 }
 
@@ -79,11 +81,11 @@ fn dropped_call_does_not_open_its_stream_later() {
         let open = join_all((0..SHARE).map(|_| me.open_stream(peer.id()))).await;
         assert!(timeout(Duration::from_secs(1), me.open_stream(peer.id())).await.is_err());
         // The loop has handled the cancellation once it answers a later call.
-        me.query(|_| ()).await.unwrap();
+        me.diagnostics().query(|_| ()).await.unwrap();
 
         drop(open);
         me.open_stream(peer.id()).await.unwrap();
-        let opened = me.query(|node| node.counters().app.streams_out).await.unwrap();
+        let opened = me.diagnostics().query(|node| node.counters().app.streams_out).await.unwrap();
         assert_eq!(opened as usize, SHARE + 1);
     });
 }
@@ -132,7 +134,7 @@ fn finished_stream_can_be_read_after_its_sender_has_gone() {
             assert_eq!(stream.recv().await, Ok(Some("first".into())));
 
             assert_eq!(shut_down(&peer).await, Ok(()));
-            me.wait_for(|view| view.live() == 1).await.unwrap();
+            me.diagnostics().wait_for(|view| view.live() == 1).await.unwrap();
             assert_eq!(stream.recv().await, Ok(Some("last".into())));
             assert_eq!(stream.recv().await, Ok(None));
             assert!(stream.finish().await.is_err());

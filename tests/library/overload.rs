@@ -68,7 +68,7 @@ fn limit_outgoing(net: &mut Simulation, member: &Client, limit: usize) {
 }
 
 fn problems(net: &mut Simulation, member: &Client) -> Vec<ProblemKind> {
-    let open = net.run(member.problems()).expect("the member runs");
+    let open = net.run(member.diagnostics().problems()).expect("the member runs");
     open.iter().map(|open| open.problem.kind()).collect()
 }
 
@@ -514,8 +514,9 @@ fn abandoned_response_is_not_sent() {
     let (mut net, members) =
         cluster(2, 2, || Handlers::new().on_request(|_, _| async { Ok(vec![0; 250_000]) }));
     net.set_member_bandwidth(1, Some(100_000));
-    let received =
-        |net: &mut Simulation| net.run(members[0].sample()).unwrap().node.transport.bytes_in;
+    let received = |net: &mut Simulation| {
+        net.run(members[0].diagnostics().sample()).unwrap().node.transport.bytes_in
+    };
 
     let before = received(&mut net);
     net.run(members[0].request(members[1].id(), "").timeout(MILLISECOND * 100)).unwrap_err();
@@ -677,7 +678,10 @@ fn request_that_times_out_in_a_queue_was_not_sent() {
 
     assert!(sent.iter().all(|result| *result == Err(CallError::Timeout)));
     assert_eq!(queued, Err(CallError::NotSent));
-    assert_eq!(net.run(members[1].query(|node| node.counters().app.requests_in)), Ok(1024));
+    assert_eq!(
+        net.run(members[1].diagnostics().query(|node| node.counters().app.requests_in)),
+        Ok(1024)
+    );
 }
 
 #[test]

@@ -115,10 +115,9 @@ impl Cluster {
 
     /// Returns the bytes of the packets that member 0 has sent, and of those that its peers have received.
     fn traffic(&mut self) -> (f64, f64) {
-        let mut counters = self
-            .members
-            .iter()
-            .map(|member| self.net.run(member.sample()).expect("the member runs").node.transport);
+        let mut counters = self.members.iter().map(|member| {
+            self.net.run(member.diagnostics().sample()).expect("the member runs").node.transport
+        });
         let sent = counters.next().expect("member 0 exists").bytes_out;
         (sent as f64, counters.map(|peer| peer.bytes_in).sum::<u64>() as f64)
     }

@@ -10,7 +10,7 @@ pub(crate) async fn attack(client: Client, identity: Identity) -> ! {
     let Identity { root, mut signer, .. } = identity;
     loop {
         let links = links(&client).await;
-        for fields in client.query(accusations).await.expect("member is running") {
+        for fields in client.diagnostics().query(accusations).await.expect("member is running") {
             let accusation = fields.sign(&root.params, &mut signer);
             for to in links.iter().filter(|to| **to != accusation.accused) {
                 client.send_raw(*to, accusation.frame()).await.expect("member is running");
@@ -22,7 +22,7 @@ pub(crate) async fn attack(client: Client, identity: Identity) -> ! {
 
 pub(crate) async fn links(client: &Client) -> Vec<MemberId> {
     let links = |node: &Node| node.view().links().copied().collect();
-    client.query(links).await.expect("member is running")
+    client.diagnostics().query(links).await.expect("member is running")
 }
 
 /// Returns one accusation against each member that `node` monitors.

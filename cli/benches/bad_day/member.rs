@@ -103,7 +103,7 @@ pub(crate) async fn serve(
 
 async fn report_health(me: Client, output: impl Fn(Output)) {
     let mut watch = me.watch();
-    let detection_bound = Params::derive(me.cluster()).detection;
+    let detection_bound = Params::derive(me.diagnostics().cluster()).detection;
     let mut reported = None;
 
     while let Some(snapshot) = watch.next().await {

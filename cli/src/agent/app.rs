@@ -80,7 +80,9 @@ impl App {
         let (headers, body) = match broadcast {
             Broadcast::Message { author, generation, sequence, timestamp, body, .. } => {
                 let Ok(client) = client.upgrade() else { return };
-                let Ok(grant) = client.query(move |node| node.view().grant(&author)).await else {
+                let Ok(grant) =
+                    client.diagnostics().query(move |node| node.view().grant(&author)).await
+                else {
                     return;
                 };
 

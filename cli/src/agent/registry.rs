@@ -685,7 +685,8 @@ impl Registry {
 
             let mut state = self.state.lock().await;
             if let Some(index) = state.find_replaced() {
-                let delay = self.client.query(|node| node.view().values_delay()).await?;
+                let delay =
+                    self.client.diagnostics().query(|node| node.view().values_delay()).await?;
                 if delay.is_zero() {
                     self.remove(&mut state, index).await?;
                 }

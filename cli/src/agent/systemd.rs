@@ -114,7 +114,7 @@ pub(crate) async fn report_status(
     let mut last_status = String::new();
 
     // The query runs on the member's event loop, so the watchdog detects a hung loop.
-    while let Ok(snapshot) = client.query(|node| Snapshot::new(&node.view())).await {
+    while let Ok(snapshot) = client.diagnostics().query(|node| Snapshot::new(&node.view())).await {
         let status = snapshot.status();
         let can_answer = |catalog: &Catalog| catalog.completeness() != Completeness::Incomplete;
         let has_catalog = can_answer(&catalog.borrow());

@@ -51,7 +51,7 @@ pub(crate) fn router(shared: Shared) -> Router {
 
 /// Takes a snapshot of the member's metrics and those of the process.
 pub(crate) async fn sample(agent: &Running) -> Result<MetricsSample, Stopped> {
-    let (now, hide_after) = (agent.client.now().mono, agent.hide_after);
+    let (now, hide_after) = (agent.client.diagnostics().now().mono, agent.hide_after);
     let take = move |node: &Node| {
         let view = node.view();
         let mut sample = MetricsSample::of(node, now);
@@ -61,7 +61,7 @@ pub(crate) async fn sample(agent: &Running) -> Result<MetricsSample, Stopped> {
         }
         sample
     };
-    let mut sample = agent.client.query(take).await?;
+    let mut sample = agent.client.diagnostics().query(take).await?;
 
     let catalog = agent.catalog.latest();
     let problems = CatalogProblem::open_in(&catalog);
@@ -126,7 +126,7 @@ fn open_metrics(sample: MetricsSample) -> Result<String, fmt::Error> {
 
 async fn health(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else { return text(StatusCode::OK, "starting") };
-    match timeout(RESPONSE_TIMEOUT, agent.client.query(|_| ())).await {
+    match timeout(RESPONSE_TIMEOUT, agent.client.diagnostics().query(|_| ())).await {
         Ok(Ok(())) => text(StatusCode::OK, "ok"),
         _ => unavailable(),
     }
@@ -137,7 +137,7 @@ async fn ready(State(shared): State<Shared>) -> Response {
         return text(StatusCode::SERVICE_UNAVAILABLE, &*shared.waiting.borrow());
     };
 
-    let status = agent.client.query(|node| {
+    let status = agent.client.diagnostics().query(|node| {
         let problems = node.problems().iter().filter(|open| open.problem.member().is_none());
         let problems: String = problems.map(|open| format!("\n{}", open.problem)).collect();
         (node.view().readiness(), problems)

@@ -48,20 +48,20 @@ pub(super) async fn members(
     client: &Client,
     hide_after: Duration,
 ) -> Result<Vec<MemberRow>, ApiError> {
-    let now = client.now().mono;
+    let now = client.diagnostics().now().mono;
     let rows = move |node: &Node| {
         let view = node.view();
         let row = |member: MemberView| MemberRow::new(&member, &view, now);
         let members = view.members().chain(revoked(&view));
         members.filter(|member| !is_hidden(member, &view, now, hide_after)).map(row).collect()
     };
-    Ok(client.query(rows).await?)
+    Ok(client.diagnostics().query(rows).await?)
 }
 
 pub(super) async fn explain(client: &Client, member: &str) -> Result<ExplainRow, ApiError> {
     let id = resolve(client, member).await?;
-    let report = client.explain(id).await?;
-    let now = client.now().mono;
+    let report = client.diagnostics().explain(id).await?;
+    let now = client.diagnostics().now().mono;
 
     let row = move |node: &Node| {
         let view = node.view();
@@ -69,7 +69,7 @@ pub(super) async fn explain(client: &Client, member: &str) -> Result<ExplainRow,
         let is_revoked = view.state_of(&id) == Some(State::Revoked);
         Some(if is_revoked { row.revoked() } else { row })
     };
-    client.query(row).await?.ok_or_else(|| unknown(member))
+    client.diagnostics().query(row).await?.ok_or_else(|| unknown(member))
 }
 
 pub(super) async fn ping(
@@ -96,13 +96,13 @@ pub(super) async fn round_trips(client: &Client) -> Result<Vec<MonitoredRow>, Ap
     let rows = |node: &Node| {
         node.view().monitored().map(|monitored| MonitoredRow::from(&monitored)).collect()
     };
-    Ok(client.query(rows).await?)
+    Ok(client.diagnostics().query(rows).await?)
 }
 
 /// The events that the agent remembers, oldest first.
 pub(super) async fn history(client: &Client) -> Result<Vec<PastRow>, ApiError> {
-    let now = client.now().mono;
-    let events = client.history().await?;
+    let now = client.diagnostics().now().mono;
+    let events = client.diagnostics().history().await?;
     Ok(events.iter().map(|event| PastRow::new(event, now)).collect())
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn revocations(
         })?;
     }
 
-    let list = client.query(|node| node.view().revocations().clone()).await?;
+    let list = client.diagnostics().query(|node| node.view().revocations().clone()).await?;
     Ok(RevocationsRow::new(list.sequence(), list.entries()))
 }
 
@@ -134,15 +134,15 @@ pub(super) async fn problems(
     client: &Client,
     catalog: &Catalog,
 ) -> Result<Vec<ProblemRow>, ApiError> {
-    let of_member = client.problems().await?;
+    let of_member = client.diagnostics().problems().await?;
     let of_catalog = CatalogProblem::open_in(catalog).map(CatalogProblem::row);
     Ok(of_member.iter().map(ProblemRow::from).chain(of_catalog).collect())
 }
 
 pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<AboutRow, ApiError> {
     let client = &agent.client;
-    let now = client.now();
-    let cluster = client.query(|node| node.view().root().params).await?;
+    let now = client.diagnostics().now();
+    let cluster = client.diagnostics().query(|node| node.view().root().params).await?;
     let dir = std::path::absolute(settings.dir()).map_err(anyhow::Error::from)?;
 
     Ok(AboutRow {
@@ -153,11 +153,11 @@ pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<A
         listens: client.local_addr().to_string(),
         pid: std::process::id(),
         uptime_ms: now.mono.as_nanos() / 1_000_000,
-        joined: client.query(|node| node.view().is_ready()).await?,
-        open: client.query(|node| node.view().root().is_open()).await?,
+        joined: client.diagnostics().query(|node| node.view().is_ready()).await?,
+        open: client.diagnostics().query(|node| node.view().root().is_open()).await?,
         rings: cluster.rings,
         patience_ms: cluster.patience_ms,
-        warnings: client.warnings().iter().map(ToString::to_string).collect(),
+        warnings: client.diagnostics().warnings().iter().map(ToString::to_string).collect(),
         problems: problems(client, &agent.catalog.latest()).await?,
         settings: as_toml(settings).iter().map(|(key, value)| format!("{key} = {value}")).collect(),
     })
@@ -257,7 +257,7 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> Result<Mem
         }
         (prefix, found)
     };
-    let (prefix, found) = client.query(search).await?;
+    let (prefix, found) = client.diagnostics().query(search).await?;
 
     match found.best() {
         // If the text is a malformed prefix, that is the more helpful error.

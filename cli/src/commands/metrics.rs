@@ -63,7 +63,7 @@ mod tests {
 
 `ifrit agent --metrics 8390` serves these metrics in OpenMetrics text format at `/metrics` on loopback. `ifrit metrics` prints them without
 opening a port. `/healthz` reports whether the agent is responsive, and `/readyz` whether it is ready and answers lookups. Programs that embed a member export
-the same metrics: see `Client::metrics`.
+the same metrics: see `Diagnostics::metrics`.
 
 [alerts.yml](../../cli/deploy/prometheus/alerts.yml) has alerting rules for them. A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
 

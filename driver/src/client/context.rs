@@ -38,7 +38,7 @@ impl WeakClient {
         self.stopping.wait()
     }
 
-    /// Like [`Client::query`], but does not keep the member running while it waits for the result.
+    /// Like [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), but does not keep the member running while it waits for the result.
     pub(super) async fn query<T: Send + 'static>(
         &self,
         f: impl FnOnce(&Node) -> T + Send + 'static,

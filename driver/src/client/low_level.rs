@@ -1,4 +1,4 @@
-//! The layers below the [`Client`](super::Client), for [`Client::query`](super::Client::query), manual enrolment
+//! The layers below the [`Client`](super::Client), for [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), manual enrolment
 //! and other runtimes. Most applications need none of this.
 
 pub use crate::{clock::Clock, driver, enrol, store};

@@ -4,7 +4,7 @@ pub use crate::metrics::{
     METRICS, Metric, MetricValue, MetricsSample, ServiceStats, prometheus_client,
 };
 
-use super::{Client, Stopped, WeakClient};
+use super::{Stopped, WeakClient, diagnostics::Diagnostics};
 use crate::driver::inbox::Call;
 use futures_channel::oneshot;
 use ifrit_core::Mono;
@@ -22,14 +22,14 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a scrape after which sampling stops. Must exceed the scrape interval.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-impl Client {
+impl Diagnostics<'_> {
     /// Returns a collector for a `prometheus-client` registry that exports this member's metrics
     /// under the same names as `ifrit agent`. Requires the `metrics` feature.
     ///
     /// A scrape never waits for the member: it returns metrics that are about a second old, or
     /// nothing once the member has stopped. Sampling pauses after ten minutes without a scrape, and
     /// the next scrape then returns the last sample taken. To get current metrics at any time, use
-    /// [`Client::sample`], whose result is also a collector.
+    /// [`Diagnostics::sample`], whose result is also a collector.
     ///
     /// To register several members in one process, use [labelled
     /// sub-registries](prometheus_client::registry::Registry::sub_registry_with_label).
@@ -40,7 +40,7 @@ impl Client {
     ///
     /// async fn build_registry(me: &Client) -> Result<Registry, Stopped> {
     ///     let mut registry = Registry::default();
-    ///     registry.register_collector(me.metrics().await?);
+    ///     registry.register_collector(me.diagnostics().metrics().await?);
     ///     Ok(registry)
     /// }
     ///
@@ -55,15 +55,15 @@ impl Client {
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
-    pub async fn metrics(&self) -> Result<Box<dyn Collector>, Stopped> {
+    pub async fn metrics(self) -> Result<Box<dyn Collector>, Stopped> {
         let latest = Latest { sample: Arc::new(self.sample().await?), is_scraped: true };
         let latest = Arc::new(Mutex::new(latest));
 
         let (call, sampling) = take_samples(&latest);
-        self.call(call).await?;
+        self.0.call(call).await?;
 
         Ok(Box::new(MemberCollector {
-            client: self.downgrade(),
+            client: self.0.downgrade(),
             latest,
             sampling: Mutex::new(sampling),
         }))
@@ -74,7 +74,7 @@ impl Client {
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
-    pub async fn sample(&self) -> Result<MetricsSample, Stopped> {
+    pub async fn sample(self) -> Result<MetricsSample, Stopped> {
         let now = self.now().mono;
         self.query(move |node| MetricsSample::of(node, now)).await
     }

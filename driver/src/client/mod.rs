@@ -56,7 +56,6 @@ pub mod identity {
 }
 
 use self::{
-    diagnostics::{MemberReport, OpenProblem, PastEvent, past_events},
     error::{
         BroadcastError, CallError, ClientError, JoinError, MessageError, Stopped, StreamError,
     },
@@ -77,10 +76,7 @@ use crate::{
 use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
-use ifrit_core::{
-    Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, crypto::Hash, params::ClusterParams,
-    view::View,
-};
+use ifrit_core::{Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, params::ClusterParams};
 use ifrit_node::{
     Node, NodeInput, Target,
     internals::{AppSigner, REQUEST_TIMEOUT_MAX as TIMEOUT_MAX},
@@ -98,7 +94,7 @@ use std::{
 /// Timeout for [`Client::joined`]. Joining a busy cluster with thousands of members takes several
 /// seconds.
 pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
+/// Interval at which a condition that a caller waits for is rechecked in the absence of events.
 const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 
 /// A handle to a running member. It is cheap to clone and can be used from any thread and any runtime.
@@ -109,7 +105,7 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 /// |---|---|
 /// | wait until this member has joined | [`joined`](Self::joined) |
 /// | find other members, and the owner of a key | [`snapshot`](Self::snapshot), [`watch`](Self::watch) |
-/// | follow changes and diagnose faults | [`events`](Self::events), [`problems`](Self::problems), [`explain`](Self::explain) |
+/// | follow changes and diagnose faults | [`events`](Self::events), [`diagnostics`](Self::diagnostics) |
 /// | send data to one member | [`request`](Self::request), [`send`](Self::send), [`open_stream`](Self::open_stream) |
 /// | send data to all members | [`broadcast`](Self::broadcast), [`values`](Self::values), [`set_tags`](Self::set_tags) |
 /// | take no work for a while | [`set_draining`](Self::set_draining) |
@@ -169,26 +165,6 @@ impl Client {
     /// Returns the socket's local address, including the assigned port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.shared.member.local_addr
-    }
-
-    /// Returns the cluster parameters as they were when this member started.
-    ///
-    /// Only the *patience* can change afterwards. The patience is the longest pause that a healthy member can take
-    /// without being reported down.
-    pub fn cluster(&self) -> &ClusterParams {
-        &self.shared.member.cluster
-    }
-
-    /// Returns the current time on the member's clocks. Timestamps in views and histories refer to
-    /// these clocks.
-    pub fn now(&self) -> Now {
-        self.shared.member.clock.now()
-    }
-
-    /// Returns warnings about corrupt files found in the data directory at startup. The previous
-    /// version of each such file is used instead.
-    pub fn warnings(&self) -> &[Warning] {
-        &self.shared.member.warnings
     }
 
     /// Lets a member that was [started unannounced](Builder::start_unannounced) join the cluster. Does nothing
@@ -256,102 +232,11 @@ impl Client {
         }
     }
 
-    /// Waits until `condition` returns `true`.
-    ///
-    /// The condition is evaluated immediately, after every
-    /// [`Notification`](ifrit_core::Notification), and every 100 ms. It runs on the event loop, so
-    /// it must be fast. To limit the wait, use your runtime's timeout.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn wait_for(
-        &self,
-        mut condition: impl FnMut(View<'_>) -> bool + Send + 'static,
-    ) -> Result<(), Stopped> {
-        self.wait(move |_, node| condition(node.view())).await
-    }
-
     async fn wait(
         &self,
         condition: impl FnMut(Mono, &Node) -> bool + Send + 'static,
     ) -> Result<(), Stopped> {
         self.downgrade().wait(condition).await
-    }
-
-    /// Explains a member's state, including any signed evidence. Returns `None` if the member has
-    /// never been seen.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn explain(&self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
-        let inspect = move |node: &Node| {
-            let view = node.view();
-            let now = view.explain(&id);
-            let history = past_events(node, Some(id));
-
-            let is_known =
-                now.is_some() || !history.is_empty() || view.state_of(&id) == Some(State::Revoked);
-            is_known.then(|| MemberReport { now, summary: node.summary(id), history })
-        };
-        self.query(inspect).await
-    }
-
-    /// Returns the open problems: the faults that this member has diagnosed, and that have not ended.
-    ///
-    /// [`Event::Problem`] reports the start of each problem, and [`Event::Resolved`] reports its end.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn problems(&self) -> Result<Vec<OpenProblem>, Stopped> {
-        self.query(|node| node.problems().iter().cloned().collect()).await
-    }
-
-    /// Returns the most recent events about all members, oldest first. By default, the history holds up to 4096
-    /// events.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn history(&self) -> Result<Vec<PastEvent>, Stopped> {
-        self.query(|node| past_events(node, None)).await
-    }
-
-    /// Returns the digest of this member's view, which is a hash. Members with equal views have equal digests.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn digest(&self) -> Result<Hash, Stopped> {
-        self.query(|node| node.view().digest()).await
-    }
-
-    /// Returns whether a ring neighbour's view equals this member's view. Returns `None` if `id` is not a ring
-    /// neighbour.
-    ///
-    /// Ifrit arranges all members in several rings. This member's *ring neighbours* are the members directly before
-    /// and after it on any ring. The result is based on the neighbour's last ping or pong, so this method sends no
-    /// messages.
-    ///
-    /// Views differ briefly while an event propagates. To wait for agreement, use
-    /// [`Client::wait_for`] with [`View::agrees_with`], or exchange [`Client::digest`] in your own
-    /// requests.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
-    pub async fn agrees_with(&self, id: MemberId) -> Result<Option<bool>, Stopped> {
-        self.query(move |node| node.view().agrees_with(&id)).await
-    }
-
-    /// Runs `f` on the event loop, with read access to the [`Node`]. All methods that read the member's state are
-    /// built on this method.
-    ///
-    /// `f` blocks the event loop, so it must be fast. If it panics, the member stops.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe, but `f` may still run.
-    pub async fn query<T: Send + 'static>(
-        &self,
-        f: impl FnOnce(&Node) -> T + Send + 'static,
-    ) -> Result<T, Stopped> {
-        self.apply(|node, _| f(node)).await
     }
 
     /// Sends `frame` unmodified on the Urgent lane of the link to a member. Returns `true` if such
@@ -437,7 +322,7 @@ impl Client {
     /// on the peer, so the peer's application is not involved.
     ///
     /// To measure the round-trip time, time this call. For the members that this member monitors,
-    /// [`View::monitored`] already has the round-trip time.
+    /// [`View::monitored`](low_level::View::monitored) already has the round-trip time.
     ///
     /// # Errors
     /// Same as [`Client::request`].
@@ -651,7 +536,7 @@ impl Client {
         signature: &Signature,
         timeout: Duration,
     ) -> Result<SignatureStatus, Stopped> {
-        let until = self.now().mono + timeout;
+        let until = self.shared.member.clock.now().mono + timeout;
         let is_known = move |node: &Node| id == node.view().me() || node.view().key(&id).is_some();
         self.wait(move |now, node| now >= until || is_known(node)).await?;
 
@@ -734,6 +619,13 @@ impl Client {
     async fn command(&self, command: CoreCommand) -> Result<(), ClientError> {
         self.retry(move |node, now| Ok(node.handle(now, NodeInput::Command(command.clone()))?))
             .await
+    }
+
+    async fn query<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&Node) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        self.apply(|node, _| f(node)).await
     }
 
     /// Runs `operation` on the event loop, and repeats it while the node applies back-pressure.

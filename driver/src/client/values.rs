@@ -222,7 +222,7 @@ impl Values<'_> {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn complete(self) -> Result<(), Stopped> {
-        self.0.wait_for(|view| view.has_all_values()).await
+        self.0.diagnostics().wait_for(|view| view.has_all_values()).await
     }
 
     /// Watches the values of live members whose keys start with `prefix`. The watch first yields

@@ -27,7 +27,7 @@ pub struct Limits {
     /// responses than they have reserved. The excess responses to the peer with the most unsent data are then
     /// dropped.
     pub response_bytes: usize,
-    /// Maximum number of events in the [history](crate::Client::history). Defaults to 4096.
+    /// Maximum number of events in the [history](crate::client::diagnostics::Diagnostics::history). Defaults to 4096.
     pub history: usize,
     /// Maximum bytes of broadcasts stored for forwarding to other members, and buffered per subscriber.
     /// Each broadcast counts 512 bytes beyond its body. Defaults to 64 MiB.

@@ -1,6 +1,6 @@
 //! Member metrics for Prometheus and other monitoring systems. `ifrit agent` exports the same set.
 //!
-//! `Client::metrics` returns a collector to add to your registry.
+//! `Diagnostics::metrics` returns a collector to add to your registry.
 //! If you run your own event loop, register a [`MetricsSample`], which is also a collector. Other
 //! tools can read its [`values`](MetricsSample::values).
 

@@ -135,8 +135,8 @@ pub(super) async fn owners(
     let owners = candidates.owners(key, count.unwrap_or(1).into());
     let owners = Vec::from_iter(owners.iter().map(|owner| owner.id));
 
-    let now = agent.client.now().mono;
-    let rows = agent.client.query(move |node| {
+    let now = agent.client.diagnostics().now().mono;
+    let rows = agent.client.diagnostics().query(move |node| {
         let members = owners.iter().filter_map(|owner| node.view().member(owner));
         members.map(|member| MemberRow::new(&member, &node.view(), now)).collect()
     });
@@ -206,7 +206,7 @@ pub(super) async fn events(
 ) -> Result<impl IntoResponse, ApiError> {
     let last = headers.get("last-event-id").map(|id| id.to_str().unwrap_or_default());
     let cursor = agent.events.cursor(last);
-    let live = agent.client.query(|node| node.view().live()).await?;
+    let live = agent.client.diagnostics().query(|node| node.view().live()).await?;
 
     // The kind is only in the data, so that one listener receives all events.
     let encode = |row: EventRow, id: Option<String>| {

@@ -122,19 +122,21 @@ impl Site {
         let catalog = self.agent.catalog.latest();
         let sample = super::metrics::sample(&self.agent).await?;
 
-        let count = client.query(|node| node.view().known()).await?;
+        let count = client.diagnostics().query(|node| node.view().known()).await?;
         let mut rings = Vec::new();
         if has_rings && count <= DRAWN_MEMBERS_MAX {
-            for ring in 0..client.cluster().rings.min(RINGS_DRAWN) {
-                rings.push(client.query(move |node| Ring::new(&node.view(), ring)).await?);
+            for ring in 0..client.diagnostics().cluster().rings.min(RINGS_DRAWN) {
+                rings.push(
+                    client.diagnostics().query(move |node| Ring::new(&node.view(), ring)).await?,
+                );
             }
         }
 
         let mut members = queries::members(client, self.agent.hide_after).await?;
         members.sort_by_cached_key(|row| sort_key(&label(row)));
 
-        let now = client.now().mono;
-        let events = client.query(move |node| {
+        let now = client.diagnostics().now().mono;
+        let events = client.diagnostics().query(move |node| {
             let newest = node.history().iter().rev();
             newest.filter_map(|past| Entry::new(past, node, now)).take(page::EVENTS).collect()
         });
@@ -143,11 +145,11 @@ impl Site {
             members,
             problems: queries::problems(client, &catalog).await?,
             events: events.await?,
-            timeline: client.query(move |node| Timeline::of(node, now)).await?,
+            timeline: client.diagnostics().query(move |node| Timeline::of(node, now)).await?,
             catalog,
             rings,
-            all_rings: client.cluster().rings,
-            cluster: client.cluster().id.to_string(),
+            all_rings: client.diagnostics().cluster().rings,
+            cluster: client.diagnostics().cluster().id.to_string(),
             traffic: self.log.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             sample,
         })

@@ -50,9 +50,9 @@ pub(super) async fn record(log: &Mutex<Log>, client: Client) {
 }
 
 async fn sample(client: &Client) -> Option<Sample> {
-    let counters = client.query(ifrit_node::Node::counters).await.ok()?;
+    let counters = client.diagnostics().query(ifrit_node::Node::counters).await.ok()?;
     Some(Sample {
-        at: client.now().mono,
+        at: client.diagnostics().now().mono,
         sent: counters.transport.bytes_out,
         received: counters.transport.bytes_in,
     })

@@ -185,7 +185,7 @@ async fn run_agent(
     let role_events = client.events();
 
     // Only members that enrolled with a token have a scope.
-    let grant = client.query(|node| node.view().own_certificate().grant()).await?;
+    let grant = client.diagnostics().query(|node| node.view().own_certificate().grant()).await?;
     if grant.scope.is_some() && settings.token_file.is_none() {
         tracing::warn!("this member enrolled with a token, and cannot renew without --token-file");
     }
@@ -193,7 +193,7 @@ async fn run_agent(
 
     let mut providers = std::mem::take(&mut saved.providers);
     let registry = Registry::start(client.clone(), settings.dir(), saved, &settings.service).await;
-    if client.query(|node| node.view().root().is_open()).await? {
+    if client.diagnostics().query(|node| node.view().root().is_open()).await? {
         tracing::warn!(
             "this is an open cluster, so any member can offer any service, with any tags"
         );
@@ -487,7 +487,7 @@ fn print_started(
     let control_path =
         settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
 
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, cluster = %client.cluster().id, "started");
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, cluster = %client.diagnostics().cluster().id, "started");
     if has_page {
         tracing::info!("serving the web page; `ifrit web --dir {control_path}` prints its URL");
     }

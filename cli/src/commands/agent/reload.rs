@@ -40,7 +40,11 @@ pub(super) async fn reload_on_sighup(
 impl Live {
     /// Returns this member's roles, unless it has stopped.
     async fn roles(&self) -> Option<BTreeSet<String>> {
-        self.client.query(|node| node.view().grant(&node.view().me()).roles).await.ok()
+        self.client
+            .diagnostics()
+            .query(|node| node.view().grant(&node.view().me()).roles)
+            .await
+            .ok()
     }
 
     /// Logs how this member's roles differ from the `known` ones, and updates those.

@@ -151,7 +151,7 @@ impl Servers {
         let client = &running.client;
 
         if let Some(feed) = self.feed.take() {
-            let patience = Params::derive(client.cluster()).patience;
+            let patience = Params::derive(client.diagnostics().cluster()).patience;
             let watch = client.services().watch().hide_after(settings.hide_after.0);
             self.tasks.spawn(feed.run(watch, providers, patience, running.events.clone()));
         }

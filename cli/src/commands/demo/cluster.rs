@@ -87,7 +87,8 @@ impl DemoCluster {
         &self,
         condition: impl Fn(View<'_>) -> bool + Copy + Send + 'static,
     ) -> anyhow::Result<()> {
-        try_join_all(self.running().map(|member| member.client.wait_for(condition))).await?;
+        try_join_all(self.running().map(|member| member.client.diagnostics().wait_for(condition)))
+            .await?;
         Ok(())
     }
 

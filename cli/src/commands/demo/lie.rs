@@ -59,7 +59,8 @@ struct Lie {
 impl Lie {
     /// Signs an accusation against `victim` with the key of one of its monitors.
     async fn forge(victim: &Peer, cluster: &DemoCluster) -> anyhow::Result<Self> {
-        let report = victim.client.explain(victim.id()).await?.and_then(|report| report.now);
+        let report =
+            victim.client.diagnostics().explain(victim.id()).await?.and_then(|report| report.now);
         let report = report.with_context(|| format!("{victim} is not in its own view"))?;
 
         // A crashed member remains a monitor for a while after it was reported down.
@@ -141,9 +142,9 @@ mod tests {
 
         // R4: a member still reacts to an accusation against its previous note.
         for value in ["first", "second"] {
-            let epoch = victim.client.query(|node| node.view().epoch()).await?;
+            let epoch = victim.client.diagnostics().query(|node| node.view().epoch()).await?;
             victim.client.set_tag("note", value).await?;
-            victim.client.wait_for(move |view| view.epoch() > epoch).await?;
+            victim.client.diagnostics().wait_for(move |view| view.epoch() > epoch).await?;
         }
         assert!(!lie.deliver(&cluster).await?);
 

@@ -319,7 +319,7 @@ impl<R: Runtime> Builder<R> {
     /// [`Notice::Stalled`](super::Notice::Stalled).
     ///
     /// - A CPU quota on the whole process.
-    /// - A slow closure that runs on the event loop; see [`Client::query`], [`Client::wait_for`] and
+    /// - A slow closure that runs on the event loop; see [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), [`Diagnostics::wait_for`](crate::client::diagnostics::Diagnostics::wait_for) and
     ///   [`Client::among`].
     /// - A `tracing` subscriber that blocks.
     ///

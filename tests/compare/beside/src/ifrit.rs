@@ -107,6 +107,7 @@ fn names<'a>(members: impl Iterator<Item = &'a Member>) -> impl Iterator<Item = 
 async fn lie(client: &Client, dir: &Path) -> Result<()> {
     let Identity { root, mut signer, .. } = load_identity(dir)?;
     let (links, lies) = client
+        .diagnostics()
         .query(|node| {
             let (view, mut lies) = (node.view(), Vec::new());
             for accused in view.neighbours().copied() {
