@@ -560,7 +560,7 @@ fn refuse(refusal: Refusal, now: Wall) -> Response {
     let (status, code) = match &refusal {
         // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.
         Refusal::Token(TokenError::UnknownKey | TokenError::Expired | TokenError::Early)
-        | Refusal::Ca(super::CaError::Restored) => (403, ErrorCode::NotYet),
+        | Refusal::Ca(super::CaError(super::error::Reason::Restored)) => (403, ErrorCode::NotYet),
         Refusal::Token(_) | Refusal::NeedsToken => (403, ErrorCode::BadToken),
         Refusal::OtherKey => (403, ErrorCode::OtherKey),
         Refusal::NameTaken(_) => (403, ErrorCode::NameTaken),

@@ -173,7 +173,7 @@ impl Ca {
         let mut keys = BTreeMap::new();
         for entry in by_key.iter()? {
             let key =
-                PublicKey(entry?.0.value().try_into().map_err(|_| CaError::Damaged("by_key"))?);
+                PublicKey(entry?.0.value().try_into().map_err(|_| CaError::damaged("by_key"))?);
             if let Some(record) = latest_record(&by_key, &issued, &key)? {
                 keys.insert(record.id()?, key);
             }
@@ -202,6 +202,6 @@ pub(super) fn latest_record(
     key: &PublicKey,
 ) -> Result<Option<CertificateRecord>, CaError> {
     let Some(serial) = by_key.get(&key.0[..])? else { return Ok(None) };
-    let row = issued.get(serial.value())?.ok_or(CaError::Damaged("issued"))?;
+    let row = issued.get(serial.value())?.ok_or(CaError::damaged("issued"))?;
     CertificateRecord::decode(row.value()).map(Some)
 }

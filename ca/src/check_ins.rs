@@ -97,7 +97,7 @@ impl Ca {
         let mut running = Vec::new();
         for entry in self.read()?.open_table(CHECK_INS)?.iter()? {
             let (id, row) = entry?;
-            let id = id.value().try_into().map_err(|_| CaError::Damaged(CheckInRecord::NAME))?;
+            let id = id.value().try_into().map_err(|_| CaError::damaged(CheckInRecord::NAME))?;
             let check_in = CheckInRecord::decode(row.value())?;
             if id != me.0 && !check_in.has_left() {
                 running.push((MemberId(id), check_in.addr));

@@ -6,7 +6,7 @@
 
 use super::{
     DATABASE_FILE,
-    error::CaError,
+    error::{CaError, Reason},
     rows,
     step_guard::StepGuard,
     storage::{self, Storage},
@@ -138,7 +138,7 @@ impl Ca {
     /// with mode 0700 if it does not exist.
     ///
     /// # Errors
-    /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other
+    /// Returns [`Exists`](crate::CaErrorKind::Exists) if `dir` already contains a CA, which is left unchanged. Other
     /// errors, and a crash, leave either a complete CA behind or none.
     pub fn init(dir: &Path, spec: &ClusterSpec, now: Wall) -> Result<Self, CaError> {
         Self::init_on(host::system(), dir, spec, now, |_| Ok(()))
@@ -164,7 +164,7 @@ impl Ca {
         // Check for the root file too, because an open cluster has a root but no database.
         let path = dir.join(DATABASE_FILE);
         if host.exists(&dir.join(ROOT_FILE)) || host.exists(&path) {
-            return Err(CaError::Exists(dir.into()));
+            return Err(CaError(Reason::Exists(dir.into())));
         }
         host.create_dir(dir)
             .and_then(|()| host.remove_temp_files(dir))
@@ -180,7 +180,7 @@ impl Ca {
             configure(&ca)?;
 
             host.rename_new(&temp, &path).map_err(|error| match error.kind() {
-                io::ErrorKind::AlreadyExists => CaError::Exists(dir.into()),
+                io::ErrorKind::AlreadyExists => CaError(Reason::Exists(dir.into())),
                 _ => CaError::io(&path)(error),
             })?;
             ca.path = path;
@@ -220,9 +220,9 @@ impl Ca {
     /// Verifies the database in `dir`, and opens it.
     ///
     /// # Errors
-    /// Returns [`CaError::Missing`], [`CaError::Busy`], or a database error. Returns [`CaError::Corrupt`] if
-    /// the file is damaged, and [`CaError::Newer`] or [`CaError::Older`] if its format is unsupported. Returns
-    /// [`CaError::WrongKey`] if it has replaced a database with a later key. In these cases, nothing is changed.
+    /// Returns [`Missing`](crate::CaErrorKind::Missing), [`Busy`](crate::CaErrorKind::Busy), or a database error. Returns [`Unusable`](crate::CaErrorKind::Unusable) if
+    /// the file is damaged, and [`Unusable`](crate::CaErrorKind::Unusable) or [`Unusable`](crate::CaErrorKind::Unusable) if its format is unsupported. Returns
+    /// [`Unusable`](crate::CaErrorKind::Unusable) if it has replaced a database with a later key. In these cases, nothing is changed.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
         Self::open_on(host::system(), dir)
     }
@@ -547,12 +547,12 @@ impl Ca {
     /// Sets the lifetime of certificates issued from now on. The default is 365 days.
     ///
     /// # Errors
-    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the cluster's clock
+    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the lifetime is too short for the cluster's clock
     /// skew, or a database error. The database is left unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
         let min = self.root().params.certificate_lifetime_min();
         if lifetime < min {
-            return Err(CaError::ShortLifetime(min));
+            return Err(CaError(Reason::ShortLifetime(min)));
         }
         self.set_duration("lifetime", lifetime)
     }
@@ -593,7 +593,7 @@ impl Ca {
 
     fn duration(&self, name: &'static str, default: Duration) -> Result<Duration, CaError> {
         let Some(ms) = self.meta(name)? else { return Ok(default) };
-        let ms = ms.try_into().map_err(|_| CaError::Damaged(name))?;
+        let ms = ms.try_into().map_err(|_| CaError::damaged(name))?;
         Ok(Duration::from_millis(u64::from_be_bytes(ms)))
     }
 
@@ -603,7 +603,7 @@ impl Ca {
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn address(&self) -> Result<Option<String>, CaError> {
         let address = self.meta("address")?.map(String::from_utf8);
-        address.transpose().map_err(|_| CaError::Damaged("address"))
+        address.transpose().map_err(|_| CaError::damaged("address"))
     }
 }
 
@@ -621,7 +621,7 @@ fn find(host: &dyn Host, dir: &Path) -> Result<PathBuf, CaError> {
         Err(error) if error.kind() != io::ErrorKind::NotFound && is_dir => {
             Err(CaError::io(&path)(error))
         }
-        Err(_) => Err(CaError::Missing(dir.into())),
+        Err(_) => Err(CaError(Reason::Missing(dir.into()))),
     }
 }
 
@@ -632,24 +632,30 @@ fn check_root_file(host: &dyn Host, dir: &Path, root: &Root) -> Result<(), CaErr
     let Ok(last) = load_root_on(host, dir) else { return Ok(()) };
 
     let is_successor = last.params.id == root.params.id && last.serial < root.serial;
-    if last.key == root.key || is_successor { Ok(()) } else { Err(CaError::WrongKey(dir.into())) }
+    if last.key == root.key || is_successor {
+        Ok(())
+    } else {
+        Err(CaError(Reason::WrongKey(dir.into())))
+    }
 }
 
 fn check_format(dir: &Path, db: &Database) -> Result<(), CaError> {
     match read_meta(db, "format")?.as_deref() {
         Some([FORMAT]) => Ok(()),
-        Some(&[format]) if format > FORMAT => Err(CaError::Newer { dir: dir.into(), format }),
-        Some(&[format]) => Err(CaError::Older { dir: dir.into(), format }),
-        _ => Err(CaError::Damaged("format")),
+        Some(&[format]) if format > FORMAT => {
+            Err(CaError(Reason::Newer { dir: dir.into(), format }))
+        }
+        Some(&[format]) => Err(CaError(Reason::Older { dir: dir.into(), format })),
+        _ => Err(CaError::damaged("format")),
     }
 }
 
 fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
     check_format(dir, db)?;
 
-    let root = read_meta(db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
+    let root = read_meta(db, "root")?.ok_or_else(|| CaError(Reason::Missing(dir.into())))?;
     let scalar = read_meta(db, "key")?.and_then(|scalar| scalar.try_into().ok());
-    let key = scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
+    let key = scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::damaged("key"))?;
     Ok(Authority::open(key, &root)?)
 }
 

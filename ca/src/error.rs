@@ -10,10 +10,37 @@ use std::{
     time::Duration,
 };
 
-/// Error returned by CA operations. The failed operation has no effect.
+/// Error returned by CA operations. The failed operation has no effect. The message has the details
+/// and the remedy.
 #[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct CaError(#[doc(hidden)] pub Reason);
+
+/// The class of a [`CaError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum CaError {
+pub enum CaErrorKind {
+    /// The directory contains no CA.
+    Missing,
+    /// The directory already contains a CA.
+    Exists,
+    /// The CA is in use by another process.
+    Busy,
+    /// No member or invite has this id or name.
+    NotFound,
+    /// The CA does not allow the operation with these arguments.
+    Invalid,
+    /// The operation must wait, for example for the end of a rotation.
+    NotYet,
+    /// The database is damaged, has an unsupported format, or cannot be trusted.
+    Unusable,
+    /// Reading or writing the CA's files has failed.
+    Storage,
+}
+
+/// The exact cause of a [`CaError`].
+#[derive(Debug, thiserror::Error)]
+pub enum Reason {
     /// The directory contains no CA.
     #[error("{} contains no CA: specify the CA's directory, restore {DATABASE_FILE} from a backup, or create a new CA with `ifrit ca init --dir {}`", .0.display(), .0.display())]
     Missing(PathBuf),
@@ -41,16 +68,16 @@ pub enum CaError {
         format: u8,
     },
     /// The directory cannot be read or written.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {cause}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
         /// The underlying I/O error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The database is corrupt or cannot be written.
     #[error("CA database error: {0}; {advice}", advice = advise(.0.as_ref()))]
-    Database(#[source] Box<dyn std::error::Error + Send + Sync>),
+    Database(Box<dyn std::error::Error + Send + Sync>),
     /// The database file is damaged or empty.
     #[error("{} is damaged ({reason}): restore it from a backup, which `ifrit ca serve --check --dir BACKUP` verifies; nothing was changed", path.display())]
     Corrupt {
@@ -69,7 +96,7 @@ pub enum CaError {
     Damaged(&'static str),
     /// The parameters, the root or the key are invalid.
     #[error(transparent)]
-    Authority(#[from] AuthorityError),
+    Authority(AuthorityError),
     /// The maximum number of invites has been reached.
     #[error(
         "limit of {} invites reached, and each is kept for {} days after it expires: wait for that, \
@@ -124,7 +151,7 @@ pub enum CaError {
     ShortLifetime(Duration),
     /// Another local user controls the directory or the database.
     #[error(transparent)]
-    Untrusted(#[from] Untrusted),
+    Untrusted(Untrusted),
     /// The previous root rotation is still in progress.
     #[error("the root was rotated recently: the next rotation must wait")]
     Rotating(Duration),
@@ -197,7 +224,13 @@ pub enum Refusal {
     NameTaken(String),
     /// An internal CA error occurred.
     #[error("the CA is currently unable to issue certificates: {0}")]
-    Ca(#[from] CaError),
+    Ca(CaError),
+}
+
+impl From<CaError> for Refusal {
+    fn from(error: CaError) -> Self {
+        Self::Ca(error)
+    }
 }
 
 fn advise(error: &(dyn std::error::Error + 'static)) -> String {
@@ -218,16 +251,71 @@ macro_rules! database_errors {
         #[doc(hidden)]
         impl From<redb::$error> for CaError {
             fn from(error: redb::$error) -> Self {
-                Self::Database(Box::new(redb::Error::from(error)))
+                Self(Reason::Database(Box::new(redb::Error::from(error))))
             }
         }
     )*};
 }
 database_errors!(CommitError, DatabaseError, StorageError, TableError, TransactionError);
 
+impl From<AuthorityError> for CaError {
+    fn from(error: AuthorityError) -> Self {
+        Self(Reason::Authority(error))
+    }
+}
+
+impl From<Untrusted> for CaError {
+    fn from(error: Untrusted) -> Self {
+        Self(Reason::Untrusted(error))
+    }
+}
+
 impl CaError {
+    /// Returns the class of the error.
+    pub fn kind(&self) -> CaErrorKind {
+        use Reason::*;
+
+        match self.0 {
+            Missing(_) => CaErrorKind::Missing,
+            Exists(_) => CaErrorKind::Exists,
+            Busy(_) => CaErrorKind::Busy,
+            NoMember(_) | NoInvite(_) => CaErrorKind::NotFound,
+            Authority(_)
+            | Ambiguous(_)
+            | Grant(_)
+            | SharedName
+            | NameOfMember { .. }
+            | NameOfInvite { .. }
+            | ShortLifetime(_)
+            | ShortOverlap
+            | RootExpired
+            | RevokedKey => CaErrorKind::Invalid,
+            Restored | Rotating(_) | TooManyInvites => CaErrorKind::NotYet,
+            Newer { .. }
+            | Older { .. }
+            | Corrupt { .. }
+            | Damaged(_)
+            | WrongKey(_)
+            | Untrusted(_) => CaErrorKind::Unusable,
+            Io { .. } | Database(_) => CaErrorKind::Storage,
+        }
+    }
+
+    /// Returns `true` if the same operation can succeed later.
+    pub fn is_transient(&self) -> bool {
+        matches!(self.kind(), CaErrorKind::Busy | CaErrorKind::NotYet | CaErrorKind::Storage)
+    }
+
     pub(super) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_path_buf();
-        move |source| Self::Io { path, source }
+        move |cause| Self(Reason::Io { path, cause })
+    }
+
+    pub(super) fn damaged(record: &'static str) -> Self {
+        Self(Reason::Damaged(record))
+    }
+
+    pub(super) fn grant(error: GrantError) -> Self {
+        Self(Reason::Grant(error))
     }
 }

@@ -2,6 +2,7 @@
 
 pub use crate::{
     connections::{BusyGuard, ConnectionLimiter, ConnectionPermit},
+    error::Reason,
     http::{Request, read_request, write_response},
     storage::is_verifying,
     tls::Acceptor,

@@ -3,7 +3,7 @@
 use super::{
     INVITE_RETENTION, INVITES_MAX,
     database::{Ca, INVITES, ISSUED, OPERATOR, log},
-    error::{CaError, Refusal},
+    error::{CaError, Reason, Refusal},
     restore::check_settled,
     revoke::is_revoked,
     rows::{CertificateRecord, InviteRecord, Row},
@@ -72,7 +72,7 @@ impl Ca {
     /// (R9).
     ///
     /// # Errors
-    /// Returns [`CaError::TooManyInvites`] or a database error. The database is left unchanged.
+    /// Returns [`NotYet`](crate::CaErrorKind::NotYet) or a database error. The database is left unchanged.
     pub fn invite(
         &self,
         ca: &str,
@@ -96,7 +96,7 @@ impl Ca {
         now: Wall,
     ) -> Result<Invite, CaError> {
         if grant.name.is_some() && uses > 1 {
-            return Err(CaError::SharedName);
+            return Err(CaError(Reason::SharedName));
         }
 
         let secret = self.host.random();
@@ -127,7 +127,7 @@ impl Ca {
         {
             let mut invites = write.open_table(INVITES)?;
             if invites.len()? >= INVITES_MAX {
-                return Err(CaError::TooManyInvites);
+                return Err(CaError(Reason::TooManyInvites));
             }
             invites.insert(&invite_hash[..], &record.encode()[..])?;
         }
@@ -153,16 +153,16 @@ impl Ca {
     /// operation is idempotent.
     ///
     /// # Errors
-    /// Returns [`CaError::NoInvite`] if no invite has this ID. The database is left unchanged.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if no invite has this ID. The database is left unchanged.
     pub fn uninvite(&self, id: &str, now: Wall) -> Result<InviteRow, CaError> {
         let write = self.begin()?;
         let row = {
             let mut invites = write.open_table(INVITES)?;
             let invite_hash =
-                find(&invites, id)?.ok_or_else(|| CaError::NoInvite(id.to_owned()))?;
+                find(&invites, id)?.ok_or_else(|| CaError(Reason::NoInvite(id.to_owned())))?;
             let stored =
                 invites.get(&invite_hash[..])?.map(|stored| InviteRecord::decode(stored.value()));
-            let mut stored = stored.transpose()?.ok_or(CaError::Damaged("invites"))?;
+            let mut stored = stored.transpose()?.ok_or(CaError::damaged("invites"))?;
 
             stored.withdrawn = true;
             invites.insert(&invite_hash[..], &stored.encode()[..])?;
@@ -208,7 +208,7 @@ impl Ca {
         let Some(id) = id else { return Ok(None) };
         let Some(invite_hash) = find(&invites, &id)? else { return Ok(None) };
 
-        let stored = invites.get(&invite_hash[..])?.ok_or(CaError::Damaged("invites"))?;
+        let stored = invites.get(&invite_hash[..])?.ok_or(CaError::damaged("invites"))?;
         Ok(Some(row(&invite_hash, &InviteRecord::decode(stored.value())?, now)))
     }
 
@@ -236,7 +236,7 @@ impl Ca {
         member: Option<MemberId>,
         now: Wall,
     ) -> Result<(), CaError> {
-        grant.encode().map_err(CaError::Grant)?;
+        grant.encode().map_err(CaError::grant)?;
         let Some(name) = grant.name.clone() else { return Ok(()) };
         let has_name = |other: &Grant| {
             other.name.as_ref().is_some_and(|other| other.eq_ignore_ascii_case(&name))
@@ -246,7 +246,7 @@ impl Ca {
             let (hash, stored) = entry?;
             let stored = InviteRecord::decode(stored.value())?;
             if has_name(&stored.grant) && stored.check(now).is_ok() {
-                return Err(CaError::NameOfInvite { name, invite: short_id(hash.value()) });
+                return Err(CaError(Reason::NameOfInvite { name, invite: short_id(hash.value()) }));
             }
         }
 
@@ -257,7 +257,7 @@ impl Ca {
                 && self.is_renewable(issued.not_after()?, &issued.grant, now)?
                 && !is_revoked(write, &issued.id()?)?
             {
-                return Err(CaError::NameOfMember { name, member: issued.id()? });
+                return Err(CaError(Reason::NameOfMember { name, member: issued.id()? }));
             }
         }
         Ok(())

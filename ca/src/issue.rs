@@ -6,7 +6,7 @@ use super::{
     check_ins::last_check_in,
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
-    error::{CaError, Refusal},
+    error::{CaError, Reason, Refusal},
     invites::{consume_invite, id_from_hash},
     revoke::{is_revoked, records, remove_withdrawn},
     rows::{CertificateRecord, Row, UNKNOWN_INVITE},
@@ -185,7 +185,7 @@ impl Ca {
             None => self.random_id(),
         };
         if is_revoked(&write, &id)? {
-            return Err(CaError::RevokedKey);
+            return Err(CaError(Reason::RevokedKey));
         }
         self.check_grant(&write, grant, Some(id), now)?;
 
@@ -392,7 +392,7 @@ impl Ca {
 
         self.sign_lists(&self.authority(), write, now)?;
         // Repeating the changes has rewritten the record, so `row` is outdated.
-        Ok(last_issued(write, key)?.ok_or(CaError::Damaged("issued"))?)
+        Ok(last_issued(write, key)?.ok_or(CaError::damaged("issued"))?)
     }
 
     /// Like [`Ca::check_grant`], but reports a name that is in use as a [`Refusal`].
@@ -404,9 +404,8 @@ impl Ca {
         now: Wall,
     ) -> Result<(), Refusal> {
         self.check_grant(write, grant, Some(id), now).map_err(|error| match error {
-            CaError::NameOfMember { name, .. } | CaError::NameOfInvite { name, .. } => {
-                Refusal::NameTaken(name)
-            }
+            CaError(Reason::NameOfMember { name, .. })
+            | CaError(Reason::NameOfInvite { name, .. }) => Refusal::NameTaken(name),
             error => error.into(),
         })
     }
@@ -465,7 +464,7 @@ impl Ca {
         match Certificate::parse(&issued.der()?, &self.root()) {
             Ok(certificate) => Ok(!certificate.is_issued_by_former()),
             Err(CertificateError::UnknownRoot) => Ok(false),
-            Err(_) => Err(CaError::Damaged(CertificateRecord::NAME)),
+            Err(_) => Err(CaError::damaged(CertificateRecord::NAME)),
         }
     }
 
@@ -534,7 +533,7 @@ impl Ca {
 
         let der = authority
             .issue_with(key, id, (not_before, not_after), serial, &grant)
-            .map_err(CaError::Grant)?;
+            .map_err(CaError::grant)?;
         let mut row = CertificateRecord::new(id, now, invite, grant, &der);
         row.postdated_ms = postdated.map(|start| start.as_unix_millis());
         self.record(write, serial, key, &row, audit, now)?;

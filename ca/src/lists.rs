@@ -130,7 +130,7 @@ impl Ca {
             }
             Err(error) => Err(error),
         };
-        end.map_err(|_| CaError::Damaged(CertificateRecord::NAME))
+        end.map_err(|_| CaError::damaged(CertificateRecord::NAME))
     }
 
     fn certificate_state(
@@ -160,7 +160,7 @@ impl Ca {
             .map(|entry| {
                 let (number, line) = entry?;
                 let row: LogRow =
-                    serde_json::from_slice(line.value()).map_err(|_| CaError::Damaged("audit"))?;
+                    serde_json::from_slice(line.value()).map_err(|_| CaError::damaged("audit"))?;
                 Ok(LogRow { number: number.value(), ..row })
             })
             .collect()

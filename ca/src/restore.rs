@@ -13,7 +13,7 @@
 use super::{
     database::{Ca, META},
     decisions,
-    error::CaError,
+    error::{CaError, Reason},
 };
 use ifrit_core::Wall;
 use ifrit_driver::host::Host;
@@ -149,7 +149,7 @@ impl Ca {
 
     fn read_number(&self, key: &'static str) -> Result<Option<u64>, CaError> {
         let Some(bytes) = self.meta(key)? else { return Ok(None) };
-        let bytes = bytes.try_into().map_err(|_| CaError::Damaged(key))?;
+        let bytes = bytes.try_into().map_err(|_| CaError::damaged(key))?;
         Ok(Some(u64::from_be_bytes(bytes)))
     }
 }
@@ -157,7 +157,7 @@ impl Ca {
 fn number(write: &WriteTransaction, key: &'static str) -> Result<Option<u64>, CaError> {
     let meta = write.open_table(META)?;
     let Some(bytes) = meta.get(key)? else { return Ok(None) };
-    let bytes = bytes.value().try_into().map_err(|_| CaError::Damaged(key))?;
+    let bytes = bytes.value().try_into().map_err(|_| CaError::damaged(key))?;
     Ok(Some(u64::from_be_bytes(bytes)))
 }
 
@@ -181,7 +181,7 @@ pub(super) fn is_settled(write: &WriteTransaction) -> Result<bool, CaError> {
 /// A rotation must wait for this too. Afterwards, the CA would reject the lost revocation lists, because it does
 /// not merge lists that were signed with a former key. That key may have been stolen.
 pub(super) fn check_settled(write: &WriteTransaction) -> Result<(), CaError> {
-    if is_settled(write)? { Ok(()) } else { Err(CaError::Restored) }
+    if is_settled(write)? { Ok(()) } else { Err(CaError(Reason::Restored)) }
 }
 
 /// Records whether the key is being rotated during a recovery. `until` is the end of the rotation's overlap.

@@ -3,7 +3,7 @@
 use super::{
     bindings::rule_of,
     database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, REVOKED, log},
-    error::CaError,
+    error::{CaError, Reason},
     rows::{CertificateRecord, RevocationRecord, Row, UNKNOWN_INVITE},
 };
 use data_encoding::BASE64;
@@ -46,7 +46,7 @@ impl Ca {
     /// After a restore, the CA assumes that the certificate lasts as long as its root.
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`] or a database error. The database is left unchanged.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) or a database error. The database is left unchanged.
     pub fn revoke(&self, id: &MemberId, reason: &str, now: Wall) -> Result<Revocations, CaError> {
         self.revoke_member(id, reason, false, now)
     }
@@ -73,7 +73,7 @@ impl Ca {
     /// first [remove](super::Server::set_trust) that rule.
     ///
     /// # Errors
-    /// Returns [`CaError::NoInvite`] if neither an invite nor a certificate has this ID. After any other
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if neither an invite nor a certificate has this ID. After any other
     /// error, the invite may be withdrawn although its members are not revoked yet, so repeat the call.
     pub fn revoke_invite(
         &self,
@@ -94,7 +94,7 @@ impl Ca {
         let is_known = !admitted.is_empty() || invite.to_ascii_lowercase().starts_with("rule:");
         match withdrawal {
             Ok(_) => {}
-            Err(CaError::NoInvite(_)) if is_known => {}
+            Err(CaError(Reason::NoInvite(_))) if is_known => {}
             Err(error) => return Err(error),
         }
 
@@ -186,7 +186,7 @@ impl Ca {
                     let not_after = now + self.lifetime(&grant)?.max(MEMBER_VALIDITY);
                     not_after.max(self.lost_until()?) + self.grace(&grant)?
                 }
-                None => return Err(CaError::NoMember(id.to_string())),
+                None => return Err(CaError(Reason::NoMember(id.to_string()))),
             };
 
             record_revocation(&write, id, until, reason, OPERATOR, now)?;
@@ -197,7 +197,7 @@ impl Ca {
 
         // The entry of an earlier revocation may have ended, and be missing from every list.
         let list = set.lists().find(|list| list.contains(id)).or_else(|| set.lists().next());
-        list.cloned().ok_or(CaError::Damaged("lists"))
+        list.cloned().ok_or(CaError::damaged("lists"))
     }
 
     /// Signs the lists again if the clock has been set back since they were signed. Lists that were signed with the
@@ -310,7 +310,7 @@ impl Ca {
         let mut set = RevocationSet::default();
         for entry in table.iter()? {
             let list = Revocations::parse(entry?.1.value(), &params);
-            let list = list.map_err(|_| CaError::Damaged("lists"))?;
+            let list = list.map_err(|_| CaError::damaged("lists"))?;
             // Redundant lists were dropped before the set was saved. At time 0, no entry has ended.
             set.insert(Arc::new(list), Wall::UNIX_EPOCH, params.max_clock_skew());
         }
@@ -321,7 +321,7 @@ impl Ca {
     /// characters, with or without `m-`).
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`] if no member matches, or [`CaError::Ambiguous`] if more than
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if no member matches, or [`Invalid`](crate::CaErrorKind::Invalid) if more than
     /// one does.
     pub fn find(&self, text: &str, now: Wall) -> Result<MemberId, CaError> {
         if let Ok(id) = text.parse() {
@@ -356,9 +356,9 @@ impl Ca {
         }
 
         if found.len() > 1 {
-            return Err(CaError::Ambiguous(text.to_owned()));
+            return Err(CaError(Reason::Ambiguous(text.to_owned())));
         }
-        found.pop_first().ok_or_else(|| CaError::NoMember(text.to_owned()))
+        found.pop_first().ok_or_else(|| CaError(Reason::NoMember(text.to_owned())))
     }
 
     /// Returns each name in lower case, with the latest record of every member that has had it. Reads all
@@ -466,7 +466,7 @@ impl Ca {
                 succession: succession.clone(),
             };
             let list = fields.sign(&root.params, &mut authority.key().clone());
-            let list = list.ok_or(CaError::Damaged("root"))?;
+            let list = list.ok_or(CaError::damaged("root"))?;
             set.insert(Arc::new(list), now, skew);
         }
 
@@ -501,7 +501,7 @@ fn entries_to_sign(
     for entry in write.open_table(REVOKED)?.iter()? {
         let (id, row) = entry?;
         let id =
-            MemberId(id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?);
+            MemberId(id.value().try_into().map_err(|_| CaError::damaged(RevocationRecord::NAME))?);
         let until = Wall::from_unix_millis(RevocationRecord::decode(row.value())?.until_ms);
 
         // Keep the entry until it has ended for every member. A member's clock may be behind by the max clock skew,
@@ -580,7 +580,7 @@ pub(super) fn remove_withdrawn(
         let change = key
             .as_ref()
             .and_then(RoleChange::from_key)
-            .ok_or(CaError::Damaged(RevocationRecord::NAME))?;
+            .ok_or(CaError::damaged(RevocationRecord::NAME))?;
 
         change.apply(grant);
         last_revision = last_revision.max(change.revision);

@@ -3,7 +3,7 @@
 use super::{
     database::{Ca, ISSUED, OPERATOR, REVOKED, log},
     decisions::{self, RoleDecisions},
-    error::CaError,
+    error::{CaError, Reason},
     restore::is_recovering,
     revoke::{insert, is_revoked, records, remove_withdrawn},
     rows::{RevocationRecord, Row},
@@ -29,7 +29,7 @@ impl Ca {
     ) -> Result<Grant, CaError> {
         let write = self.begin()?;
         if is_revoked(&write, id)? {
-            return Err(CaError::RevokedKey);
+            return Err(CaError(Reason::RevokedKey));
         }
 
         let grant = self.revise(&write, id, (add, remove), 0, now)?;
@@ -77,7 +77,7 @@ impl Ca {
         let (mut add, remove) = (with(true), with(false));
 
         let mut result = self.revise(write, &id, (&add, &remove), revision, now);
-        if let Err(CaError::Grant(error)) = &result {
+        if let Err(CaError(Reason::Grant(error))) = &result {
             // The added roles and the recovered roles do not fit into one grant. An error would block the member's
             // renewal, so drop the additions and repeat only the withdrawals.
             let detail = format!("{id} cannot gain {add:?} again: {error}");
@@ -92,7 +92,7 @@ impl Ca {
         decided.revision = match result {
             Ok(grant) => grant.revision,
             // The member was ephemeral, and the CA has forgotten it.
-            Err(CaError::NoMember(_)) => return Ok(false),
+            Err(CaError(Reason::NoMember(_))) => return Ok(false),
             Err(error) => return Err(error),
         };
 
@@ -118,7 +118,7 @@ impl Ca {
         let last = records(write, |row| row.is_of(id))?.pop();
         let until = self.usable_until(write, id, now)?;
         let (Some((serial, mut row)), Some(until)) = (last, until) else {
-            return Err(CaError::NoMember(id.to_string()));
+            return Err(CaError(Reason::NoMember(id.to_string())));
         };
         let grant = &mut row.grant;
 
@@ -145,7 +145,7 @@ impl Ca {
         }
 
         // Encoding validates the roles.
-        remove.iter().fold(Grant::default(), Grant::with_role).encode().map_err(CaError::Grant)?;
+        remove.iter().fold(Grant::default(), Grant::with_role).encode().map_err(CaError::grant)?;
 
         // Withdraw a role even if the database does not have it, because it may have been granted after the backup.
         //
@@ -155,7 +155,7 @@ impl Ca {
         let roles = remove.iter().map(String::as_str).chain(placeholder);
         let changes = Vec::from_iter(roles.map(|role| RoleChange::new(id, grant.revision, role)));
         changes.iter().for_each(|change| change.apply(grant));
-        grant.encode().map_err(CaError::Grant)?;
+        grant.encode().map_err(CaError::grant)?;
 
         // Like a revocation, each entry must outlast every certificate that may contain the role.
         for change in changes {

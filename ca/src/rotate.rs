@@ -4,7 +4,7 @@ use super::{
     OVERLAP_MIN,
     database::{Ca, META, OPERATOR, log},
     decisions,
-    error::CaError,
+    error::{CaError, Reason},
     restore,
     revoke::REISSUED,
     rows::{Lineage, Row},
@@ -49,9 +49,9 @@ impl Ca {
     /// root.
     ///
     /// # Errors
-    /// Returns [`CaError::Rotating`] during the overlap of an earlier rotation,
-    /// [`CaError::Restored`], [`CaError::ShortOverlap`] or a database error. The database is left
-    /// unchanged in these cases. [`CaError::Io`] means that the rotation succeeded but the root
+    /// Returns [`NotYet`](crate::CaErrorKind::NotYet) during the overlap of an earlier rotation,
+    /// [`NotYet`](crate::CaErrorKind::NotYet), [`Invalid`](crate::CaErrorKind::Invalid) or a database error. The database is left
+    /// unchanged in these cases. [`Storage`](crate::CaErrorKind::Storage) means that the rotation succeeded but the root
     /// file was not written; reopening the CA writes it.
     pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
         self.rotate_with(overlap, ParamsChange::default(), now)
@@ -80,11 +80,11 @@ impl Ca {
         let margin = old.root().params.max_clock_skew() * 2;
         if let Some(former) = former.filter(|former| former.until + margin >= now) {
             let remaining = Duration::from_secs((former.until + margin).since(now).as_secs());
-            return Err(CaError::Rotating(remaining));
+            return Err(CaError(Reason::Rotating(remaining)));
         }
 
         if overlap < OVERLAP_MIN {
-            return Err(CaError::ShortOverlap);
+            return Err(CaError(Reason::ShortOverlap));
         }
         let until = (now + overlap).min(old.root().not_after);
         restore::on_rotation(&write, until)?;
@@ -137,7 +137,7 @@ impl Ca {
     /// possible at any time. Members apply the change as soon as they receive the list.
     ///
     /// # Errors
-    /// Returns [`CaError::Authority`] if the patience is invalid, or a database error.
+    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the patience is invalid, or a database error.
     pub fn change_params(&self, change: ParamsChange, now: Wall) -> Result<Revocations, CaError> {
         let write = self.begin()?;
         self.check_root(now)?;
@@ -158,7 +158,7 @@ impl Ca {
     }
 
     pub(super) fn check_root(&self, now: Wall) -> Result<(), CaError> {
-        if self.root().not_after < now { Err(CaError::RootExpired) } else { Ok(()) }
+        if self.root().not_after < now { Err(CaError(Reason::RootExpired)) } else { Ok(()) }
     }
 
     /// Adopts a member's root if it is a later issue of the current root. This CA must have signed that root after
@@ -203,7 +203,7 @@ impl Ca {
     ) -> Result<Revocations, CaError> {
         write.open_table(META)?.insert("root", &authority.root().bundle()[..])?;
         let list = self.sign_lists(&authority, &write, now)?.lists().next().cloned();
-        let list = list.ok_or(CaError::Damaged("lists"))?;
+        let list = list.ok_or(CaError::damaged("lists"))?;
 
         {
             // Hold the lock across the commit, so that readers never see the old signer afterwards.

@@ -22,7 +22,7 @@ pub(super) trait Row: Serialize + DeserializeOwned {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, CaError> {
-        serde_json::from_slice(bytes).map_err(|_| CaError::Damaged(Self::NAME))
+        serde_json::from_slice(bytes).map_err(|_| CaError::damaged(Self::NAME))
     }
 }
 
@@ -99,16 +99,16 @@ impl CertificateRecord {
     }
 
     pub(super) fn id(&self) -> Result<MemberId, CaError> {
-        self.id.parse().map_err(|_| CaError::Damaged(Self::NAME))
+        self.id.parse().map_err(|_| CaError::damaged(Self::NAME))
     }
 
     /// Returns the expiry time in the certificate, regardless of any root rotation.
     pub(super) fn not_after(&self) -> Result<Wall, CaError> {
-        expiry_of(&self.der()?).map_err(|_| CaError::Damaged(Self::NAME))
+        expiry_of(&self.der()?).map_err(|_| CaError::damaged(Self::NAME))
     }
 
     pub(super) fn der(&self) -> Result<Vec<u8>, CaError> {
-        BASE64.decode(self.der.as_bytes()).map_err(|_| CaError::Damaged(Self::NAME))
+        BASE64.decode(self.der.as_bytes()).map_err(|_| CaError::damaged(Self::NAME))
     }
 }
 

@@ -3,7 +3,14 @@
 //! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
-use super::{Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::Acceptor, tokens::Trust};
+use super::{
+    Ca, DATABASE_FILE,
+    api::HttpApi,
+    error::{CaError, Reason},
+    http,
+    tls::Acceptor,
+    tokens::Trust,
+};
 use crate::connections::{ConnectionLimiter, ConnectionPermit};
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::ClusterSpec};
@@ -56,12 +63,12 @@ pub enum ServeError {
     #[error(transparent)]
     Ca(#[from] CaError),
     /// The server failed to bind the address.
-    #[error("failed to listen on {addr}: {source}{}", listen_advice(source))]
+    #[error("failed to listen on {addr}: {cause}{}", listen_advice(cause))]
     Listen {
         /// The address.
         addr: String,
         /// The underlying I/O error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The server listens on all interfaces, but no advertised address is set.
     #[error(
@@ -189,7 +196,7 @@ impl ServerBuilder {
         let bound =
             TcpListener::bind(&listen).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (local_addr, listener) =
-            bound.map_err(|source| ServeError::Listen { addr: listen, source })?;
+            bound.map_err(|cause| ServeError::Listen { addr: listen, cause })?;
         if local_addr.ip().is_unspecified() && advertise.is_none() {
             return Err(ServeError::NoAddress(local_addr));
         }
@@ -230,10 +237,10 @@ fn open(dir: &Path, cluster: Option<&ClusterSpec>) -> Result<Ca, CaError> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
         match (Ca::open(dir), cluster) {
-            (Err(CaError::Busy(_)), _) if Instant::now() < deadline => {
+            (Err(CaError(Reason::Busy(_))), _) if Instant::now() < deadline => {
                 thread::park_timeout(BUSY_RETRY)
             }
-            (Err(CaError::Missing(_)), Some(spec)) => return Ca::init(dir, spec, wall()),
+            (Err(CaError(Reason::Missing(_))), Some(spec)) => return Ca::init(dir, spec, wall()),
             (opened, _) => return opened,
         }
     }
@@ -353,7 +360,7 @@ impl Server {
     /// within a minute. To distribute it immediately, pass it to `set_revocations` on any member.
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`] if the member is unknown, or another [`CaError`] if the
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if the member is unknown, or another [`CaError`] if the
     /// revocation fails.
     ///
     /// # Cancel safety

@@ -3,7 +3,7 @@
 //! redb refuses all work once a read or write has failed, because its memory may no longer match the file.
 //! An embedded CA has no supervisor that could restart it, so the next transaction reopens the file instead.
 
-use super::error::CaError;
+use super::error::{CaError, Reason};
 use ifrit_driver::host::{File, Host};
 use redb::{Database, DatabaseError, StorageBackend, backends::InMemoryBackend};
 use std::{
@@ -25,7 +25,7 @@ thread_local! {
     static IS_VERIFYING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns `true` if a panic on this thread is about to be reported as [`CaError::Corrupt`]. A panic hook can
+/// Returns `true` if a panic on this thread is about to be reported as [`Unusable`](crate::CaErrorKind::Unusable). A panic hook can
 /// then stay silent.
 pub fn is_verifying() -> bool {
     IS_VERIFYING.get()
@@ -94,7 +94,7 @@ impl Storage {
 pub(super) fn lock_file(host: &dyn Host, path: &Path) -> Result<Box<dyn File>, CaError> {
     let file = host.open(path).map_err(CaError::io(path))?;
     if !file.try_lock().map_err(CaError::io(path))? {
-        return Err(CaError::Busy(path.parent().unwrap_or(path).into()));
+        return Err(CaError(Reason::Busy(path.parent().unwrap_or(path).into())));
     }
     Ok(file)
 }
@@ -112,8 +112,9 @@ pub(super) fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
 /// The check runs on a copy, because redb writes to whatever it opens, and would repair a damaged file by
 /// discarding commits. It also panics on some kinds of damage.
 pub(super) fn verify(bytes: &[u8], path: &Path) -> Result<Database, CaError> {
-    let corrupt =
-        |reason: &str| CaError::Corrupt { path: PathBuf::from(path), reason: reason.into() };
+    let corrupt = |reason: &str| {
+        CaError(Reason::Corrupt { path: PathBuf::from(path), reason: reason.into() })
+    };
     if bytes.is_empty() {
         return Err(corrupt("the file is empty"));
     }

@@ -79,7 +79,7 @@ pub struct LocalCluster {
 pub enum ClusterError {
     /// The temporary directory could not be created.
     #[error("failed to create a temporary directory: {0}; is TMPDIR writable?")]
-    Directory(#[from] io::Error),
+    Directory(io::Error),
     /// The CA failed to start.
     #[error(transparent)]
     Ca(#[from] ServeError),
@@ -92,6 +92,12 @@ pub enum ClusterError {
     /// The members did not discover each other in time.
     #[error("members did not discover each other within {} s: is UDP on 127.0.0.1 blocked?", JOIN_TIMEOUT.as_secs())]
     JoinTimeout,
+}
+
+impl From<io::Error> for ClusterError {
+    fn from(error: io::Error) -> Self {
+        Self::Directory(error)
+    }
 }
 
 /// Starts a CA and `count` members, and waits until all members see each other. Calls `with` to

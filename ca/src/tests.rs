@@ -114,18 +114,24 @@ fn invalid_invites_fail_with_distinct_errors() {
     let wrong = Invite { secret: [1; 16], ..good.clone() };
     let foreign = Invite { fingerprint: [1; 32], ..good.clone() };
 
-    assert!(matches!(enrol("hello", *NOW), EnrolError::Invite(InviteError::NotAnInvite)));
-    assert!(matches!(enrol(&used_up.to_string(), *NOW), EnrolError::UsedUpInvite));
-    assert!(matches!(enrol(&expired.to_string(), *NOW), EnrolError::ExpiredInvite));
-    assert!(matches!(enrol(&wrong.to_string(), *NOW), EnrolError::UnknownInvite));
-    assert!(matches!(enrol(&foreign.to_string(), *NOW), EnrolError::WrongFingerprint { .. }));
+    assert!(enrol("hello", *NOW).to_string() == InviteError::NotAnInvite.to_string());
+    assert!(enrol(&used_up.to_string(), *NOW).to_string().contains("used up"));
+    assert!(enrol(&expired.to_string(), *NOW).to_string().contains("invite has expired"));
+    assert!(enrol(&wrong.to_string(), *NOW).to_string().contains("unknown invite"));
+    assert!(enrol(&foreign.to_string(), *NOW).to_string().contains("does not match"));
     let behind = enrol(
         &good.to_string(),
         Wall::from_unix_millis(NOW.as_unix_millis() - HOUR.as_millis() as u64),
     );
-    assert!(matches!(&behind, EnrolError::Clock(text) if text.contains("behind")), "{behind}");
+    assert!(
+        behind.kind() == EnrolErrorKind::Other && behind.to_string().contains("behind"),
+        "{behind}"
+    );
     let ahead = enrol(&good.to_string(), *NOW + ROOT_VALIDITY * 2);
-    assert!(matches!(&ahead, EnrolError::Clock(text) if text.contains("ahead")), "{ahead}");
+    assert!(
+        ahead.kind() == EnrolErrorKind::Other && ahead.to_string().contains("ahead"),
+        "{ahead}"
+    );
     assert!(
         dir.path().join(ifrit_driver::store::KEY_FILE).exists(),
         "key should be kept for the next attempt"
@@ -175,7 +181,7 @@ fn impostor_presenting_genuine_root_is_rejected() {
     let error = request(&Invite { ca, ..host.invite(1) }, &generate_key(), None, *NOW)
         .expect_err("impostor should be rejected");
     assert!(
-        matches!(error, EnrolError::Malformed { .. } | EnrolError::WrongFingerprint { .. }),
+        ["not an Ifrit CA", "does not match"].iter().any(|text| error.to_string().contains(text)),
         "{error}"
     );
     assert!(
@@ -199,11 +205,11 @@ fn wrong_service_and_unreachable_ca_fail_differently() {
         let _ = stream.read_to_end(&mut Vec::new());
     });
     let error = attempt();
-    assert!(matches!(&error, EnrolError::Malformed { .. }), "{error}");
+    assert!(error.to_string().contains("not an Ifrit CA"), "{error}");
     ssh_server.join().expect("server thread panicked");
     // The listener is now closed.
     let error = attempt();
-    assert!(matches!(&error, EnrolError::Unreachable { .. }) && error.is_temporary(), "{error}");
+    assert!(error.kind() == EnrolErrorKind::Unreachable && error.is_transient(), "{error}");
     assert!(error.to_string().contains("ifrit ca serve"), "{error}");
 }
 
@@ -219,7 +225,7 @@ fn renewal_keeps_id_and_key_and_rejects_other_ca() {
     );
     let other_ca = TestCa::start();
     let error = renew(other_ca.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
-    assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
+    assert!(error.to_string().contains("does not match"), "{error}");
 }
 
 #[test]
@@ -258,15 +264,15 @@ fn r18_revoked_member_gets_revocations_but_cannot_renew() {
 
     let error = renew(host.addr(), &identity, *NOW + HOUR)
         .expect_err("renewal should fail after revocation");
-    assert!(matches!(error, EnrolError::Revoked), "{error}");
+    assert!(error.kind() == EnrolErrorKind::Revoked, "{error}");
 
     let error = request(&host.invite(1), &identity.signer, None, *NOW)
         .expect_err("enrolment with a revoked key should fail");
-    assert!(matches!(error, EnrolError::Revoked), "{error}");
+    assert!(error.kind() == EnrolErrorKind::Revoked, "{error}");
 
     let error = check_in(TestCa::start().addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
         .expect_err("foreign CA should be rejected");
-    assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
+    assert!(error.to_string().contains("does not match"), "{error}");
 }
 
 #[test]
@@ -344,7 +350,7 @@ fn r18_rotated_foreign_ca_is_not_accepted_as_successor() {
 
     impostor.server.ca().rotate(HOUR, *NOW).expect("failed to rotate root");
     let error = renew(impostor.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
-    assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
+    assert!(error.to_string().contains("does not match"), "{error}");
 }
 
 #[test]
@@ -374,5 +380,5 @@ fn r18_old_invite_does_not_restore_trust_in_a_replaced_key() {
         .expect("failed to remove certificate");
     let error =
         enrol(&intercepted.to_string(), &mut store, &[], *NOW).expect_err("thief is rejected");
-    assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
+    assert!(error.to_string().contains("does not match"), "{error}");
 }

@@ -8,7 +8,7 @@
 use crate::common::{Ca, World, pause, wait_for};
 use ifrit_ca as ca;
 use ifrit_core::Wall;
-use ifrit_driver::enrol::{self, EnrolError};
+use ifrit_driver::enrol::{self, EnrolErrorKind};
 use ifrit_node::pki::{Invite, generate_key};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,12 +54,17 @@ fn enrol_repeatedly(
             }
             // After a lost response, a retry with the same key and invite must yield the same
             // result.
-            Err(error) if error.is_temporary() => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    EnrolErrorKind::Unreachable | EnrolErrorKind::Unavailable
+                ) =>
+            {
                 lost.fetch_add(1, Relaxed);
                 retry_invite = Some(invite);
                 pause(Duration::from_millis(5));
             }
-            Err(EnrolError::UsedUpInvite) => {
+            Err(error) if error.to_string().contains("used up") => {
                 retry_invite = None;
                 pause(Duration::from_millis(2));
             }

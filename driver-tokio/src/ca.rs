@@ -28,5 +28,5 @@
 
 #[doc(inline)]
 pub use ifrit_ca::{
-    Ca, CaError, ServeError, Server, ServerBuilder, Trust, TrustRule, builder, serve,
+    Ca, CaError, CaErrorKind, ServeError, Server, ServerBuilder, Trust, TrustRule, builder, serve,
 };

@@ -110,7 +110,7 @@ pub struct Instance {
 }
 
 /// The reason that a service cannot be registered.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegistrationError {
     /// The name is invalid.
@@ -145,8 +145,6 @@ pub enum RegistrationError {
     #[error("a member can offer at most {SERVICES_MAX} instances: deregister one")]
     TooMany,
 }
-
-ifrit_core::debug_as_display!(RegistrationError);
 
 /// The value of a definition key. Unknown fields are ignored, so that later versions can add some.
 #[derive(Default, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_ca as ca;
-use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::LocalCluster, wall};
+use ifrit_ca::{BODY_MAX, CaErrorKind, ServeError, Server, testing::LocalCluster, wall};
 use ifrit_driver::{
     Client,
-    enrol::{self, EnrolError, Enrolment},
+    enrol::{self, EnrolError, EnrolErrorKind, Enrolment},
 };
 use ifrit_node::{internals::SERVICE_NAME, pki::generate_key};
 use rustls::{
@@ -31,7 +31,7 @@ pub(crate) async fn server() -> (tempfile::TempDir, Server) {
 }
 
 fn enrol(invite: &str) -> Result<Enrolment, EnrolError> {
-    enrol::request(&invite.parse()?, &generate_key(), None, wall())
+    enrol::request(&invite.parse().expect("invite is valid"), &generate_key(), None, wall())
 }
 
 pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
@@ -52,7 +52,7 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
         .expect("member is running");
     let error =
         cluster.ca().revoke(ifrit_core::MemberId([1; 32])).await.expect_err("member is unknown");
-    assert!(matches!(error, CaError::NoMember(_)), "{error}");
+    assert!(error.kind() == CaErrorKind::NotFound, "{error}");
     third.stop().await.expect("member was running");
     D::within("cluster stop", cluster.stop()).await;
 }
@@ -82,7 +82,7 @@ pub(crate) async fn many_members_enrol_concurrently<D: Driver>() {
             drop(handle.join().expect("thread does not panic").expect("enrolment succeeds"));
         }
     });
-    assert!(matches!(enrol(&invite), Err(EnrolError::UsedUpInvite)));
+    assert!(enrol(&invite).is_err_and(|error| error.to_string().contains("used up")));
     server.stop().await;
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn ca_state_survives_restart<D: Driver>() {
     let addr = server.local_addr();
     server.stop().await;
     assert!(
-        matches!(enrol(&invite), Err(EnrolError::Unreachable { .. })),
+        enrol(&invite).is_err_and(|error| error.kind() == EnrolErrorKind::Unreachable),
         "server should be stopped"
     );
     let server =
@@ -126,7 +126,10 @@ pub(crate) async fn ca_start_errors_are_actionable<D: Driver>() {
     let wildcard = ca::serve(&other, "0.0.0.0:0").await.expect_err("no address to put in invites");
     assert!(matches!(wildcard, ServeError::NoAddress(_)), "{wildcard}");
     let missing = ca::builder(&other).start().await.expect_err("CA was never created");
-    assert!(matches!(missing, ServeError::Ca(CaError::Missing(_))), "{missing}");
+    assert!(
+        matches!(&missing, ServeError::Ca(error) if error.kind() == CaErrorKind::Missing),
+        "{missing}"
+    );
     let advertised = ca::builder(&other)
         .cluster(Default::default())
         .listen("0.0.0.0:0")

@@ -58,7 +58,9 @@ pub(crate) async fn duplicate_handler_is_an_error<D: Driver>() {
     assert!(member.register(Handlers::for_topic("x".repeat(1000))).await.is_err());
     let index = cluster.enrol();
     let twice = cluster.builder::<D>(index).handlers(component("a")).handlers(component("a"));
-    assert!(matches!(twice.start().await, Err(StartError::Handlers(_))));
+    assert!(
+        matches!(twice.start().await, Err(StartError::Config(error)) if error.is::<HandlerError>())
+    );
     cluster.stop::<D>().await;
 }
 

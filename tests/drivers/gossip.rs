@@ -2,7 +2,7 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use async_channel::Receiver;
-use ifrit_core::{MemberId, Refused};
+use ifrit_core::MemberId;
 use ifrit_driver::{Bytes, Context, Failure, Handlers, error::ClientError};
 use ifrit_node::GOSSIP_MAX;
 use std::collections::BTreeSet;
@@ -68,7 +68,7 @@ pub(crate) async fn gossip_reaches_neighbours_and_replies_return<D: Driver>() {
     author.set_gossip(Some("two".into())).await.expect("content is within the size limit");
     wait_for_message::<D>("the new content", &inboxes[1].0, |(_, content)| content == "two").await;
     let too_large = author.set_gossip(Some(vec![0; GOSSIP_MAX + 1].into())).await;
-    assert_eq!(too_large, Err(ClientError::Refused(Refused::TooLarge { limit: GOSSIP_MAX })));
+    assert_eq!(too_large, Err(ClientError::TooLarge { limit: GOSSIP_MAX }));
     author
         .set_gossip(Some(vec![0; GOSSIP_MAX].into()))
         .await

@@ -68,7 +68,7 @@ pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {
     // loop can handle in its final iteration.
     let (open, gate) = std::sync::mpsc::sync_channel(1);
     let blocking = member.diagnostics().query(move |_| gate.recv().is_ok());
-    let calls = (0..CALLS_MAX - 2).map(|_| member.digest());
+    let calls = (0..CALLS_MAX - 2).map(|_| member.diagnostics().problems());
     let release = async { open.send(()).is_ok() };
     let all = join4(blocking, member.stop(), join_all(calls), release);
     let (blocking, stopped, results, _) = D::within("all calls", all).await;
@@ -146,7 +146,10 @@ pub(crate) async fn missing_identity_error_is_actionable<D: Driver>() {
     let error = D::builder().data_dir(dir.path()).start().await.expect_err("directory is empty");
     assert!(matches!(error, StartError::Identity(IdentityError::Missing(_))), "{error}");
     let error = D::builder().start().await.expect_err("no identity was configured");
-    assert!(matches!(error, StartError::NoIdentity), "{error}");
+    assert!(
+        matches!(&error, StartError::Config(error) if error.to_string().starts_with("no identity")),
+        "{error}"
+    );
 }
 
 pub(crate) async fn second_agent_on_same_directory_is_rejected<D: Driver>() {
@@ -212,7 +215,9 @@ pub(crate) async fn junk_packets_are_counted_and_do_not_block_calls<D: Driver>()
         }
     });
     while !flood.is_finished() {
-        D::within("response during the flood", member.digest()).await.expect("member is running");
+        D::within("response during the flood", member.diagnostics().problems())
+            .await
+            .expect("member is running");
     }
     flood.join().expect("flood thread does not panic");
     let counters =
@@ -235,7 +240,7 @@ pub(crate) async fn set_certificate_accepts_only_own_renewal<D: Driver>() {
     let set = async |other: Identity| member.set_certificate(other.certificate.der()).await;
     let long = Duration::from_secs(30 * 24 * 3600);
     assert_eq!(set(cluster.issue(id, key.clone(), long)).await, Ok(()));
-    let wrong = Err(ClientError::Refused(Refused::WrongCertificate));
+    let wrong = Err(ClientError::Invalid(Refused::WrongCertificate.to_string()));
     assert_eq!(set(cluster.identity()).await, wrong, "different member");
     assert_eq!(set(cluster.issue(id, generate_key(), long)).await, wrong, "different key");
     assert_eq!(set(Cluster::new().issue(id, key, long)).await, wrong, "different cluster");

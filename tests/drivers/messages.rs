@@ -8,10 +8,7 @@ use futures_util::{
     stream,
 };
 use ifrit_core::{MESSAGE_MAX, MemberId, params::ClusterSpec};
-use ifrit_driver::{
-    Bytes, Client, Handlers,
-    error::{MessageError, SendError},
-};
+use ifrit_driver::{Bytes, Client, Handlers, error::CallError};
 
 /// Registers a message handler that blocks until the test has taken the previous message.
 pub(crate) async fn inbox(member: &Client) -> Receiver<(MemberId, Bytes)> {
@@ -87,25 +84,22 @@ pub(crate) async fn undeliverable_message_is_an_error<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let (sender, recipient) = (cluster.members[0].clone(), cluster.members[2].id());
     let send = |to, len| D::within("send", sender.send(to, vec![0; len]));
-    assert_eq!(send(recipient, 1).await, Err(SendError::Refused.into()), "no handler");
-    assert_eq!(send(sender.id(), 1).await, Err(SendError::Refused.into()), "no handler");
+    assert_eq!(send(recipient, 1).await, Err(CallError::Refused), "no handler");
+    assert_eq!(send(sender.id(), 1).await, Err(CallError::Refused), "no handler");
     assert_eq!(
         send(MemberId([7; 32]), 1).await,
-        Err(SendError::Unreachable(ifrit_core::LinkError::NotLive).into())
+        Err(CallError::Unreachable(ifrit_core::LinkError::NotLive))
     );
-    let too_large = MessageError::TooLarge { limit: MESSAGE_MAX };
+    let too_large = CallError::TooLarge { limit: MESSAGE_MAX };
     assert_eq!(send(recipient, MESSAGE_MAX + 1).await, Err(too_large));
 
     cluster.members.remove(2).abort().await.expect("member was running");
     let result = send(recipient, 1).await;
-    assert!(
-        matches!(result, Err(MessageError::Send(SendError::Lost | SendError::Unreachable(_)))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(CallError::Lost | CallError::Unreachable(_))), "{result:?}");
     cluster.converge::<D>().await;
     assert_eq!(
         send(recipient, 1).await,
-        Err(SendError::Unreachable(ifrit_core::LinkError::NotLive).into())
+        Err(CallError::Unreachable(ifrit_core::LinkError::NotLive))
     );
     cluster.stop::<D>().await;
 }

@@ -100,11 +100,15 @@ pub(crate) async fn recording_does_not_overwrite_existing_file<D: Driver>() {
     let existing = cluster.dirs[index].path().join("key.pem");
     let before = std::fs::read(&existing).expect("key file is readable");
     let result = cluster.builder::<D>(index).record(&existing).start().await;
-    assert!(matches!(result, Err(StartError::RecordExists(path)) if path == existing));
+    assert!(
+        matches!(result, Err(StartError::Config(error)) if error.to_string().starts_with(&format!("{} exists", existing.display())))
+    );
     assert_eq!(std::fs::read(&existing).expect("key file is readable"), before);
     let missing_dir = cluster.dirs[index].path().join("no/such/directory");
     let result = cluster.builder::<D>(index).record(&missing_dir).start().await;
-    assert!(matches!(result, Err(StartError::Record { path, .. }) if path == missing_dir));
+    assert!(
+        matches!(result, Err(StartError::Config(error)) if error.to_string().contains(&*missing_dir.to_string_lossy()))
+    );
     // The failed starts must not have left the directory locked or a socket bound.
     let empty = cluster.dirs[index].path().join("empty");
     std::fs::write(&empty, []).expect("write succeeds");

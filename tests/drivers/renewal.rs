@@ -177,7 +177,7 @@ pub(crate) async fn r18_revocation_propagates_and_persists<D: Driver>() {
     let id = revoked.id();
     let foreign = Cluster::new().revoke(1, &[id]);
     let result = cluster.members[0].set_revocations(foreign).await;
-    assert_eq!(result, Err(ClientError::Refused(Refused::WrongRevocations)));
+    assert_eq!(result, Err(ClientError::Invalid(Refused::WrongRevocations.to_string())));
     cluster.members[0]
         .set_revocations(cluster.revoke(1, &[id]))
         .await

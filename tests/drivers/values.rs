@@ -1,7 +1,7 @@
 //! Values that members publish to the whole cluster.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_core::{Refused, VALUES_MAX};
+use ifrit_core::VALUES_MAX;
 use ifrit_driver::{
     error::{ClientError, StartError},
     values::{ValueChange, ValueWatch},
@@ -35,7 +35,10 @@ pub(crate) async fn initial_values_are_published_at_start<D: Driver>() {
     cluster.enrol();
     let result =
         cluster.builder::<D>(3).values(|own| own.set("large", vec![0; VALUES_MAX])).start().await;
-    assert!(matches!(result, Err(StartError::Values(Refused::TooLarge { .. }))), "{result:?}");
+    assert!(
+        matches!(&result, Err(StartError::Config(error)) if error.to_string().contains("values: exceeds")),
+        "{result:?}"
+    );
     drop(newcomer);
     cluster.stop::<D>().await;
 }
@@ -58,7 +61,7 @@ pub(crate) async fn values_propagate_and_are_removed_when_owner_leaves<D: Driver
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8081"), ("web/job", "42")]).await;
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8081")]).await;
     let too_large = owner.values().set("large", vec![0; VALUES_MAX]).await;
-    assert_eq!(too_large, Err(ClientError::Refused(Refused::TooLarge { limit: VALUES_MAX })));
+    assert_eq!(too_large, Err(ClientError::TooLarge { limit: VALUES_MAX }));
 
     let newcomer = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;

@@ -6,7 +6,7 @@ use futures_util::{
 };
 use ifrit_driver::{
     Bytes, Client, Code, Failure, Handlers, Limits, MemberId,
-    error::{CallError, HandlerError, MessageError, SendError},
+    error::{CallError, HandlerError},
 };
 use ifrit_node::ProblemKind;
 use ifrit_sim::app::Simulation;
@@ -746,7 +746,7 @@ fn accepted_messages_survive_an_orderly_stop() {
             results.iter().filter(|result| result.is_ok()).count(),
             handled.load(Ordering::Relaxed)
         );
-        assert!(results.contains(&Err(MessageError::Send(SendError::Refused))));
+        assert!(results.contains(&Err(CallError::Refused)));
     }
 }
 
@@ -763,8 +763,8 @@ fn backlog_of_one_sender_delays_no_other_and_times_out() {
     let (results, urgent) = net.run(join(backlog, urgent));
 
     assert_eq!(urgent, Ok(()));
-    let outcomes = Vec::from_iter(results.chunk_by(|a, b| a == b).map(|run| run[0]));
-    assert_eq!(outcomes, [Ok(()), Err(MessageError::Timeout), Err(MessageError::NotSent)]);
+    let outcomes = Vec::from_iter(results.chunk_by(|a, b| a == b).map(|run| run[0].clone()));
+    assert_eq!(outcomes, [Ok(()), Err(CallError::Timeout), Err(CallError::NotSent)]);
 }
 
 #[test]

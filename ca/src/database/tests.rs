@@ -61,7 +61,10 @@ fn state_survives_restart() {
     enrol(&ca, &thrice, &generate_key(), NOW).expect("enrolment succeeds");
     ca.set_address("ca.example:8300").expect("write succeeds");
     let root = ca.root().clone();
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Busy(_))), "database should be locked");
+    assert!(
+        matches!(Ca::open(dir.path()), Err(CaError(Reason::Busy(_)))),
+        "database should be locked"
+    );
     drop(ca);
 
     let ca = Ca::open(dir.path()).expect("CA opens");
@@ -88,16 +91,19 @@ fn second_init_leaves_ca_unchanged() {
     let (dir, ca) = temp_ca();
     let root = ca.root().clone();
     drop(ca);
-    assert!(matches!(Ca::init(dir.path(), &ClusterSpec::default(), NOW), Err(CaError::Exists(_))));
+    assert!(matches!(
+        Ca::init(dir.path(), &ClusterSpec::default(), NOW),
+        Err(CaError(Reason::Exists(_)))
+    ));
     assert_eq!(Ca::open(dir.path()).expect("CA opens").root(), root);
 }
 
 #[test]
 fn missing_corrupt_or_invalid_ca_is_reported() {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
+    assert!(matches!(Ca::open(dir.path()), Err(CaError(Reason::Missing(_)))));
     fs::write(dir.path().join(DATABASE_FILE), b"").expect("file is writable");
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Corrupt { .. })));
+    assert!(matches!(Ca::open(dir.path()), Err(CaError(Reason::Corrupt { .. }))));
     fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("file is writable");
     let error = Ca::open(dir.path()).expect_err("database is corrupt");
     assert!(error.to_string().contains("restore it from a backup"), "{error}");
@@ -105,7 +111,7 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
     let other = tempfile::tempdir().expect("temp dir is created");
     assert!(matches!(
         Ca::init(other.path(), &spec, NOW),
-        Err(CaError::Authority(AuthorityError::Params(_)))
+        Err(CaError(Reason::Authority(AuthorityError::Params(_))))
     ));
     assert!(!other.path().join(DATABASE_FILE).exists());
 }
@@ -213,7 +219,7 @@ fn withdrawn_invite_is_rejected_and_listed_as_withdrawn() {
     let again = enrol(&ca, &withdrawn, &first, NOW).expect("enrolled member is unaffected");
     assert_eq!(again.certificate, member.certificate);
     enrol(&ca, &kept, &generate_key(), NOW).expect("other invite is unaffected");
-    assert!(matches!(ca.uninvite("aaaaaaaa", NOW), Err(CaError::NoInvite(_))));
+    assert!(matches!(ca.uninvite("aaaaaaaa", NOW), Err(CaError(Reason::NoInvite(_)))));
     drop(ca);
     let ca = Ca::open(dir.path()).expect("CA opens");
     let late = NOW + HOUR * 2;
@@ -563,9 +569,9 @@ fn r18_revoked_member_is_listed_until_certificates_expire() {
     let other = parse(&ca, &other.certificate).id;
     ca.renew(&old, &generate_csr(&key), "", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
 
-    assert!(matches!(ca.revoke(&MemberId([7; 32]), "", NOW), Err(CaError::NoMember(_))));
+    assert!(matches!(ca.revoke(&MemberId([7; 32]), "", NOW), Err(CaError(Reason::NoMember(_)))));
     assert_eq!(ca.find(&id.to_string()[..12], NOW).expect("prefix is unique"), id);
-    assert!(matches!(ca.find("m-77", NOW), Err(CaError::NoMember(_))));
+    assert!(matches!(ca.find("m-77", NOW), Err(CaError(Reason::NoMember(_)))));
 
     let list = ca.revoke(&id, "stolen\nlaptop", NOW + HOUR).expect("revocation succeeds");
     assert!(list.signed().verify(&P256Verifier, &ca.root().key));
@@ -583,7 +589,7 @@ fn r18_revoked_member_is_listed_until_certificates_expire() {
         ca.renew(&old, &generate_csr(&key), "", NOW + HOUR * 2),
         Err(Refusal::Revoked)
     ));
-    assert!(matches!(ca.issue(&key.public_key(), NOW), Err(CaError::RevokedKey)));
+    assert!(matches!(ca.issue(&key.public_key(), NOW), Err(CaError(Reason::RevokedKey))));
     drop(ca);
 
     let ca = Ca::open(dir.path()).expect("CA opens");
@@ -610,7 +616,7 @@ fn r18_revoked_member_is_listed_until_certificates_expire() {
 fn r18_restored_ca_can_revoke_unknown_member() {
     let (_dir, ca) = temp_ca();
     let unknown = MemberId([7; 32]);
-    assert!(matches!(ca.revoke(&unknown, "", NOW), Err(CaError::NoMember(_))));
+    assert!(matches!(ca.revoke(&unknown, "", NOW), Err(CaError(Reason::NoMember(_)))));
 
     let list = ca.revoke_unknown(&unknown, "", NOW).expect("unknown ID is accepted");
     let entries: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
@@ -643,7 +649,7 @@ fn r18_rotations_do_not_overlap_and_survive_restart() {
     let second = member(&ca);
     let id = parse(&ca, &first).id;
 
-    assert!(matches!(ca.rotate(Duration::from_secs(9), NOW), Err(CaError::ShortOverlap)));
+    assert!(matches!(ca.rotate(Duration::from_secs(9), NOW), Err(CaError(Reason::ShortOverlap))));
     assert_eq!(ca.root(), old);
 
     let revoked = ca.revoke(&parse(&ca, &second).id, "", NOW).expect("revocation succeeds");
@@ -656,7 +662,7 @@ fn r18_rotations_do_not_overlap_and_survive_restart() {
     assert_eq!(rotated.list.succession(), root.bundle());
 
     let margin = old.params.max_clock_skew() * 2;
-    assert!(matches!(ca.rotate(HOUR, NOW + HOUR + margin), Err(CaError::Rotating(_))));
+    assert!(matches!(ca.rotate(HOUR, NOW + HOUR + margin), Err(CaError(Reason::Rotating(_)))));
     drop(ca);
 
     std::fs::remove_file(dir.path().join(ROOT_FILE)).expect("root file exists");

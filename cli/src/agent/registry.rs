@@ -22,7 +22,6 @@ use ifrit::{
     discovery::{Health, ServiceDefinition},
     error::ClientError,
 };
-use ifrit_core::Refused;
 use ifrit_driver::service::SERVICES_MAX;
 use ifrit_node::internals::{LOG_INTERVAL, LogThrottle};
 use serde::{Deserialize, Serialize};
@@ -670,9 +669,9 @@ impl Registry {
     async fn publish(&self, own: &Own, health: Health) -> Result<Duration, ApiError> {
         match self.client.services().register(&own.definition(), health).await {
             Ok(scheduled) => Ok(scheduled.delay),
-            Err(ClientError::Refused(Refused::TooLarge { limit })) => Err(ApiError::bad_request(
-                format!("this agent's services and values would exceed {limit} bytes: remove some"),
-            )),
+            Err(ClientError::TooLarge { limit }) => Err(ApiError::bad_request(format!(
+                "this agent's services and values would exceed {limit} bytes: remove some"
+            ))),
             Err(error) => Err(error.into()),
         }
     }

@@ -118,9 +118,11 @@ pub(super) async fn revocations(
             )
         })?;
         client.set_revocations(list).await.map_err(|error| match error {
-            ClientError::Refused(Refused::WrongRevocations) => ApiError::bad_request(
-                "this cluster's CA has not signed that list: it belongs to another cluster",
-            ),
+            ClientError::Invalid(reason) if reason == Refused::WrongRevocations.to_string() => {
+                ApiError::bad_request(
+                    "this cluster's CA has not signed that list: it belongs to another cluster",
+                )
+            }
             error => error.into(),
         })?;
     }

@@ -62,7 +62,7 @@ pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
 mod tests {
     use super::*;
     use anyhow::Context;
-    use ifrit_driver::enrol::EnrolError;
+    use ifrit_driver::store::StoreError;
 
     #[test]
     fn exit_code_is_two_only_for_bad_input() {
@@ -75,11 +75,10 @@ mod tests {
 
     #[test]
     fn error_message_includes_each_cause_once() {
-        let source = std::io::Error::other("connection refused");
-        let error = anyhow::Error::new(EnrolError::Unreachable { ca: "a:1".into(), source })
-            .context("enrolment");
-        let text = format_error(&error);
-        assert!(text.starts_with("enrolment: cannot reach the CA at a:1"), "{text}");
-        assert_eq!(text.matches("connection refused").count(), 1, "{text}");
+        let cause = std::io::Error::other("disk full");
+        let error =
+            anyhow::Error::new(StoreError::Io { path: "dir".into(), cause }).context("saving");
+        assert_eq!(format!("{error:#}"), "saving: dir: disk full");
+        assert_eq!(format_error(&error), "saving: dir: disk full");
     }
 }

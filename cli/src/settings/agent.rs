@@ -15,7 +15,6 @@ use crate::{
     output::error::{bad_input, unreadable},
 };
 use clap::{ArgAction, Args};
-use ifrit::error::StartError;
 use ifrit_core::ADDRS_MAX;
 use ifrit_driver::{
     driver::is_unrelated_file, host::read_trusted, service::SERVICES_MAX, store::CERTIFICATE_FILE,
@@ -339,7 +338,10 @@ impl AgentSettings {
 
         match &self.record {
             Some(file) if is_unrelated_file(file) => {
-                Err(bad_input(StartError::RecordExists(file.clone()).to_string()))
+                let file = file.display();
+                Err(bad_input(format!(
+                    "{file} exists and is not a recording: record to a different file"
+                )))
             }
             _ => Ok(()),
         }

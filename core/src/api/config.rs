@@ -230,7 +230,7 @@ impl PersistedState {
 pub enum ConfigError {
     /// The certificate is invalid or belongs to another cluster.
     #[error("invalid certificate: {0}")]
-    Certificate(#[from] CertificateError),
+    Certificate(CertificateError),
     /// The key does not match the certificate.
     #[error("key does not match the certificate of {0}")]
     WrongKey(MemberId),
@@ -270,4 +270,10 @@ pub enum ConfigError {
     /// The tags exceed their size limit.
     #[error("tags exceed the limit of {TAGS_MAX} bytes")]
     TagsTooLong,
+}
+
+impl From<CertificateError> for ConfigError {
+    fn from(error: CertificateError) -> Self {
+        Self::Certificate(error)
+    }
 }

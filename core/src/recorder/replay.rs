@@ -99,13 +99,25 @@ pub enum ReplayError {
     },
     /// The root or certificate in the header is invalid.
     #[error("invalid certificate in the trace header: {0}")]
-    Certificate(#[from] CertificateError),
+    Certificate(CertificateError),
     /// The member could not be created from the header.
     #[error("failed to create the member from the trace header: {0}")]
-    Config(#[from] ConfigError),
+    Config(ConfigError),
     /// The replay diverged from the recording.
     #[error(transparent)]
     Differs(Box<Difference>),
+}
+
+impl From<ConfigError> for ReplayError {
+    fn from(error: ConfigError) -> Self {
+        Self::Config(error)
+    }
+}
+
+impl From<CertificateError> for ReplayError {
+    fn from(error: CertificateError) -> Self {
+        Self::Certificate(error)
+    }
 }
 
 /// The first divergence between a replay and its recording.

@@ -1,23 +1,24 @@
-//! Errors. Their `Debug` output is their message, so they read well when `main` returns them.
+//! Errors.
 
-pub use crate::driver::inbox::HandlerError;
-pub use ifrit_core::{LinkError, Refused, SendError, certificate::GrantError};
-pub use ifrit_node::{BroadcastError, CallError, StreamError, TagError, TopicTooLong, Unfinished};
-
-use crate::{
-    enrol::{EnrolError, OpenError},
+pub use crate::{
+    driver::inbox::HandlerError,
+    enrol::{EnrolError, EnrolErrorKind},
     store::StoreError,
 };
-use ifrit_node::{NodeError, pki::IdentityError};
-use std::{io, net::SocketAddr, path::PathBuf};
+pub use ifrit_core::{LinkError, certificate::GrantError};
+pub use ifrit_node::{
+    BroadcastError, CallError, StreamError, TagError, TopicTooLong, Unfinished, pki::IdentityError,
+};
+
+use crate::enrol::OpenError;
+use ifrit_core::Refused;
+use std::{error::Error, fmt, io, net::SocketAddr, path::Path};
 
 /// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or
 /// `leave` was called or its runtime shut down.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member has stopped: start a new one")]
 pub struct Stopped;
-
-ifrit_core::debug_as_display!(Stopped);
 
 /// Error returned by [`Client::joined`](super::Client::joined).
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -55,7 +56,7 @@ pub enum JoinError {
 ifrit_core::debug_as_display!(JoinError);
 
 /// Error returned when a command fails. A failed command has no effect.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// A name or tag is invalid.
@@ -65,45 +66,47 @@ pub enum ClientError {
     #[error(transparent)]
     #[cfg(feature = "discovery")]
     Registration(#[from] crate::service::RegistrationError),
-    /// The member has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-    /// The member rejected the command.
-    #[error(transparent)]
-    Refused(#[from] Refused),
-}
-
-ifrit_core::debug_as_display!(ClientError);
-
-/// Error returned by [`Client::send`](super::Client::send).
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum MessageError {
-    /// The recipient did not confirm the message.
-    #[error(transparent)]
-    Send(#[from] SendError),
-    /// The message was sent, but the recipient's handler did not take it in time.
-    #[error("timed out waiting for the recipient's handler; the message may still be delivered")]
-    Timeout,
-    /// The message timed out behind earlier messages to the same recipient.
-    #[error("timed out behind earlier messages; this message was not sent")]
-    NotSent,
-    /// The message exceeds the size limit.
-    #[error("message exceeds {limit} bytes; it was not sent")]
+    /// The data exceeds a limit on its size or number.
+    #[error("exceeds the limit of {limit}")]
     TooLarge {
-        /// The size limit in bytes.
+        /// The limit.
         limit: usize,
     },
-    /// This member has stopped. The message may have been delivered.
+    /// An address, a certificate or a revocation list is unusable, for the reason in this message.
+    #[error("{0}")]
+    Invalid(String),
+    /// The member has left or stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
 
-ifrit_core::debug_as_display!(MessageError);
+/// The reason that an operation on the event loop has not succeeded.
+pub(super) enum OperationError {
+    /// The operation must be repeated.
+    Backpressure,
+    Failed(ClientError),
+}
+
+impl From<ClientError> for OperationError {
+    fn from(error: ClientError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Refused> for OperationError {
+    fn from(refused: Refused) -> Self {
+        match refused {
+            Refused::Backpressure => Self::Backpressure,
+            Refused::TooLarge { limit } => ClientError::TooLarge { limit }.into(),
+            Refused::Left => ClientError::Stopped(Stopped).into(),
+            refused => ClientError::Invalid(refused.to_string()).into(),
+        }
+    }
+}
 
 /// Error returned by [`Client::leave`](super::Client::leave) and
 /// [`Client::stop`](super::Client::stop). In either case, the member is no longer running.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutdownError {
     /// This work was still unfinished at the deadline.
@@ -120,78 +123,33 @@ pub enum ShutdownError {
     Stopped(#[from] Stopped),
 }
 
-ifrit_core::debug_as_display!(ShutdownError);
-
 /// Error returned when a member fails to start. Nothing is left running, and the socket and the
 /// data directory are released.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// Neither an identity nor a data directory was configured.
-    #[error(
-        "no identity: call identity(..), data_dir(..) with invite(..) for the first start, or open_cluster(..)"
-    )]
-    NoIdentity,
-    /// The data directory contains no identity and no invite was given, a file is corrupt, or the
-    /// certificate has expired.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
     /// The port is in use by another process.
     #[error(
         "{0} is already in use: stop the process or member that uses it, or bind to another port (0 picks a free port)"
     )]
     PortInUse(SocketAddr),
-    /// The socket could not be created.
-    #[error("failed to bind {addr}: {source}")]
-    Bind {
-        /// The address that could not be bound.
-        addr: SocketAddr,
-        /// The underlying I/O error.
-        source: io::Error,
-    },
-    /// The name or a tag is invalid.
+    /// The data directory contains no identity and no invite was given, a file is corrupt, or the
+    /// certificate has expired.
     #[error(transparent)]
-    Tags(#[from] TagError),
-    /// An initial value has a key that is too long, or the initial values exceed the total size
-    /// limit.
-    #[error("invalid initial values: {0}")]
-    Values(#[source] Refused),
+    Identity(#[from] IdentityError),
     /// The data directory is locked, unreadable or read-only.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Enrolment failed.
     #[error(transparent)]
     Enrol(EnrolError),
-    /// The root certificate does not belong to an open cluster.
+    /// The builder's settings, such as its tags, handlers or identity, are missing or invalid.
     #[error(transparent)]
-    Open(#[from] OpenError),
-    /// The member could not be created because of a problem with its certificate, its key, the
-    /// clock or the limits.
+    Config(Box<dyn Error + Send + Sync>),
+    /// The operating system or the runtime has failed to provide the socket, a thread, a file or
+    /// random bytes.
     #[error(transparent)]
-    Node(#[from] NodeError),
-    /// Two handlers have the same kind and topic, or a topic is invalid.
-    #[error(transparent)]
-    Handlers(#[from] HandlerError),
-    /// The event loop's thread could not be started.
-    #[error("failed to start the member's thread: {0}")]
-    Thread(#[source] io::Error),
-    /// The trace file's path is taken by a file that is not a trace.
-    #[error("{} exists and is not a recording: record to a different file", .0.display())]
-    RecordExists(PathBuf),
-    /// The trace file could not be created.
-    #[error("failed to create trace file {}: {source}", path.display())]
-    Record {
-        /// The path of the trace file.
-        path: PathBuf,
-        /// The underlying I/O error.
-        source: io::Error,
-    },
-    /// The operating system's random number generator failed.
-    #[error("failed to get random bytes from the operating system")]
-    NoRandomness,
-    /// The runtime is not running, or is shutting down.
-    #[error("the async runtime is not running: call start() from within the runtime")]
-    NoRuntime,
+    System(io::Error),
 }
 
 ifrit_core::debug_as_display!(StartError);
@@ -199,12 +157,12 @@ ifrit_core::debug_as_display!(StartError);
 impl From<EnrolError> for StartError {
     fn from(error: EnrolError) -> Self {
         use IdentityError::{Expired, NotYetValid};
-        match error {
-            EnrolError::Store(StoreError::Identity(
-                error @ (Expired { .. } | NotYetValid { .. }),
-            )) => Self::Identity(error),
-            EnrolError::Store(error) => Self::Store(error),
-            error => Self::Enrol(error),
+        match error.into_store_error() {
+            Ok(StoreError::Identity(error @ (Expired { .. } | NotYetValid { .. }))) => {
+                Self::Identity(error)
+            }
+            Ok(error) => Self::Store(error),
+            Err(error) => Self::Enrol(error),
         }
     }
 }
@@ -219,25 +177,53 @@ impl StartError {
             Self::Identity(IdentityError::Expired { .. } | IdentityError::NotYetValid { .. }) => {
                 true
             }
-            Self::Enrol(error) => !error.is_permanent(),
-            Self::Store(StoreError::Io { source, .. }) | Self::Record { source, .. } => {
-                matches!(source.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
+            Self::Enrol(error) => error.is_transient(),
+            Self::Store(StoreError::Io { cause, .. }) | Self::System(cause) => {
+                matches!(cause.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
             }
             _ => false,
         }
     }
 
-    pub(super) fn bind(addr: SocketAddr, source: io::Error) -> Self {
-        if source.kind() == io::ErrorKind::AddrInUse {
-            return Self::PortInUse(addr);
-        }
-        Self::Bind { addr, source }
+    pub(super) fn config(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::Config(error.into())
     }
 
-    pub(super) fn record(path: PathBuf, source: io::Error) -> Self {
-        if source.kind() == io::ErrorKind::AlreadyExists {
-            return Self::RecordExists(path);
+    pub(super) fn system(action: impl fmt::Display, cause: &io::Error) -> Self {
+        Self::System(io::Error::new(cause.kind(), format!("failed to {action}: {cause}")))
+    }
+
+    pub(super) fn no_runtime() -> Self {
+        let message = "the async runtime is not running: call start() from within the runtime";
+        Self::System(io::Error::other(message))
+    }
+
+    pub(super) fn open(error: OpenError) -> Self {
+        match error {
+            OpenError::Store(error) => Self::Store(error),
+            error => Self::config(error),
         }
-        Self::Record { path, source }
+    }
+
+    pub(super) fn bind(addr: SocketAddr, cause: &io::Error) -> Self {
+        if cause.kind() == io::ErrorKind::AddrInUse {
+            return Self::PortInUse(addr);
+        }
+        Self::system(format_args!("bind {addr}"), cause)
+    }
+
+    pub(super) fn record(path: &Path, cause: &io::Error) -> Self {
+        use io::ErrorKind::*;
+
+        let path = path.display();
+        match cause.kind() {
+            AlreadyExists => Self::config(format!(
+                "{path} exists and is not a recording: record to a different file"
+            )),
+            NotFound | NotADirectory | IsADirectory | InvalidFilename | PermissionDenied => {
+                Self::config(format!("failed to create trace file {path}: {cause}"))
+            }
+            _ => Self::system(format_args!("create trace file {path}"), cause),
+        }
     }
 }

@@ -57,7 +57,7 @@ pub mod identity {
 
 use self::{
     error::{
-        BroadcastError, CallError, ClientError, JoinError, MessageError, Stopped, StreamError,
+        BroadcastError, CallError, ClientError, JoinError, OperationError, Stopped, StreamError,
     },
     identity::{Signature, SignatureStatus},
 };
@@ -65,7 +65,7 @@ use crate::{
     clock::Clock,
     driver::{
         events::Publisher,
-        inbox::{Call, Completion, MessageFailure, OutgoingMessage, Ticket},
+        inbox::{Call, Completion, OutgoingMessage, Ticket},
         roster::SharedRoster,
         sequencer::Sequencer,
         signal::Signal,
@@ -76,7 +76,7 @@ use crate::{
 use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
-use ifrit_core::{Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, params::ClusterParams};
+use ifrit_core::{Command as CoreCommand, MESSAGE_MAX, Mono, Now, params::ClusterParams};
 use ifrit_node::{
     Node, NodeInput, Target,
     internals::{AppSigner, REQUEST_TIMEOUT_MAX as TIMEOUT_MAX},
@@ -388,8 +388,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The message may still have been delivered after [`SendError::Lost`](error::SendError::Lost),
-    /// [`MessageError::Timeout`] and [`MessageError::Stopped`], but not after any other error.
+    /// [`CallError::may_have_run`] tells whether the message may still have been delivered.
     ///
     /// # Cancel safety
     /// This method is not cancel safe: if it is cancelled, the message may still be sent, but never
@@ -398,13 +397,13 @@ impl Client {
         &self,
         to: MemberId,
         message: impl Into<Bytes>,
-    ) -> PendingCall<Result<(), MessageError>> {
+    ) -> PendingCall<Result<(), CallError>> {
         let client = self.clone();
         let body = message.into();
 
         PendingCall::new(move |timeout| async move {
             if body.len() > MESSAGE_MAX {
-                return Err(MessageError::TooLarge { limit: MESSAGE_MAX });
+                return Err(CallError::TooLarge { limit: MESSAGE_MAX });
             }
 
             let (reply, sent) = oneshot::channel();
@@ -416,13 +415,11 @@ impl Client {
                 is_from_handler,
                 reply,
             };
-            client.call_in_order(Call::Send(message)).await?;
-
-            sent.await.map_err(|_| Stopped)?.map_err(|failure| match failure {
-                MessageFailure::Send(error) => MessageError::Send(error),
-                MessageFailure::Timeout => MessageError::Timeout,
-                MessageFailure::NotSent => MessageError::NotSent,
-            })
+            client
+                .call_in_order(Call::Send(message))
+                .await
+                .map_err(|Stopped| CallError::Stopped)?;
+            sent.await.unwrap_or(Err(CallError::Cancelled))
         })
     }
 
@@ -599,7 +596,7 @@ impl Client {
     /// # Cancel safety
     /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_gossip(&self, content: Option<Bytes>) -> Result<(), ClientError> {
-        Ok(self.apply(|node, now| node.set_gossip(now, content)).await??)
+        self.retry(move |node, now| Ok(node.set_gossip(now, content.clone())?)).await
     }
 
     /// Replaces the seeds, which are the addresses (`host:port`) of members to join through. Seeds in excess of
@@ -631,15 +628,16 @@ impl Client {
     /// Runs `operation` on the event loop, and repeats it while the node applies back-pressure.
     async fn retry<T: Send + 'static>(
         &self,
-        mut operation: impl FnMut(&mut Node, Now) -> Result<T, ClientError> + Send + 'static,
+        mut operation: impl FnMut(&mut Node, Now) -> Result<T, OperationError> + Send + 'static,
     ) -> Result<T, ClientError> {
         let (reply, result) = oneshot::channel();
         let mut reply = Some(reply);
         let attempt = move |node: &mut Node, now: Now| {
-            let outcome = operation(node, now);
-            if matches!(outcome, Err(ClientError::Refused(Refused::Backpressure))) {
-                return None;
-            }
+            let outcome = match operation(node, now) {
+                Ok(output) => Ok(output),
+                Err(OperationError::Failed(error)) => Err(error),
+                Err(OperationError::Backpressure) => return None,
+            };
 
             let reply = reply.take()?;
             Some(Box::new(move || drop(reply.send(outcome))) as Completion)

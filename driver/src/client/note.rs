@@ -71,7 +71,7 @@ impl Client {
             let mut tags = own.and_then(|own| Tags::decode(&own.tags)).unwrap_or_default();
             change(&mut tags);
 
-            let command = CoreCommand::SetTags(tags.encode()?);
+            let command = CoreCommand::SetTags(tags.encode().map_err(ClientError::from)?);
             Ok(node.handle(now, NodeInput::Command(command))?)
         })
         .await

@@ -6,7 +6,7 @@ use async_channel::Sender;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
-use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
+use ifrit_core::{MemberId, Mono, Now, certificate::Grant};
 use ifrit_node::{
     Broadcast, BroadcastError, CaResponse, CallError, Code, Event, Failure, Node, RequestToken,
     Save, ShutdownOutcome, StreamError, StreamId, Target, Topic, TopicTooLong,
@@ -29,7 +29,7 @@ pub(crate) type BroadcastReply = oneshot::Sender<Result<u64, BroadcastError>>;
 /// Reply channel for the result of a stream operation.
 pub(crate) type StreamReply<T> = oneshot::Sender<Result<T, StreamError>>;
 /// Reply channel for the outcome of a message.
-pub(crate) type MessageReply = oneshot::Sender<Result<(), MessageFailure>>;
+pub(crate) type MessageReply = oneshot::Sender<Result<(), CallError>>;
 /// Callback for each event, and once with `None` when it is added. Returns `false` to be removed.
 pub(crate) type Observer = Box<dyn FnMut(&Node, Option<&Event>) -> bool + Send>;
 /// An operation on the node. Returns `None` to be retried, because of back-pressure.
@@ -111,7 +111,7 @@ pub(crate) enum Registration {
 }
 
 /// Error returned when handlers cannot be registered. None of them has been registered.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandlerError {
     /// There is already a handler of this kind for this topic.
@@ -140,8 +140,6 @@ pub enum HandlerError {
     Stopped,
 }
 
-ifrit_core::debug_as_display!(HandlerError);
-
 /// A message that a caller wants to send.
 pub(crate) struct OutgoingMessage {
     pub(crate) to: MemberId,
@@ -149,14 +147,6 @@ pub(crate) struct OutgoingMessage {
     pub(crate) timeout: Duration,
     pub(crate) is_from_handler: bool,
     pub(crate) reply: MessageReply,
-}
-
-/// Why a message has failed, unless the member has stopped.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum MessageFailure {
-    Send(SendError),
-    Timeout,
-    NotSent,
 }
 
 /// Identifies a running handler for a request, gossip or a gossip reply.

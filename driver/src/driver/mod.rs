@@ -748,8 +748,11 @@ impl<R: Runtime> Driver<R> {
             {
                 _ = reply.send(Err(StreamError::Stopped))
             }
+            Call::Send(message) if self.is_winding_down() => {
+                _ = message.reply.send(Err(CallError::Stopped))
+            }
             // Dropping the reply channel reports that the member has stopped.
-            Call::Send(..) | Call::Broadcast(..) if self.is_winding_down() => {}
+            Call::Broadcast(..) if self.is_winding_down() => {}
             Call::Request { ticket, to, topic, body, timeout, reply, .. } => {
                 let id = self.node.requests(now).send_on_topic(to, topic, body, timeout);
                 self.requests.add(id, ticket, reply);

@@ -262,7 +262,7 @@ mod tests {
             panic!("expected a finished save")
         };
         let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
-        let failed = Err(StoreError::Io { path: dir.path().into(), source: full });
+        let failed = Err(StoreError::Io { path: dir.path().into(), cause: full });
         assert!(
             persister
                 .on_saved(&tasks, Mono::ORIGIN, Some(FinishedSave { result: failed, ..saved }))

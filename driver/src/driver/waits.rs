@@ -1,8 +1,6 @@
 //! Pending client calls: requests, messages, conditions and broadcasts.
 
-use super::inbox::{
-    BroadcastReply, Condition, MessageFailure, OutgoingMessage, RequestReply, Ticket,
-};
+use super::inbox::{BroadcastReply, Condition, OutgoingMessage, RequestReply, Ticket};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
@@ -113,7 +111,7 @@ impl PendingMessages {
         result: Result<(), SendError>,
     ) {
         if let Some(pending) = self.sent.remove(&token).and_then(|number| self.remove(number)) {
-            _ = pending.message.reply.send(result.map_err(MessageFailure::Send));
+            _ = pending.message.reply.send(result.map_err(CallError::from));
         }
         self.flush(now, node, to);
     }
@@ -137,8 +135,7 @@ impl PendingMessages {
         while let Some(&(_, number)) = self.deadlines.first().filter(|(at, _)| *at <= now.mono)
             && let Some(pending) = self.remove(number)
         {
-            let failure =
-                if pending.is_sent { MessageFailure::Timeout } else { MessageFailure::NotSent };
+            let failure = if pending.is_sent { CallError::Timeout } else { CallError::NotSent };
             _ = pending.message.reply.send(Err(failure));
         }
 
@@ -175,9 +172,12 @@ impl PendingMessages {
                     self.retry_at.get_or_insert(now.mono + MESSAGE_RETRY_INTERVAL);
                     return;
                 }
-                // The client has checked the size, so the member is shutting down. Dropping the
-                // reply channel reports that.
-                Err(_) => drop(self.remove(number)),
+                // The client has checked the size, so the member is shutting down.
+                Err(_) => {
+                    if let Some(pending) = self.remove(number) {
+                        _ = pending.message.reply.send(Err(CallError::Stopped));
+                    }
+                }
             }
         }
     }

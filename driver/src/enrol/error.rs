@@ -8,11 +8,83 @@ use ifrit_node::{
 };
 use std::{io, path::PathBuf, time::Duration};
 
-/// An enrolment error. The generated key remains in the directory, so if the response was lost,
-/// retrying with the same invite yields the same certificate.
-#[derive(thiserror::Error)]
+/// An error of an enrolment, a renewal or a check-in. Its message has the details and the remedy.
+///
+/// The generated key remains in the directory, so if the response was lost, retrying with the same
+/// invite yields the same certificate.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct EnrolError(pub(super) Reason);
+
+/// The class of an [`EnrolError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum EnrolError {
+pub enum EnrolErrorKind {
+    /// The CA is unreachable or timed out.
+    Unreachable,
+    /// The CA cannot serve the request at the moment, or the platform's token cannot be read.
+    Unavailable,
+    /// The CA's clock differs from the local one by more than the max clock skew.
+    ClockSkew,
+    /// The stored certificate has expired, and the CA could not be asked to renew it.
+    Expired,
+    /// The invite is malformed, unknown, used up or withdrawn.
+    InvalidInvite,
+    /// The invite or the certificate is too old, unless a clock is wrong.
+    NeedsInvite,
+    /// The CA has revoked this member.
+    Revoked,
+    /// The CA has refused the request for another reason.
+    Refused,
+    /// Any other error, such as an invalid setting or response.
+    Other,
+}
+
+impl EnrolError {
+    /// Returns the class of the error.
+    pub fn kind(&self) -> EnrolErrorKind {
+        use Reason::*;
+
+        match self.0 {
+            Unreachable { .. } => EnrolErrorKind::Unreachable,
+            NotYet(_) | TokenFile { .. } | RateLimited | Unavailable => EnrolErrorKind::Unavailable,
+            ClockSkew { .. } => EnrolErrorKind::ClockSkew,
+            Expired { .. } => EnrolErrorKind::Expired,
+            Invite(_) | UnknownInvite | UsedUpInvite | WithdrawnInvite => {
+                EnrolErrorKind::InvalidInvite
+            }
+            ExpiredInvite | NotRenewable | NeedsInvite(_) => EnrolErrorKind::NeedsInvite,
+            Revoked => EnrolErrorKind::Revoked,
+            OtherWorkload | Refused(_) => EnrolErrorKind::Refused,
+            _ => EnrolErrorKind::Other,
+        }
+    }
+
+    /// Returns `true` if the error depends on a clock, the network or the CA's state, and so may end
+    /// by itself. Otherwise, only another invite, directory or setting can help.
+    pub fn is_transient(&self) -> bool {
+        use Reason::{OtherCluster, Proxy, Revoked, Undialable};
+
+        self.kind() != EnrolErrorKind::InvalidInvite
+            && !matches!(self.0, Undialable(_) | Proxy | OtherCluster { .. } | Revoked)
+    }
+
+    #[cfg(feature = "driver")]
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.0.is_refusal()
+    }
+
+    #[cfg(feature = "driver")]
+    pub(crate) fn into_store_error(self) -> Result<StoreError, Self> {
+        match self.0 {
+            Reason::Store(error) => Ok(error),
+            reason => Err(Self(reason)),
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Reason {
     /// The invite could not be parsed.
     #[error(transparent)]
     Invite(#[from] InviteError),
@@ -21,13 +93,13 @@ pub enum EnrolError {
     Undialable(#[from] ifrit_core::Undialable),
     /// The CA is unreachable or timed out.
     #[error(
-        "cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there, and is its TCP port open?"
+        "cannot reach the CA at {ca}: {cause}; is `ifrit ca serve` running there, and is its TCP port open?"
     )]
     Unreachable {
         /// The CA's address.
         ca: String,
         /// The underlying error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// `HTTPS_PROXY` is not the URL of an HTTP proxy.
     #[error(
@@ -111,12 +183,12 @@ pub enum EnrolError {
     #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
     Revoked,
     /// The token's file cannot be read.
-    #[error("failed to read the token from {}: {source}.", path.display())]
+    #[error("failed to read the token from {}: {cause}.", path.display())]
     TokenFile {
         /// The file.
         path: PathBuf,
         /// The underlying error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The member's key and its token belong to different workloads.
     #[error(
@@ -145,11 +217,9 @@ pub enum EnrolError {
     Store(#[from] StoreError),
 }
 
-ifrit_core::debug_as_display!(EnrolError);
-
-impl EnrolError {
-    /// Returns `true` if the error is transient, so that retrying the same call will probably succeed soon.
-    pub fn is_temporary(&self) -> bool {
+impl Reason {
+    /// Returns `true` if retrying the same call will probably succeed soon.
+    pub(super) fn is_temporary(&self) -> bool {
         matches!(
             self,
             Self::Unreachable { .. }
@@ -161,24 +231,8 @@ impl EnrolError {
         )
     }
 
-    /// Returns `true` if only another invite, directory or setting can help. Any other error depends on a clock, the
-    /// network or the CA's state, and may end by itself.
-    pub fn is_permanent(&self) -> bool {
-        matches!(
-            self,
-            Self::Invite(_)
-                | Self::Undialable(_)
-                | Self::Proxy
-                | Self::OtherCluster { .. }
-                | Self::UnknownInvite
-                | Self::UsedUpInvite
-                | Self::WithdrawnInvite
-                | Self::Revoked
-        )
-    }
-
     /// Returns `true` if the CA has received the request, and refused it for a lasting reason.
-    pub fn is_refusal(&self) -> bool {
+    pub(super) fn is_refusal(&self) -> bool {
         matches!(
             self,
             Self::ClockSkew { .. }

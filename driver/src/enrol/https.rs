@@ -2,7 +2,7 @@
 //! or through an HTTP proxy.
 
 use super::{
-    error::EnrolError,
+    error::Reason,
     http::{HEADERS_MAX, content_length, read_body, read_head},
     protocol::LINEAGE_MAX,
     proxy::{self, Proxy},
@@ -47,7 +47,7 @@ pub(super) fn post(
     path: &str,
     body: &[u8],
     now: Wall,
-) -> Result<Response, EnrolError> {
+) -> Result<Response, Reason> {
     let proxy = proxy::from_env(host, ca)?;
 
     let exchange = || {
@@ -210,8 +210,8 @@ fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root
     Some(current)
 }
 
-/// Converts an HTTP, socket or TLS error into an [`EnrolError`].
-fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolError {
+/// Converts an HTTP, socket or TLS error into an [`Reason`].
+fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> Reason {
     use CertificateError::{
         Expired, ExpiredContext, NotValidYet, NotValidYetContext, UnknownIssuer,
     };
@@ -225,20 +225,18 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
     };
 
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => {
-            EnrolError::WrongFingerprint { ca }
-        }
+        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => Reason::WrongFingerprint { ca },
         Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
             let reason = "the cluster's root is not yet valid: this machine's clock is behind, or the CA's was ahead";
-            EnrolError::Clock(reason.into())
+            Reason::Clock(reason.into())
         }
         Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => {
             let reason = "the cluster's root has expired: unless this machine's clock is ahead, replace the root with `ifrit ca rotate`";
-            EnrolError::Clock(reason.into())
+            Reason::Clock(reason.into())
         }
-        Some(error) => EnrolError::Malformed { ca, what: error.to_string() },
+        Some(error) => Reason::Malformed { ca, what: error.to_string() },
         None if error.kind() == io::ErrorKind::InvalidData => {
-            EnrolError::Malformed { ca, what: error.to_string() }
+            Reason::Malformed { ca, what: error.to_string() }
         }
         None => {
             let ca = match proxy {
@@ -247,7 +245,7 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
                 }
                 None => ca,
             };
-            EnrolError::Unreachable { ca, source: error }
+            Reason::Unreachable { ca, cause: error }
         }
     }
 }

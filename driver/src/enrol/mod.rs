@@ -19,7 +19,7 @@ mod requests;
 mod stored;
 
 pub use self::{
-    error::EnrolError,
+    error::{EnrolError, EnrolErrorKind},
     open::{OpenError, create_open_cluster, join_open_cluster, join_open_cluster_in},
     requests::Enrolment,
     stored::{has_token_of, obtain_identity, obtain_identity_with_token},
@@ -30,6 +30,7 @@ pub use ifrit_node::CheckInOutcome;
 pub(crate) use self::open::identity_for_key;
 
 use self::{
+    error::Reason,
     protocol::{Bytes, CHECK_IN_PATH, CheckInRequest, CheckInResponse, RETURN_PATH, ReturnRequest},
     requests::{
         Endpoint, post_json, read_token, request_enrolment, request_renewal, request_with_token,
@@ -79,7 +80,7 @@ pub fn perform_on(host: &dyn Host, request: CaRequest) -> CaResponse {
         CaRequestKind::Leave => post_leave(endpoint, &identity, now).map(|()| CaOutcome::Done),
     };
 
-    if let Err(EnrolError::ClockSkew { ca_time: time, .. }) = outcome {
+    if let Err(Reason::ClockSkew { ca_time: time, .. }) = outcome {
         ca_time = Some(time);
     }
 
@@ -95,7 +96,7 @@ fn renew_or_enrol(
     identity: &Identity,
     admission: Option<&Admission>,
     now: Wall,
-) -> Result<Identity, EnrolError> {
+) -> Result<Identity, Reason> {
     // The configured root may have been rotated out because its key leaked.
     let fingerprint = identity.root.fingerprint;
 
@@ -145,7 +146,7 @@ pub fn request(
     addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    request_enrolment(&System, invite, key, None, addr, now)
+    request_enrolment(&System, invite, key, None, addr, now).map_err(EnrolError)
 }
 
 /// Requests a renewed certificate, with the same id and key, from the CA at `ca` (`host:port`). Writes nothing to
@@ -156,6 +157,7 @@ pub fn request(
 /// response.
 pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, EnrolError> {
     request_renewal(&System, ca, &identity.root, identity.certificate.der(), &identity.signer, now)
+        .map_err(EnrolError)
 }
 
 /// Checks in with the CA at `ca` (`host:port`), reporting that this member has joined, is reachable
@@ -174,6 +176,7 @@ pub fn check_in(
     let ca = Endpoint::new(&System, ca, &identity.root);
     post_check_in(ca, identity, addr, interval.as_secs() + 1, true, Vec::new(), now)
         .map(|(outcome, _)| outcome)
+        .map_err(EnrolError)
 }
 
 /// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer
@@ -182,10 +185,10 @@ pub fn check_in(
 /// # Errors
 /// Returns an [`EnrolError`] if the request fails.
 pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
-    post_leave(Endpoint::new(&System, ca, &identity.root), identity, now)
+    post_leave(Endpoint::new(&System, ca, &identity.root), identity, now).map_err(EnrolError)
 }
 
-fn post_leave(ca: Endpoint<'_>, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
+fn post_leave(ca: Endpoint<'_>, identity: &Identity, now: Wall) -> Result<(), Reason> {
     post_check_in(ca, identity, None, 0, false, Vec::new(), now).map(drop)
 }
 
@@ -198,7 +201,7 @@ fn post_check_in(
     has_joined: bool,
     held: Vec<String>,
     now: Wall,
-) -> Result<(CheckInOutcome, Option<Wall>), EnrolError> {
+) -> Result<(CheckInOutcome, Option<Wall>), Reason> {
     let (certificate, csr) = credentials(identity);
     let root = Some(Bytes(identity.root.der().to_vec()));
     let body = CheckInRequest { certificate, csr, addr, again_s, has_joined, held, root };

@@ -22,7 +22,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 
 /// An error that occurred while joining an open cluster. Nothing is modified, unless noted
 /// otherwise.
-#[derive(thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The input is not a PEM-encoded certificate.
@@ -30,7 +30,7 @@ pub enum OpenError {
     Pem(String),
     /// The certificate is not a valid root.
     #[error("invalid open cluster root: {0}")]
-    Root(#[from] CertificateError),
+    Root(CertificateError),
     /// The cluster has a CA.
     #[error("cluster {0} is not open: join it with an invite from its CA")]
     NotOpen(ClusterId),
@@ -42,7 +42,11 @@ pub enum OpenError {
     Store(#[from] StoreError),
 }
 
-ifrit_core::debug_as_display!(OpenError);
+impl From<CertificateError> for OpenError {
+    fn from(error: CertificateError) -> Self {
+        Self::Root(error)
+    }
+}
 
 /// Creates an open cluster from `spec`, valid from ten minutes before `now`. Returns the root and
 /// its PEM encoding. The cluster stops working when the root expires, after ten years.
@@ -88,7 +92,8 @@ pub fn join_open_cluster(root: &[u8]) -> Result<Identity, OpenError> {
 pub fn join_open_cluster_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
     if let Ok(Some(stored)) = store.identity() {
         let given = identity_for_key(root, stored.signer.clone())?.root.params.id;
-        check_cluster(store, &stored.root, given.prefix()).map_err(OpenError::OtherCluster)?;
+        check_cluster(store, &stored.root, given.prefix())
+            .map_err(|reason| OpenError::OtherCluster(EnrolError(reason)))?;
         return Ok(stored);
     }
 

@@ -1,7 +1,7 @@
 //! Selects the HTTP proxy for the CA from `HTTPS_PROXY` and `NO_PROXY`, with the rules of curl and
 //! Go.
 
-use super::error::EnrolError;
+use super::error::Reason;
 use crate::host::Host;
 use ipnet::IpNet;
 use std::net::IpAddr;
@@ -43,13 +43,13 @@ impl Proxy {
 }
 
 /// Returns the proxy through which to reach `ca` (`host:port`), if any.
-pub(super) fn from_env(host: &dyn Host, ca: &str) -> Result<Option<Proxy>, EnrolError> {
+pub(super) fn from_env(host: &dyn Host, ca: &str) -> Result<Option<Proxy>, Reason> {
     let Some(url) = variable(host, "HTTPS_PROXY") else { return Ok(None) };
     if is_excluded(ca, &variable(host, "NO_PROXY").unwrap_or_default()) {
         return Ok(None);
     }
 
-    Proxy::parse(&url).map(Some).ok_or(EnrolError::Proxy)
+    Proxy::parse(&url).map(Some).ok_or(Reason::Proxy)
 }
 
 /// Reads an environment variable, or its lower-case form if it is unset or empty.

@@ -1,7 +1,7 @@
 //! The requests that yield a certificate, and the CA's error responses.
 
 use super::{
-    error::EnrolError,
+    error::Reason,
     https::{self, Response},
     protocol::{
         Bytes, CertificateResponse, ENROL_PATH, EnrolRequest, ErrorCode, ErrorResponse, RENEW_PATH,
@@ -72,7 +72,7 @@ pub(super) fn request_enrolment(
     previous: Option<&[u8]>,
     addr: Option<Contact>,
     now: Wall,
-) -> Result<Enrolment, EnrolError> {
+) -> Result<Enrolment, Reason> {
     let secret = base32(&invite.secret);
     let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
@@ -86,8 +86,8 @@ pub(super) fn request_enrolment(
 pub(super) fn read_token(
     host: &dyn Host,
     PlatformToken { file, .. }: &PlatformToken,
-) -> Result<Vec<u8>, EnrolError> {
-    let file_error = |source| EnrolError::TokenFile { path: file.clone(), source };
+) -> Result<Vec<u8>, Reason> {
+    let file_error = |cause| Reason::TokenFile { path: file.clone(), cause };
     let token = host.read(file).map_err(file_error)?;
 
     // The platform may be in the middle of writing the file, so this error is temporary too.
@@ -106,7 +106,7 @@ pub(super) fn request_with_token(
     previous: Option<&[u8]>,
     addr: Option<Contact>,
     now: Wall,
-) -> Result<Enrolment, EnrolError> {
+) -> Result<Enrolment, Reason> {
     let secret = String::from_utf8_lossy(token).trim().to_owned();
     let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
@@ -122,7 +122,7 @@ pub(super) fn request_renewal(
     certificate: &[u8],
     key: &P256Signer,
     now: Wall,
-) -> Result<Enrolment, EnrolError> {
+) -> Result<Enrolment, Reason> {
     let body =
         RenewRequest { certificate: Bytes(certificate.to_vec()), csr: Bytes(generate_csr(key)) };
 
@@ -132,7 +132,7 @@ pub(super) fn request_renewal(
 }
 
 /// Returns the body of a successful response, or the error that the CA reported.
-fn success_body(ca: Endpoint<'_>, response: Response, now: Wall) -> Result<Vec<u8>, EnrolError> {
+fn success_body(ca: Endpoint<'_>, response: Response, now: Wall) -> Result<Vec<u8>, Reason> {
     let Response { status, body } = response;
     if status == 200 {
         return Ok(body);
@@ -140,10 +140,9 @@ fn success_body(ca: Endpoint<'_>, response: Response, now: Wall) -> Result<Vec<u
 
     match serde_json::from_slice(&body) {
         Ok(error) => Err(error_from_response(error, now, ca.max_clock_skew)),
-        Err(_) => Err(EnrolError::Malformed {
-            ca: ca.addr.to_owned(),
-            what: format!("HTTP status {status}"),
-        }),
+        Err(_) => {
+            Err(Reason::Malformed { ca: ca.addr.to_owned(), what: format!("HTTP status {status}") })
+        }
     }
 }
 
@@ -152,13 +151,13 @@ pub(super) fn post_json<T: DeserializeOwned>(
     path: &str,
     body: &impl Serialize,
     now: Wall,
-) -> Result<T, EnrolError> {
+) -> Result<T, Reason> {
     let body = serde_json::to_vec(body).expect("request types are always serialisable");
     let response = https::post(ca.host, ca.addr, ca.fingerprint, path, &body, now)?;
     let json = success_body(ca, response, now)?;
 
     serde_json::from_slice(&json)
-        .map_err(|error| EnrolError::Malformed { ca: ca.addr.to_owned(), what: error.to_string() })
+        .map_err(|error| Reason::Malformed { ca: ca.addr.to_owned(), what: error.to_string() })
 }
 
 /// Requests a certificate for `key` and validates it. `cluster` is the prefix of the expected
@@ -170,14 +169,14 @@ fn request_certificate(
     body: &impl Serialize,
     key: &P256Signer,
     now: Wall,
-) -> Result<Enrolment, EnrolError> {
+) -> Result<Enrolment, Reason> {
     let mut response: CertificateResponse = post_json(ca, path, body, now)?;
     let identity = Identity::new(&response.root.0, &response.certificate.0, key.clone())
-        .map_err(EnrolError::Identity)?;
+        .map_err(Reason::Identity)?;
 
     // TLS has proved that the CA descends from the pinned root.
     if cluster.is_some_and(|cluster| identity.root.params.id.prefix() != cluster) {
-        return Err(EnrolError::WrongFingerprint { ca: ca.addr.to_owned() });
+        return Err(Reason::WrongFingerprint { ca: ca.addr.to_owned() });
     }
     if let Err(error) = identity.check_dates(now) {
         let skew = clock_skew(
@@ -185,7 +184,7 @@ fn request_certificate(
             now,
             identity.root.params.max_clock_skew(),
         );
-        return Err(skew.unwrap_or_else(|| EnrolError::Clock(error.to_string())));
+        return Err(skew.unwrap_or_else(|| Reason::Clock(error.to_string())));
     }
 
     response.contacts.addrs.truncate(CONTACTS_MAX);
@@ -193,13 +192,13 @@ fn request_certificate(
 }
 
 /// Returns the error for a CA whose clock differs from the local one by more than the cluster tolerates.
-fn clock_skew(ca_time: Wall, now: Wall, max_clock_skew: Duration) -> Option<EnrolError> {
+fn clock_skew(ca_time: Wall, now: Wall, max_clock_skew: Duration) -> Option<Reason> {
     let is_skewed = Duration::from_millis(ca_time.as_unix_millis().abs_diff(now.as_unix_millis()))
         > max_clock_skew;
-    is_skewed.then_some(EnrolError::ClockSkew { ca_time, local_time: now })
+    is_skewed.then_some(Reason::ClockSkew { ca_time, local_time: now })
 }
 
-fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Duration) -> EnrolError {
+fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Duration) -> Reason {
     if let Some(error) =
         response.now_ms.and_then(|ms| clock_skew(Wall::from_unix_millis(ms), now, max_clock_skew))
     {
@@ -209,16 +208,16 @@ fn error_from_response(response: ErrorResponse, now: Wall, max_clock_skew: Durat
     let message = response.message.chars().take(200).filter(|c| !c.is_control()).collect();
 
     match response.error {
-        ErrorCode::UnknownInvite => EnrolError::UnknownInvite,
-        ErrorCode::ExpiredInvite => EnrolError::ExpiredInvite,
-        ErrorCode::UsedUpInvite => EnrolError::UsedUpInvite,
-        ErrorCode::WithdrawnInvite => EnrolError::WithdrawnInvite,
-        ErrorCode::TooMany => EnrolError::RateLimited,
-        ErrorCode::NotRenewable => EnrolError::NotRenewable,
-        ErrorCode::Unavailable => EnrolError::Unavailable,
-        ErrorCode::Revoked => EnrolError::Revoked,
-        ErrorCode::OtherWorkload => EnrolError::OtherWorkload,
-        ErrorCode::NotYet => EnrolError::NotYet(message),
-        _ => EnrolError::Refused(message),
+        ErrorCode::UnknownInvite => Reason::UnknownInvite,
+        ErrorCode::ExpiredInvite => Reason::ExpiredInvite,
+        ErrorCode::UsedUpInvite => Reason::UsedUpInvite,
+        ErrorCode::WithdrawnInvite => Reason::WithdrawnInvite,
+        ErrorCode::TooMany => Reason::RateLimited,
+        ErrorCode::NotRenewable => Reason::NotRenewable,
+        ErrorCode::Unavailable => Reason::Unavailable,
+        ErrorCode::Revoked => Reason::Revoked,
+        ErrorCode::OtherWorkload => Reason::OtherWorkload,
+        ErrorCode::NotYet => Reason::NotYet(message),
+        _ => Reason::Refused(message),
     }
 }

@@ -1,7 +1,7 @@
 //! Obtains a usable identity for a data directory: the stored one, a renewed one, or a new one.
 
 use super::{
-    error::EnrolError,
+    error::{EnrolError, Reason},
     protocol::workload_digest,
     requests::{Enrolment, read_token, request_enrolment, request_renewal, request_with_token},
 };
@@ -30,8 +30,8 @@ use std::net::SocketAddr;
 /// | an expired certificate | renewed if the CA's grace period allows; otherwise enrolled with `invite` |
 /// | a certificate that is not valid yet | renewed, which succeeds unless the local clock is behind |
 /// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
-/// | a revoked member | [`EnrolError::Revoked`] |
-/// | a member of a cluster other than the invite's | [`EnrolError::OtherCluster`] |
+/// | a revoked member | [`Revoked`](super::EnrolErrorKind::Revoked) |
+/// | a member of a cluster other than the invite's | an error |
 ///
 /// A member that has enrolled trusts only its stored root and that root's successors, whatever root the invite names.
 ///
@@ -48,11 +48,20 @@ pub fn obtain_identity(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
+    obtain_with_invite(invite, store, addrs, now).map_err(EnrolError)
+}
+
+fn obtain_with_invite(
+    invite: Option<&str>,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, Reason> {
     Undialable::check(addrs)?;
 
     let mut files = Files::read(store)?;
     if files.is_revoked(store, now) {
-        return Err(EnrolError::Revoked);
+        return Err(Reason::Revoked);
     }
 
     let stored = files.identity(store).and_then(|identity| {
@@ -82,7 +91,7 @@ pub fn obtain_identity(
         // Either this member has missed a rotation of the root, or the invite is very old.
         (Ok(identity), Some(invite)) => match replace(&files, Some(invite), store, addrs, now) {
             Ok(replacement) => replacement,
-            Err(EnrolError::Revoked) => return Err(EnrolError::Revoked),
+            Err(Reason::Revoked) => return Err(Reason::Revoked),
             Err(error) => {
                 tracing::warn!(%error, "the invite is for another root of this cluster; using the stored identity");
                 identity
@@ -110,12 +119,12 @@ pub fn obtain_identity(
 /// |---|---|
 /// | a member that enrolled with an invite | as for [`obtain_identity`] |
 /// | a valid identity; the token is this workload's or unreadable | that identity, without a request to the CA |
-/// | a revoked identity; the token is this workload's | [`EnrolError::Revoked`] |
+/// | a revoked identity; the token is this workload's | [`Revoked`](super::EnrolErrorKind::Revoked) |
 /// | a revoked identity; the token is unreadable | the token's error |
 /// | another workload's identity | a new key, enrolled with the token |
 /// | an expired identity, or none | renewed or enrolled with the token |
 ///
-/// An unreadable token does not yield [`EnrolError::Revoked`], because the next token may belong to a new workload
+/// An unreadable token does not yield [`Revoked`](super::EnrolErrorKind::Revoked), because the next token may belong to a new workload
 /// that replaces the revoked member.
 ///
 /// # Errors
@@ -126,6 +135,15 @@ pub fn obtain_identity_with_token(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
+    obtain_with_token(token, store, addrs, now).map_err(EnrolError)
+}
+
+fn obtain_with_token(
+    token: &PlatformToken,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, Reason> {
     Undialable::check(addrs)?;
 
     let mut files = Files::read(store)?;
@@ -135,7 +153,7 @@ pub fn obtain_identity_with_token(
     let was_invited =
         stored.as_ref().is_some_and(|identity| identity.certificate.grant().scope.is_none());
     if was_invited {
-        return obtain_identity(None, store, addrs, now);
+        return obtain_with_invite(None, store, addrs, now);
     }
 
     // The configured root may have been rotated out because its key leaked.
@@ -148,7 +166,7 @@ pub fn obtain_identity_with_token(
         // `None` if the token is unreadable or malformed.
         let is_own = jwt.as_ref().ok().and_then(|jwt| is_token_of(jwt, &identity.id()));
         if is_revoked && is_own == Some(true) {
-            return Err(EnrolError::Revoked);
+            return Err(Reason::Revoked);
         }
 
         if !is_revoked && is_own != Some(false) && identity.check_dates(now).is_ok() {
@@ -169,7 +187,7 @@ pub fn obtain_identity_with_token(
         request_with_token(store.host(), token, &jwt, &key, files.certificate.as_deref(), addr, now)
     };
     let enrolment = match request() {
-        Err(EnrolError::OtherWorkload) => {
+        Err(Reason::OtherWorkload) => {
             tracing::info!("the directory was another workload's; enrolling as a new member");
             discard_identity(store, stored.is_some())?;
             request()?
@@ -196,7 +214,7 @@ fn discard_identity(store: &Store, is_workload: bool) -> Result<(), StoreError> 
         } else {
             store.host().set_aside(&path).map(drop)
         };
-        removed.map_err(|source| StoreError::Io { path, source })?;
+        removed.map_err(|cause| StoreError::Io { path, cause })?;
     }
     Ok(())
 }
@@ -235,12 +253,12 @@ fn is_token_of(token: &[u8], member: &MemberId) -> Option<bool> {
 }
 
 /// Checks that the cluster of the stored `root` is the one that the configuration names.
-pub(super) fn check_cluster(store: &Store, root: &Root, given: [u8; 8]) -> Result<(), EnrolError> {
+pub(super) fn check_cluster(store: &Store, root: &Root, given: [u8; 8]) -> Result<(), Reason> {
     if root.params.id.prefix() == given {
         return Ok(());
     }
 
-    Err(EnrolError::OtherCluster {
+    Err(Reason::OtherCluster {
         dir: store.dir().into(),
         stored: root.params.id,
         given: HEXLOWER.encode(&given),
@@ -256,7 +274,7 @@ struct Files {
 
 impl Files {
     /// Reads the files. Fails if one cannot be read at the moment.
-    fn read(store: &Store) -> Result<Self, EnrolError> {
+    fn read(store: &Store) -> Result<Self, Reason> {
         fn intact<T>(result: Result<T, IdentityError>) -> Result<Option<T>, StoreError> {
             match result {
                 Err(error @ IdentityError::Io { .. }) => Err(error.into()),
@@ -305,7 +323,7 @@ fn replace_unusable(
     store: &mut Store,
     addrs: &[SocketAddr],
     now: Wall,
-) -> Result<Identity, EnrolError> {
+) -> Result<Identity, Reason> {
     if invite.is_none() && !files.can_renew(store) {
         return Err(StoreError::from(problem).into());
     }
@@ -313,12 +331,12 @@ fn replace_unusable(
     let identity = replace(files, invite, store, addrs, now).map_err(|error| match problem {
         // Most likely the local clock is behind, so the CA's absence is not the cause.
         IdentityError::NotYetValid { .. }
-            if error.is_temporary() || matches!(error, EnrolError::Clock(_)) =>
+            if error.is_temporary() || matches!(error, Reason::Clock(_)) =>
         {
             StoreError::from(problem).into()
         }
         IdentityError::Expired { ago, .. } if error.is_temporary() => {
-            EnrolError::Expired { ago, cause: Box::new(error) }
+            Reason::Expired { ago, cause: Box::new(error) }
         }
         _ => error,
     })?;
@@ -338,8 +356,8 @@ fn replace(
     store: &mut Store,
     addrs: &[SocketAddr],
     now: Wall,
-) -> Result<Identity, EnrolError> {
-    let mut refusal = EnrolError::NotRenewable;
+) -> Result<Identity, Reason> {
+    let mut refusal = Reason::NotRenewable;
     if let Some((root, der, key)) = files.renewal() {
         // The invite may have a newer address.
         let mut cas: Vec<String> =
@@ -356,11 +374,9 @@ fn replace(
                     }
                     return Ok(save(store, &ca, renewed));
                 }
-                Err(
-                    error @ (EnrolError::Revoked
-                    | EnrolError::Clock(_)
-                    | EnrolError::ClockSkew { .. }),
-                ) => return Err(error),
+                Err(error @ (Reason::Revoked | Reason::Clock(_) | Reason::ClockSkew { .. })) => {
+                    return Err(error);
+                }
                 Err(error) => refusal = error,
             }
         }
@@ -423,7 +439,7 @@ pub(super) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreErr
         Err(IdentityError::Damaged { .. }) => {
             let path = store.dir().join(KEY_FILE);
             let kept =
-                store.host().set_aside(&path).map_err(|source| StoreError::Io { path, source })?;
+                store.host().set_aside(&path).map_err(|cause| StoreError::Io { path, cause })?;
             tracing::warn!(kept = %kept.display(), "the key is damaged; enrolling as a new member");
         }
         Err(error) => return Err(error.into()),

@@ -165,14 +165,14 @@ impl<'a> IdentityFiles<'a> {
         }
 
         let created = self.host.create_dir(self.dir);
-        created.map_err(|source| IdentityError::Io { path: self.dir.into(), source })?;
+        created.map_err(|cause| IdentityError::Io { path: self.dir.into(), cause })?;
         self.write(KEY_FILE, &pem("PRIVATE KEY", &pkcs8(key)))
     }
 
     fn write(self, name: &str, text: &str) -> Result<(), IdentityError> {
         let path = self.dir.join(name);
         let written = self.host.write_atomic(&path, text.as_bytes());
-        written.map_err(|source| IdentityError::Io { path, source })
+        written.map_err(|cause| IdentityError::Io { path, cause })
     }
 }
 
@@ -192,9 +192,9 @@ fn damaged(path: &Path, error: &pem::Error) -> IdentityError {
 }
 
 fn read(host: &dyn Host, path: &Path) -> Result<Vec<u8>, IdentityError> {
-    host.read_regular(path).map_err(|source| match source.kind() {
+    host.read_regular(path).map_err(|cause| match cause.kind() {
         io::ErrorKind::NotFound => IdentityError::Missing(path.into()),
-        _ => IdentityError::Io { path: path.into(), source },
+        _ => IdentityError::Io { path: path.into(), cause },
     })
 }
 

@@ -184,7 +184,7 @@ fn loss_consequence(path: &Path) -> &'static str {
 }
 
 /// Error accessing the data directory. Unless noted otherwise, nothing was changed.
-#[derive(thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
     /// The directory is in use by another process.
@@ -197,12 +197,12 @@ pub enum StoreError {
         pid: Option<u32>,
     },
     /// Reading or writing a file failed. A failed write leaves the old state intact.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {cause}", path.display())]
     Io {
         /// Path of the file.
         path: PathBuf,
         /// The underlying I/O error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The file was written by a newer version of Ifrit, in an unsupported format.
     #[error("{} was written by a newer version of Ifrit (format {version}, expected {expected}): run the newer \
@@ -230,8 +230,6 @@ pub enum StoreError {
     Identity(#[from] IdentityError),
 }
 
-ifrit_core::debug_as_display!(StoreError);
-
 fn lock_holder(pid: Option<u32>) -> String {
     match pid {
         Some(pid) if pid == std::process::id() => {
@@ -245,7 +243,7 @@ fn lock_holder(pid: Option<u32>) -> String {
 impl StoreError {
     fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_path_buf();
-        move |source| Self::Io { path, source }
+        move |cause| Self::Io { path, cause }
     }
 }
 
@@ -406,8 +404,8 @@ impl Store {
         let ceiling = first.saturating_add(EPOCH_BLOCK);
 
         match self.save(&Save::EpochCeiling(ceiling)) {
-            Err(StoreError::Io { path, source }) if self.ceiling < now.as_unix_millis() => {
-                let warning = Warning::NotWritable { path, reason: source.to_string() };
+            Err(StoreError::Io { path, cause }) if self.ceiling < now.as_unix_millis() => {
+                let warning = Warning::NotWritable { path, reason: cause.to_string() };
                 tracing::error!(%warning, "failed to reserve epochs");
                 self.loaded.warnings.push(warning);
                 Ok(())
@@ -593,6 +591,6 @@ fn lock(host: &dyn Host, dir: &Path) -> Result<Box<dyn Lock>, StoreError> {
     let path = dir.join("lock");
     host.lock_dir(&path).map_err(|error| match error {
         LockError::Held(pid) => StoreError::Locked { dir: dir.into(), pid },
-        LockError::Io(source) => StoreError::Io { path, source },
+        LockError::Io(cause) => StoreError::Io { path, cause },
     })
 }

@@ -4,7 +4,7 @@ use crate::{
     limits::REQUEST_MAX,
     types::{code::Code, tags::escaped},
 };
-use ifrit_core::LinkError;
+use ifrit_core::{LinkError, SendError};
 use std::{any::Any, error::Error, fmt, io, time::Duration};
 
 /// Identifies an outgoing request.
@@ -21,7 +21,7 @@ pub struct RequestToken(#[doc(hidden)] pub u64);
 pub struct StreamId(pub(crate) u64);
 
 /// The reason that a message stream, or one half of it, has ended.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
     /// The peer is not live in the local view, or no link to it could be established.
@@ -67,8 +67,6 @@ pub enum StreamError {
     #[error("this member has stopped")]
     Stopped,
 }
-
-ifrit_core::debug_as_display!(StreamError);
 
 /// The original [`StreamError`] is available through [`io::Error::get_ref`].
 impl From<StreamError> for io::Error {
@@ -175,33 +173,33 @@ struct BoxedFailure(Failure);
 
 ifrit_core::debug_as_display!(BoxedFailure);
 
-/// The reason that a request failed. [`CallError::may_have_run`] says whether the request is
-/// safe to repeat.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+/// The reason that a request or a message failed. [`CallError::may_have_run`] says whether the call
+/// is safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
     /// The peer is down or has left, or no link to it could be established.
-    #[error("the member is unreachable: {0}; the request was not sent")]
+    #[error("the member is unreachable: {0}; nothing was sent")]
     Unreachable(LinkError),
-    /// The request was sent, but the link was lost, the peer went down, or the response was
+    /// The call was sent, but the link was lost, the peer went down, or the response was
     /// malformed or dropped because it had waited too long or exceeded a memory limit.
     #[error("the response was lost; the handler may have run")]
     Lost,
-    /// The request was sent, and timed out.
-    #[error("the request timed out; the handler may have run")]
+    /// The call was sent, and timed out.
+    #[error("the call timed out; the handler may have run")]
     Timeout,
-    /// The request timed out while it was waiting for a link, or for capacity.
-    #[error("the request timed out before it was sent")]
+    /// The call timed out while it was waiting for a link, or for capacity.
+    #[error("the call timed out before it was sent")]
     NotSent,
-    /// The peer refused the request, because the peer is stopping or the local member is not live
-    /// in its view.
-    #[error("the member refused the request; the handler did not run")]
+    /// The peer refused the call, because the peer is stopping or the local member is not live in its
+    /// view. A peer without a handler for messages also refuses them.
+    #[error("the member refused the call; the handler did not run")]
     Refused,
-    /// The peer's handler returned an error. With [`Code::NoHandler`], no handler was started.
+    /// The peer's request handler returned an error. With [`Code::NoHandler`], no handler was started.
     #[error("{}: {:?}", if self.may_have_run() { "the member's handler failed" } else { "the handler did not run" }, .0)]
     Remote(Failure),
-    /// The request body exceeds [`REQUEST_MAX`].
-    #[error("body exceeds {limit} bytes; the request was not sent")]
+    /// The body exceeds the size limit.
+    #[error("body exceeds {limit} bytes; nothing was sent")]
     TooLarge {
         /// The size limit in bytes.
         limit: usize,
@@ -210,26 +208,34 @@ pub enum CallError {
     #[error("the handler ran, but its response exceeds {REQUEST_MAX} bytes")]
     ResponseTooLarge,
     /// The member is not in the view.
-    #[error("unknown member; the request was not sent")]
+    #[error("unknown member; nothing was sent")]
     UnknownMember,
     /// The request was shed by this member or by its recipient, because the link or a concurrency limit is overloaded.
     /// A `Node` also reports this error if the recipient has used up its share of
     /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     #[error("the member or the link to it is overloaded; the handler did not run")]
     Busy,
-    /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the
-    /// node stopped.
-    #[error("the request was cancelled; the handler may have run")]
+    /// The call was cancelled by [`Requests::cancel`](crate::Requests::cancel), or because the local
+    /// member stopped.
+    #[error("the call was cancelled; the handler may have run")]
     Cancelled,
     /// The local member has stopped, or is about to.
-    #[error("this member has stopped; the request was not sent")]
+    #[error("this member has stopped; nothing was sent")]
     Stopped,
 }
 
-ifrit_core::debug_as_display!(CallError);
+impl From<SendError> for CallError {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::Unreachable(error) => Self::Unreachable(error),
+            SendError::Refused => Self::Refused,
+            _ => Self::Lost,
+        }
+    }
+}
 
 impl CallError {
-    /// Returns `false` if the peer's handler certainly did not run, so that even a request that is
+    /// Returns `false` if the peer's handler certainly did not run, so that even a call that is
     /// not idempotent can be repeated. This relies on the peer being correct.
     pub fn may_have_run(&self) -> bool {
         match self {
@@ -308,7 +314,7 @@ impl fmt::Display for Unfinished {
 }
 
 /// The reason that a broadcast was not sent.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
     /// The broadcast exceeds the size limit.
@@ -336,5 +342,3 @@ pub enum BroadcastError {
     #[error("this member has stopped")]
     Stopped,
 }
-
-ifrit_core::debug_as_display!(BroadcastError);

@@ -84,7 +84,7 @@ impl NodeConfig {
 }
 
 /// An error that occurred while creating a [`Node`](crate::Node).
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// The core rejected the configuration.
@@ -100,5 +100,3 @@ pub enum NodeError {
     #[error("NodeConfig::addrs is empty: set it to the address at which peers reach this host")]
     NoAddress,
 }
-
-ifrit_core::debug_as_display!(NodeError);

@@ -25,7 +25,7 @@ pub struct Identity {
 
 /// An error loading or validating an identity. Every message names the offending file or suggests a
 /// fix.
-#[derive(thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
     /// No identity exists yet.
@@ -33,12 +33,12 @@ pub enum IdentityError {
              or have the CA issue it (`ifrit ca issue`)", .0.display())]
     Missing(PathBuf),
     /// A file could not be read or written.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {cause}", path.display())]
     Io {
         /// Path of the file.
         path: PathBuf,
         /// The underlying error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// A file has invalid contents.
     #[error("{} is damaged: {what}; restore it from a backup, or start with an invite", path.display())]
@@ -80,8 +80,6 @@ pub enum IdentityError {
         ahead: Duration,
     },
 }
-
-ifrit_core::debug_as_display!(IdentityError);
 
 impl Identity {
     /// Creates an identity from DER-encoded certificates and a key. `root` is a

@@ -63,7 +63,7 @@ pub enum Admission {
 }
 
 /// An error parsing an [`Invite`].
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InviteError {
     /// The text is not an invite.
@@ -82,8 +82,6 @@ pub enum InviteError {
     #[error("the invite is damaged: copy the whole line again")]
     Damaged,
 }
-
-ifrit_core::debug_as_display!(InviteError);
 
 impl Invite {
     /// Returns the text of the invite without its checksum.

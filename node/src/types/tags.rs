@@ -35,7 +35,7 @@ pub struct Tags {
 }
 
 /// Error for an invalid name or tag.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TagError {
     /// The name contains invalid characters, is too long, or looks like an id.
@@ -55,8 +55,6 @@ pub enum TagError {
     #[error("name and tags total {0} bytes, but at most {TAGS_MAX} are allowed")]
     TooLong(usize),
 }
-
-ifrit_core::debug_as_display!(TagError);
 
 impl Tags {
     /// Creates an empty set of tags with no name.

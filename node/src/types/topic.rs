@@ -18,11 +18,9 @@ use std::{fmt, sync::Arc};
 pub struct Topic(Arc<str>);
 
 /// Error returned when a [`Topic`] exceeds [`TOPIC_MAX`] bytes.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("topic exceeds {TOPIC_MAX} bytes")]
 pub struct TopicTooLong;
-
-ifrit_core::debug_as_display!(TopicTooLong);
 
 impl Topic {
     /// Creates a topic.

@@ -10,7 +10,7 @@ use std::io::Write;
 pub enum ReadError {
     /// The input is not JSON, or has missing, unknown or mistyped keys.
     #[error("not a simulation trace: {0}")]
-    Json(#[from] serde_json::Error),
+    Json(serde_json::Error),
     /// The file was written by a different program.
     #[error("not a simulation trace: \"trace\" is {0:?}, not {TRACE:?}")]
     Other(String),
@@ -20,6 +20,12 @@ pub enum ReadError {
     /// The trace is internally inconsistent.
     #[error("inconsistent trace: {0}")]
     Inconsistent(String),
+}
+
+impl From<serde_json::Error> for ReadError {
+    fn from(error: serde_json::Error) -> Self {
+        Self::Json(error)
+    }
 }
 
 /// The keys common to all format versions.

@@ -172,9 +172,10 @@ fn ca_works_again_after_a_failed_write() {
 fn interrupted_init_can_be_repeated() {
     let (dir, spec) = (tempfile::tempdir().expect("temp dir is created"), ClusterSpec::default());
     assert!(
-        Ca::init_on(host::system(), dir.path(), &spec, NOW, |_| Err(CaError::Restored)).is_err()
+        Ca::init_on(host::system(), dir.path(), &spec, NOW, |_| Err(CaError(Reason::Restored)))
+            .is_err()
     );
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
+    assert!(matches!(Ca::open(dir.path()), Err(CaError(Reason::Missing(_)))));
 
     let (leftover, _) = host::system().create_temp(dir.path()).expect("file is created");
     drop(Ca::init(dir.path(), &spec, NOW).expect("CA is created"));
@@ -222,7 +223,7 @@ fn each_damaged_page_is_reported_or_unused() {
             Ok(ca) => {
                 assert_eq!(ca.certificates(0, 9, NOW).expect("page is unused").len(), members.len())
             }
-            Err(CaError::Corrupt { .. }) => {
+            Err(CaError(Reason::Corrupt { .. })) => {
                 assert!(
                     fs::read(&path).is_ok_and(|found| found == damaged),
                     "page {page} was changed"
@@ -248,7 +249,10 @@ fn damage_that_the_cache_hides_is_found_within_a_minute() {
 
     run_until(&ca, minutes(2));
     assert!(!ca.is_healthy());
-    assert!(matches!(ca.invite("ca.example:1", 1, HOUR, minutes(2)), Err(CaError::Corrupt { .. })));
+    assert!(matches!(
+        ca.invite("ca.example:1", 1, HOUR, minutes(2)),
+        Err(CaError(Reason::Corrupt { .. }))
+    ));
 }
 
 #[test]

@@ -62,13 +62,16 @@ fn name_is_unique_until_its_holder_is_gone() {
     let (_dir, ca) = temp_ca();
     let named = |name| Grant::default().with_name(name);
     let invite = |name, uses, now| ca.invite_with("ca:1", uses, HOUR, &named(name), now);
-    assert!(matches!(invite("a", 2, NOW), Err(CaError::SharedName)));
-    assert!(matches!(invite("m-a", 1, NOW), Err(CaError::Grant(_))));
+    assert!(matches!(invite("a", 2, NOW), Err(CaError(Reason::SharedName))));
+    assert!(matches!(invite("m-a", 1, NOW), Err(CaError(Reason::Grant(_)))));
     invite("a", 1, NOW).expect("name is free");
-    assert!(matches!(invite("A", 1, NOW), Err(CaError::NameOfInvite { .. })));
+    assert!(matches!(invite("A", 1, NOW), Err(CaError(Reason::NameOfInvite { .. }))));
     let later = NOW + DAY;
     let (_, holder) = member(&ca, &named("a"), later);
-    assert!(matches!(invite("a", 1, holder.not_after + DAY), Err(CaError::NameOfMember { .. })));
+    assert!(matches!(
+        invite("a", 1, holder.not_after + DAY),
+        Err(CaError(Reason::NameOfMember { .. }))
+    ));
     ca.revoke(&holder.id, "", later).expect("revocation succeeds");
     invite("a", 1, later).expect("name is free again");
 }
@@ -94,7 +97,7 @@ fn r18_expired_certificate_renews_only_within_the_grace_period() {
 #[test]
 fn r20_lifetime_must_cover_the_clock_skew() {
     let (_dir, ca) = temp_ca();
-    assert!(matches!(ca.set_lifetime(MINUTE * 39), Err(CaError::ShortLifetime(_))));
+    assert!(matches!(ca.set_lifetime(MINUTE * 39), Err(CaError(Reason::ShortLifetime(_)))));
     ca.set_lifetime(MINUTE * 40).expect("lifetime is four times the skew");
 }
 
@@ -190,9 +193,9 @@ fn r18_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
     let offline = member(&ca, &Grant::default(), NOW);
 
     renew(&restored, &online, NOW).expect("member is recognised");
-    assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
+    assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError(Reason::Restored))));
     let named = restored.invite_with("ca:1", 1, HOUR, &Grant::default().with_name("db-1"), NOW);
-    assert!(matches!(named, Err(CaError::Restored)));
+    assert!(matches!(named, Err(CaError(Reason::Restored))));
 
     run_until(&restored, NOW + MINUTE);
     restored.rotate(HOUR, NOW + MINUTE).expect("rotation succeeds");
@@ -341,7 +344,7 @@ fn second_invite_does_not_hide_a_member_from_the_revocation_of_the_first() {
     assert_eq!(ca.revoke_invite(&invite_id(&stolen), "", NOW).expect("invite exists"), [thief]);
     assert!(ca.revocations().expect("database is readable").contains(&thief));
     assert!(matches!(enrol(&ca, &stolen, &generate_key(), NOW), Err(Refusal::WithdrawnInvite)));
-    assert!(matches!(ca.revoke_invite("typo", "", NOW), Err(CaError::NoInvite(_))));
+    assert!(matches!(ca.revoke_invite("typo", "", NOW), Err(CaError(Reason::NoInvite(_)))));
 }
 
 #[test]
@@ -516,7 +519,7 @@ fn restore_settles_after_a_minute_whatever_the_clock_says() {
 
         restored.tick(Now { mono: Mono::ORIGIN, wall: step });
         restored.tick(Now { mono: Mono::from_nanos(1000), wall: NOW });
-        assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
+        assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError(Reason::Restored))));
 
         restored.tick(Now { mono: Mono::ORIGIN + MINUTE, wall: NOW + MINUTE });
         restored.rotate(HOUR, NOW + MINUTE).expect("a minute has passed");
@@ -569,7 +572,10 @@ fn root_that_has_expired_can_be_replaced() -> Result<(), Refusal> {
         member(&ca, &Grant::default(), Wall::from_unix_millis(end.as_unix_millis() - 86_400_000));
 
     let later = end + DAY;
-    assert!(matches!(ca.change_params(ParamsChange::default(), later), Err(CaError::RootExpired)));
+    assert!(matches!(
+        ca.change_params(ParamsChange::default(), later),
+        Err(CaError(Reason::RootExpired))
+    ));
     ca.rotate(DAY * 30, later)?;
     assert!(!parse(&ca, holder.1.der()).is_current(later, MINUTE));
     assert!(renew(&ca, &holder, later)?.is_current(later, MINUTE));
@@ -606,7 +612,10 @@ fn ambiguous_prefix_selects_no_member() {
         let der = ca.authority().issue(&key.public_key(), id, NOW, NOW + DAY, 9);
         ca.renew(&der, &generate_csr(&key), "", NOW).expect("the certificate is recognised");
     }
-    assert!(matches!(ca.find(&MemberId(ids[0]).base32()[..8], NOW), Err(CaError::Ambiguous(_))));
+    assert!(matches!(
+        ca.find(&MemberId(ids[0]).base32()[..8], NOW),
+        Err(CaError(Reason::Ambiguous(_)))
+    ));
 }
 
 #[test]
@@ -769,7 +778,7 @@ fn name_that_a_restore_has_duplicated_is_reported_and_selects_no_member() -> Res
     let (_, replacement) = member(&restored, &grant, now);
     renew(&restored, &lost, now)?;
 
-    assert!(matches!(restored.find("db-1", now), Err(CaError::Ambiguous(_))));
+    assert!(matches!(restored.find("db-1", now), Err(CaError(Reason::Ambiguous(_)))));
     assert_eq!(restored.name_warnings(now)?.len(), 1);
     assert_eq!(restored.health().next_review, Mono::ORIGIN + HOUR + REVIEW_DELAY);
 

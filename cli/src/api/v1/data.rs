@@ -22,7 +22,7 @@ use ifrit::{
     identity::{Signature, SignatureStatus},
     values::Value,
 };
-use ifrit_core::{Refused, VALUE_KEY_MAX, VALUES_MAX};
+use ifrit_core::{VALUE_KEY_MAX, VALUES_MAX};
 use ifrit_driver::service::RESERVED_KEY_PREFIX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -200,7 +200,7 @@ fn scheduled(
 ) -> Result<Json<Scheduled>, ApiError> {
     match result {
         Ok(scheduled) => Ok(Json(Scheduled { delay_ms: scheduled.delay.as_millis() as u64 })),
-        Err(ClientError::Refused(Refused::TooLarge { .. })) => Err(ApiError::new(
+        Err(ClientError::TooLarge { .. }) => Err(ApiError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             format!(
                 "a key has at most {VALUE_KEY_MAX} bytes, and all of a member's values at most {VALUES_MAX}"

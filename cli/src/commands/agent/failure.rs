@@ -4,13 +4,8 @@ use crate::{
     output::{error::bad_input, format_duration},
     settings::{Settings, agent::AgentSettings},
 };
-use ifrit::error::StartError;
-use ifrit_core::ConfigError;
-use ifrit_driver::{
-    enrol::{EnrolError, OpenError},
-    store::StoreError,
-};
-use ifrit_node::{NodeError, ProblemKind, pki::IdentityError};
+use ifrit::error::{EnrolErrorKind, IdentityError, StartError, StoreError};
+use ifrit_node::ProblemKind;
 use std::{
     io::ErrorKind,
     mem::{Discriminant, discriminant},
@@ -26,9 +21,9 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
         StartError::PortInUse(addr) => anyhow::anyhow!(
             "{addr} is already in use: stop the other process, or choose another port with --listen (0 picks a free port)"
         ),
-        StartError::Bind { addr, source } => anyhow::Error::new(source).context(format!(
-            "failed to listen on {addr}: --listen must be an address of this machine"
-        )),
+        StartError::System(error) if error.kind() == ErrorKind::AddrNotAvailable => {
+            anyhow::anyhow!("{error}: --listen must be an address of this machine")
+        }
         error if is_permission_denied(&error) => anyhow::anyhow!(
             "{error}: the agent runs as user {uid}, which must own its directory: run `chown -R {uid} {dir}`",
             uid = rustix::process::geteuid().as_raw()
@@ -40,10 +35,10 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
 
 fn is_permission_denied(error: &StartError) -> bool {
     match error {
-        StartError::Identity(IdentityError::Io { source, .. })
+        StartError::Identity(IdentityError::Io { cause, .. })
         | StartError::Store(
-            StoreError::Io { source, .. } | StoreError::Identity(IdentityError::Io { source, .. }),
-        ) => source.kind() == ErrorKind::PermissionDenied,
+            StoreError::Io { cause, .. } | StoreError::Identity(IdentityError::Io { cause, .. }),
+        ) => cause.kind() == ErrorKind::PermissionDenied,
         _ => false,
     }
 }
@@ -61,14 +56,12 @@ pub(super) fn transient_message(error: &StartError) -> String {
             "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite",
             format_duration(*ago)
         ),
-        StartError::Enrol(EnrolError::Expired { .. }) => {
+        StartError::Enrol(cause) if cause.kind() == EnrolErrorKind::Expired => {
             return format!(
                 "{error} Or is this machine's clock wrong? The agent will keep retrying"
             );
         }
-        StartError::Enrol(
-            EnrolError::ExpiredInvite | EnrolError::NotRenewable | EnrolError::NeedsInvite(_),
-        ) => {
+        StartError::Enrol(cause) if cause.kind() == EnrolErrorKind::NeedsInvite => {
             return format!(
                 "{error}. The agent reads an invite only when it starts; until it is restarted, it will keep retrying \
                  in case the clocks are wrong"
@@ -80,7 +73,7 @@ pub(super) fn transient_message(error: &StartError) -> String {
                  epochs that it has reserved, which takes a minute unless the clock was set back"
             );
         }
-        StartError::Record { .. } => {
+        StartError::System(_) => {
             return format!("{error}. The agent will start once disk space is available");
         }
         _ => {
@@ -98,22 +91,22 @@ pub(super) fn transient_message(error: &StartError) -> String {
 /// Returns the problem that a running member would report for the same cause, if that cause is certain.
 pub(super) fn problem(error: &StartError) -> Option<ProblemKind> {
     match error {
-        StartError::Enrol(EnrolError::Unreachable { .. }) => Some(ProblemKind::CaUnreachable),
-        // Either clock may be the wrong one.
-        StartError::Enrol(EnrolError::ClockSkew { .. }) => None,
-        StartError::Enrol(error) if error.is_refusal() => Some(ProblemKind::CaRefused),
-        StartError::Enrol(EnrolError::Expired { .. })
-        | StartError::Identity(IdentityError::Expired { .. }) => Some(ProblemKind::RenewalFailed),
-        StartError::Store(_) | StartError::Record { .. } => Some(ProblemKind::SaveFailed),
+        StartError::Enrol(cause) => match cause.kind() {
+            EnrolErrorKind::Unreachable => Some(ProblemKind::CaUnreachable),
+            EnrolErrorKind::NeedsInvite | EnrolErrorKind::Refused => Some(ProblemKind::CaRefused),
+            EnrolErrorKind::Expired => Some(ProblemKind::RenewalFailed),
+            // After clock skew, for example, either clock may be the wrong one.
+            _ => None,
+        },
+        StartError::Identity(IdentityError::Expired { .. }) => Some(ProblemKind::RenewalFailed),
+        StartError::Store(_) | StartError::System(_) => Some(ProblemKind::SaveFailed),
         _ => None,
     }
 }
 
 /// Identifies the kind of an error, regardless of its details.
-pub(super) fn kind(
-    error: &StartError,
-) -> (Discriminant<StartError>, Option<Discriminant<EnrolError>>) {
-    let cause = if let StartError::Enrol(cause) = error { Some(discriminant(cause)) } else { None };
+pub(super) fn kind(error: &StartError) -> (Discriminant<StartError>, Option<EnrolErrorKind>) {
+    let cause = if let StartError::Enrol(cause) = error { Some(cause.kind()) } else { None };
     (discriminant(error), cause)
 }
 
@@ -124,31 +117,14 @@ fn is_bad_input(error: &StartError) -> bool {
         StartError::Identity(IdentityError::Io { .. })
         | StartError::Store(StoreError::Identity(IdentityError::Io { .. })) => false,
         StartError::Identity(_)
-        | StartError::Open(
-            OpenError::Pem(_)
-            | OpenError::Root(_)
-            | OpenError::NotOpen(_)
-            | OpenError::OtherCluster(_),
-        )
         | StartError::Store(
             StoreError::Identity(_)
             | StoreError::Newer { .. }
             | StoreError::Older { .. }
             | StoreError::Untrusted(_),
         )
-        | StartError::Node(NodeError::Config(
-            ConfigError::Revoked(_) | ConfigError::NoEpochLeft(_),
-        ))
-        | StartError::RecordExists(_) => true,
-        StartError::Record { source, .. } => matches!(
-            source.kind(),
-            ErrorKind::NotFound
-                | ErrorKind::NotADirectory
-                | ErrorKind::IsADirectory
-                | ErrorKind::InvalidFilename
-                | ErrorKind::PermissionDenied
-        ),
-        StartError::Enrol(error) => error.is_permanent(),
+        | StartError::Config(_) => true,
+        StartError::Enrol(error) => !error.is_transient(),
         _ => false,
     }
 }

@@ -284,7 +284,7 @@ async fn run_agent(
 /// Copies the identity of `--identity` into the agent's directory.
 fn copy_identity(from: &Path, dir: &Path) -> anyhow::Result<()> {
     let identity = load_identity(from).map_err(|error| match &error {
-        IdentityError::Io { source, .. } => unreadable("--identity", source),
+        IdentityError::Io { cause, .. } => unreadable("--identity", cause),
         _ => bad_input(format!("--identity: {error}")),
     })?;
     save_identity(&identity, dir).context("failed to copy --identity")?;

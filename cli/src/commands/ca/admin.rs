@@ -16,7 +16,8 @@ use crate::{
 use anyhow::bail;
 use axum::{Json, Router, http::Method, routing::post};
 use ifrit_ca::{
-    Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Trust, invite_id, list_to_pem, wall,
+    Ca, CaError, CaErrorKind, Enrolled, InviteRow, IssuedRow, LogRow, Trust, internals::Reason,
+    invite_id, list_to_pem, wall,
 };
 use ifrit_core::{certificate::Grant, crypto::PublicKey, params::ParamsChange};
 use ifrit_driver::store::CERTIFICATE_FILE;
@@ -179,8 +180,8 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
                 }
                 return execute(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
             }
-            Err(CaError::Busy(_)) if Instant::now() < deadline => pause(),
-            Err(CaError::Busy(_)) => {
+            Err(error) if error.kind() == CaErrorKind::Busy && Instant::now() < deadline => pause(),
+            Err(error) if error.kind() == CaErrorKind::Busy => {
                 bail!(
                     "the CA in {} is in use by another process: retry, or stop that process",
                     dir.display()
@@ -220,7 +221,9 @@ fn pause() {
 /// Converts a [`CaError`] into an error with the appropriate exit code.
 pub(super) fn to_cli_error(error: CaError) -> anyhow::Error {
     match error {
-        CaError::Missing(dir) | CaError::Exists(dir) if dir.join(CERTIFICATE_FILE).exists() => {
+        CaError(Reason::Missing(dir)) | CaError(Reason::Exists(dir))
+            if dir.join(CERTIFICATE_FILE).exists() =>
+        {
             bad_input(format!(
                 "{} is an agent's directory: specify the CA's directory or a new one",
                 dir.display()
@@ -233,35 +236,13 @@ pub(super) fn to_cli_error(error: CaError) -> anyhow::Error {
 
 fn error_message(error: &CaError) -> String {
     match error {
-        CaError::Rotating(wait) => format!("{error} for {}", format_duration(*wait)),
+        CaError(Reason::Rotating(wait)) => format!("{error} for {}", format_duration(*wait)),
         error => error.to_string(),
     }
 }
 
 fn is_bad_input(error: &CaError) -> bool {
-    matches!(
-        error,
-        CaError::Missing(_)
-            | CaError::Exists(_)
-            | CaError::Corrupt { .. }
-            | CaError::WrongKey(_)
-            | CaError::Newer { .. }
-            | CaError::Older { .. }
-            | CaError::Authority(_)
-            | CaError::NoInvite(_)
-            | CaError::NoMember(_)
-            | CaError::Ambiguous(_)
-            | CaError::RevokedKey
-            | CaError::Rotating(_)
-            | CaError::ShortOverlap
-            | CaError::RootExpired
-            | CaError::Grant(_)
-            | CaError::SharedName
-            | CaError::NameOfMember { .. }
-            | CaError::NameOfInvite { .. }
-            | CaError::ShortLifetime(_)
-            | CaError::Untrusted(_)
-    )
+    !error.is_transient() || matches!(error.0, Reason::Rotating(_))
 }
 
 /// Serves admin requests while this process holds the database. Runs until dropped.

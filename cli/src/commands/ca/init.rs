@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
-use ifrit_ca::{Ca, CaError, DATABASE_FILE, wall};
+use ifrit_ca::{Ca, CaError, CaErrorKind, DATABASE_FILE, wall};
 use ifrit_core::{
     certificate::Root,
     params::{ClusterParams, ClusterSpec, Params},
@@ -108,10 +108,10 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
     if args.if_missing {
         match Ca::open(&args.dir) {
             Ok(ca) => return keep(&ca.root(), &spec, out),
-            Err(CaError::Busy(_)) => {
+            Err(error) if error.kind() == CaErrorKind::Busy => {
                 return keep(&load_root(&args.dir.join(ROOT_FILE))?, &spec, out);
             }
-            Err(CaError::Missing(_)) => {}
+            Err(error) if error.kind() == CaErrorKind::Missing => {}
             Err(error) => return Err(to_cli_error(error)),
         }
     }

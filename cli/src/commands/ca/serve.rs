@@ -22,7 +22,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_ca::{Ca, CaError, ServeError, Server, Trust};
+use ifrit_ca::{Ca, CaError, ServeError, Server, Trust, internals::Reason};
 use ifrit_driver::store::{ROOT_FILE, load_root};
 use serde_json::json;
 use std::{
@@ -199,7 +199,9 @@ fn check(settings: &CaSettings) -> anyhow::Result<Issuers> {
     if let Some((root, lifetime)) = root.zip(settings.cert_lifetime)
         && lifetime.0 < root.params.certificate_lifetime_min()
     {
-        return Err(to_cli_error(CaError::ShortLifetime(root.params.certificate_lifetime_min())));
+        return Err(to_cli_error(CaError(Reason::ShortLifetime(
+            root.params.certificate_lifetime_min(),
+        ))));
     }
 
     let mut issuers = Issuers::default();

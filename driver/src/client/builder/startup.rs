@@ -60,7 +60,7 @@ impl<R: Runtime> Builder<R> {
     pub(super) async fn launch(self, span: Span) -> Result<Client, StartError> {
         let runtime = self.runtime.clone();
         if !runtime.is_running() {
-            return Err(StartError::NoRuntime);
+            return Err(StartError::no_runtime());
         }
 
         // With isolation, the member is prepared on its own thread, so that its socket and timers belong to that
@@ -74,7 +74,7 @@ impl<R: Runtime> Builder<R> {
         let prepare = |spawner| self.prepare(span, Some(spawner));
         thread::start(&runtime, isolation, STOP_TIMEOUT, prepare)
             .await
-            .map_err(StartError::Thread)?
+            .map_err(|error| StartError::system("start the member's thread", &error))?
     }
 
     /// Creates the member. Runs on the executor that will run its event loop.
@@ -85,15 +85,15 @@ impl<R: Runtime> Builder<R> {
     ) -> Result<Prepared<Client>, StartError> {
         let runtime = self.runtime;
         let limits = self.limits;
-        let tags = self.tags.encode()?;
+        let tags = self.tags.encode().map_err(StartError::config)?;
 
         let events = Publisher::new(limits);
         let broadcasts = Publisher::new(limits);
         let mut registry = Registry::default();
         let mut slots = Vec::new();
         for handlers in self.handlers {
-            let (list, slot) = handlers.into_parts()?;
-            registry.add(&list, &broadcasts)?;
+            let (list, slot) = handlers.into_parts().map_err(StartError::config)?;
+            registry.add(&list, &broadcasts).map_err(StartError::config)?;
             slots.push(slot);
         }
 
@@ -137,7 +137,8 @@ impl<R: Runtime> Builder<R> {
 
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
-        let mut node = new_node(config, clock.origin(), clock.now(), provider)?;
+        let mut node =
+            new_node(config, clock.origin(), clock.now(), provider).map_err(StartError::config)?;
         let node_slot = runtime.inspect(&mut node);
         publish_values(&mut node, &clock, self.values.0)?;
         #[cfg(feature = "discovery")]
@@ -294,8 +295,11 @@ impl Plan {
         };
 
         // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-        let (loaded, trace) =
-            runtime.spawn_blocking(in_span(load)).boxed().await.ok_or(StartError::NoRuntime)??;
+        let (loaded, trace) = runtime
+            .spawn_blocking(in_span(load))
+            .boxed()
+            .await
+            .ok_or_else(StartError::no_runtime)??;
         Ok(Resources { socket, local_addr, address, loaded, trace })
     }
 }
@@ -305,7 +309,7 @@ fn publish_values(node: &mut Node, clock: &Clock, values: Vec<SetValue>) -> Resu
         return Ok(());
     }
     node.handle(clock.now(), NodeInput::Command(Command::SetValues(values)))
-        .map_err(StartError::Values)
+        .map_err(|error| StartError::config(format!("invalid initial values: {error}")))
 }
 
 #[cfg(feature = "discovery")]
@@ -331,7 +335,7 @@ fn create_trace(path: Option<PathBuf>, limit: u64) -> Result<Option<TraceWriter>
     let Some(path) = path else { return Ok(None) };
 
     let trace =
-        TraceWriter::create(&path, limit).map_err(|error| StartError::record(path, error))?;
+        TraceWriter::create(&path, limit).map_err(|error| StartError::record(&path, &error))?;
     Ok(Some(trace))
 }
 
@@ -358,7 +362,7 @@ async fn bind_socket<R: Runtime>(
     let is_any_port = addr.port() == 0;
     let previous_port = previous_port.filter(|_| is_any_port);
 
-    let bind_error = |error| StartError::bind(addr, error);
+    let bind_error = |error| StartError::bind(addr, &error);
     let rebound =
         previous_port.and_then(|port| runtime.bind(SocketAddr::new(addr.ip(), port)).ok());
     let socket = match rebound {
@@ -399,8 +403,11 @@ async fn open_when_free(
         let open =
             move || Ok((Store::open_on(host.clone(), &dir)?, store::previous_port(&host, &dir)));
         // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-        let result =
-            runtime.spawn_blocking(in_span(open)).boxed().await.ok_or(StartError::NoRuntime)?;
+        let result = runtime
+            .spawn_blocking(in_span(open))
+            .boxed()
+            .await
+            .ok_or_else(StartError::no_runtime)?;
 
         let timeout = match result {
             Err(StoreError::Locked { pid, .. }) if pid == Some(std::process::id()) => {
@@ -487,12 +494,16 @@ impl StateSource {
                 identity
             }
             (None, Some(JoinMethod::Open(root)), Some(store)) => {
-                enrol::join_open_cluster_in(root, store)?
+                enrol::join_open_cluster_in(root, store).map_err(StartError::open)?
             }
             (None, Some(JoinMethod::Open(root)), None) => {
-                enrol::identity_for_key(root, host.generate_key())?
+                enrol::identity_for_key(root, host.generate_key()).map_err(StartError::open)?
             }
-            (None, _, None) => return Err(StartError::NoIdentity),
+            (None, _, None) => {
+                return Err(StartError::config(
+                    "no identity: call identity(..), data_dir(..) with invite(..) for the first start, or open_cluster(..)",
+                ));
+            }
             (None, Some(JoinMethod::Token(token)), Some(store)) => {
                 enrol::obtain_identity_with_token(token, store, &addrs, now)?
             }
@@ -530,7 +541,9 @@ fn advertised(configured: Vec<SocketAddr>, local: SocketAddr) -> Vec<SocketAddr>
 /// secrets.
 fn fresh_seed(provider: &CryptoProvider) -> Result<RngSeed, StartError> {
     let mut seed = [0; 32];
-    provider.secure_random.fill(&mut seed).map_err(|_| StartError::NoRandomness)?;
+    provider.secure_random.fill(&mut seed).map_err(|_| {
+        StartError::System(io::Error::other("failed to get random bytes from the operating system"))
+    })?;
     Ok(RngSeed(seed))
 }
 

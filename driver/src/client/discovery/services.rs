@@ -62,7 +62,7 @@ impl Client {
 pub struct Services<'a>(&'a Client);
 
 /// Error returned by [`Services::lookup`].
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LookupError {
     /// The member is not ready or does not have all values, so instances may be missing.
@@ -72,8 +72,6 @@ pub enum LookupError {
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
-
-ifrit_core::debug_as_display!(LookupError);
 
 impl Services<'_> {
     /// Offers an instance, replacing this member's instance of the same name and port. Call it again whenever
@@ -116,7 +114,7 @@ impl Services<'_> {
         changes: impl Fn(&View<'_>) -> Result<Vec<SetValue>, RegistrationError> + Send + 'static,
     ) -> Result<Scheduled, ClientError> {
         let publish = move |node: &mut Node, now| {
-            let changes = changes(&node.view())?;
+            let changes = changes(&node.view()).map_err(ClientError::from)?;
             node.handle(now, NodeInput::Command(Command::SetValues(changes)))?;
             Ok(Scheduled { delay: node.view().values_delay() })
         };

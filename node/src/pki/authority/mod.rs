@@ -53,10 +53,16 @@ pub enum AuthorityError {
     Params(#[from] ParamsError),
     /// The root certificate is invalid.
     #[error("invalid root certificate: {0}")]
-    Root(#[from] CertificateError),
+    Root(CertificateError),
     /// The key does not match the root certificate.
     #[error("the CA's key does not match its root certificate")]
     WrongKey,
+}
+
+impl From<CertificateError> for AuthorityError {
+    fn from(error: CertificateError) -> Self {
+        Self::Root(error)
+    }
 }
 
 impl Authority {

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 use core::time::Duration;
-use ifrit_ca::{Ca, CaError, InviteState};
+use ifrit_ca::{Ca, CaError, CaErrorKind, InviteState, internals::Reason};
 use ifrit_core::{MemberId, Mono, Wall, params::ParamsChange, records::RevocationSet};
 use std::collections::BTreeMap;
 
@@ -167,7 +167,7 @@ impl Runner<'_> {
         command: impl Fn(&mut SimulatedCa) -> Result<T, CaError>,
     ) -> Option<T> {
         let mut result = command(self.ca());
-        if matches!(result, Err(CaError::Database(_) | CaError::Io { .. }))
+        if result.as_ref().is_err_and(|error| error.kind() == CaErrorKind::Storage)
             && self.ca().disk().is_filled()
         {
             self.ca().disk().free();
@@ -179,13 +179,13 @@ impl Runner<'_> {
             Err(error) => error,
         };
         let is_operators_fault = matches!(
-            error,
-            CaError::Rotating(_)
-                | CaError::ShortOverlap
-                | CaError::ShortLifetime(_)
-                | CaError::RevokedKey
-                | CaError::NoMember(_)
-                | CaError::Authority(_)
+            error.0,
+            Reason::Rotating(_)
+                | Reason::ShortOverlap
+                | Reason::ShortLifetime(_)
+                | Reason::RevokedKey
+                | Reason::NoMember(_)
+                | Reason::Authority(_)
         );
         if !is_operators_fault {
             let calm = self.state.truth.ledger.calm(self.state.world.now());

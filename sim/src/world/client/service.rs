@@ -10,10 +10,10 @@ use futures_util::{
     TryFutureExt,
     future::{try_join, try_join3},
 };
-use ifrit_core::{MemberId, Mono, Notification, Refused};
+use ifrit_core::{MemberId, Mono, Notification, Refused, SendError};
 use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Client, Handlers,
-    error::{MessageError, StartError},
+    error::{CallError, StartError},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -144,7 +144,9 @@ impl ClientProcess {
         self.spawn(|client| async move {
             let result = match client.send(to, bytes).timeout(Duration::MAX).await {
                 Ok(()) => Ok(()),
-                Err(MessageError::Send(error)) => Err(error),
+                Err(CallError::Unreachable(error)) => Err(SendError::Unreachable(error)),
+                Err(CallError::Refused) => Err(SendError::Refused),
+                Err(CallError::Lost) => Err(SendError::Lost),
                 // Scenarios have no oversized messages.
                 Err(_) => return machine.output(Output::MessageStopped(to)),
             };
