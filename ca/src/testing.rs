@@ -115,11 +115,9 @@ pub async fn cluster<R: Runtime>(
 ) -> Result<LocalCluster, ClusterError> {
     let dir = tempfile::tempdir()?;
     let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
-    let spec = ClusterSpec {
-        members: uses.max(MEMBERS_MIN),
-        preset: Preset::Local,
-        ..ClusterSpec::default()
-    };
+    let mut spec = ClusterSpec::default();
+    spec.members = uses.max(MEMBERS_MIN);
+    spec.preset = Preset::Local;
     let ca = ca::builder(dir.path().join("ca")).cluster(spec).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
 

@@ -105,7 +105,9 @@ impl Network {
 
         // The core knows only how many seeds there are. Their addresses are the transport's business.
         let seeds = Seeds::named(if self.seed.is_some() { 1 } else { 0 });
-        let config = Config { addrs: vec![addr], seeds, ..Config::new(ca.root()) };
+        let mut config = Config::new(ca.root());
+        config.addrs = vec![addr];
+        config.seeds = seeds;
 
         // A real member loads its state from disk, and needs a secret, random seed for each start.
         let stored = PersistedState::default();

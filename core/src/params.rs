@@ -119,8 +119,14 @@ pub enum ParamsError {
     },
 }
 
-/// Operator-supplied settings for a new cluster, as passed to `ca init`.
+/// Operator-supplied settings for a new cluster, as passed to `ca init`. Start from the default:
+///
+/// ```
+/// let mut spec = ifrit_core::params::ClusterSpec::default();
+/// spec.members = 50;
+/// ```
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct ClusterSpec {
     /// Expected number of members.
     pub members: u32,

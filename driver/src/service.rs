@@ -331,12 +331,11 @@ fn is_tag(tag: &str) -> bool {
 
 /// Returns the changes to the two keys of an instance. Without a record, its definition is removed.
 fn changes(name: &str, port: u16, record: Option<Vec<u8>>, is_passing: bool) -> Vec<SetValue> {
-    let change =
-        |key, value, is_withdrawable| SetValue { key, value, lifetime: None, is_withdrawable };
-    vec![
-        change(format!("{DEFINITION_PREFIX}{name}:{port}"), record, false),
-        change(passing_key(name, port), is_passing.then(|| b"1".to_vec()), true),
-    ]
+    let definition = SetValue::new(format!("{DEFINITION_PREFIX}{name}:{port}"), record);
+
+    let mut passing = SetValue::new(passing_key(name, port), is_passing.then(|| b"1".to_vec()));
+    passing.is_withdrawable = true;
+    vec![definition, passing]
 }
 
 fn passing_key(name: &str, port: u16) -> String {

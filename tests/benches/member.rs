@@ -156,8 +156,9 @@ impl Check {
 }
 
 fn pki(crypto: Crypto) -> Pki {
-    let rings = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
-    Pki::new(&ClusterSpec { rings, ..ClusterSpec::default() }, crypto, CounterRng::new(1))
+    let mut spec = ClusterSpec::default();
+    spec.rings = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
+    Pki::new(&spec, crypto, CounterRng::new(1))
 }
 
 fn main() {

@@ -35,8 +35,10 @@ fn resource_usage() -> (usize, String, String) {
 fn identities() -> [Identity; 2] {
     let begin =
         Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let spec =
-        ClusterSpec { members: 8, rings: Some(3), preset: Preset::Local, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.members = 8;
+    spec.rings = Some(3);
+    spec.preset = Preset::Local;
     let cluster = ClusterId(generate_key().scalar());
     let ca = Authority::create(generate_key(), cluster, &spec, begin, begin + HOUR * 24).unwrap();
     [2, 3].map(|serial| {

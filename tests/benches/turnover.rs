@@ -33,8 +33,10 @@ fn resident_kb() -> u64 {
 async fn measure(replacements: u32) -> Vec<[u64; SIZES.len()]> {
     let root = tempfile::tempdir().unwrap();
     let lease = Some(Duration::from_secs(32));
-    let spec =
-        ClusterSpec { members: MEMBERS, preset: Preset::Local, lease, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.members = MEMBERS;
+    spec.preset = Preset::Local;
+    spec.lease = lease;
     let ca = ca::builder(root.path().join("ca")).cluster(spec).start().await.unwrap();
     let grant = Grant::default().ephemeral();
     let invite = ca.invite_with(u32::MAX, Duration::from_secs(86_400), grant).await.unwrap();

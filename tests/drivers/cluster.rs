@@ -30,7 +30,11 @@ pub(crate) struct Cluster {
 
 /// Returns a spec with few rings and the shortest timeouts, because all members run on one machine.
 pub(crate) fn local_spec() -> ClusterSpec {
-    ClusterSpec { members: 8, rings: Some(5), preset: Preset::Local, ..ClusterSpec::default() }
+    let mut spec = ClusterSpec::default();
+    spec.members = 8;
+    spec.rings = Some(5);
+    spec.preset = Preset::Local;
+    spec
 }
 
 impl Cluster {

@@ -41,7 +41,8 @@ pub(crate) async fn ten_thousand_messages_arrive_in_order<D: Driver>() {
 
 pub(crate) async fn message_reaches_every_member_neighbour_or_not<D: Driver>() {
     // With one ring, a member has two neighbours.
-    let spec = ClusterSpec { rings: Some(1), ..crate::cluster::local_spec() };
+    let mut spec = crate::cluster::local_spec();
+    spec.rings = Some(1);
     let mut cluster = Cluster::with_spec(&spec);
     for _ in 0..6 {
         cluster.add::<D>(|builder| builder).await;

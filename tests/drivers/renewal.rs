@@ -17,7 +17,8 @@ const LIFETIME: Duration = Duration::from_secs(8);
 pub(crate) async fn start_ca() -> (TempDir, Server) {
     let dir = tempfile::tempdir().expect("temp dir is created");
     // The lease determines the max clock skew, and with it the minimum lifetime.
-    let spec = ClusterSpec { lease: Some(4 * LIFETIME), ..local_spec() };
+    let mut spec = local_spec();
+    spec.lease = Some(4 * LIFETIME);
     let server = ca::builder(dir.path()).cluster(spec).start().await.expect("CA is created");
     server.ca().set_lifetime(LIFETIME).expect("lifetime is saved");
     (dir, server)

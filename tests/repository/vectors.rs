@@ -36,14 +36,10 @@ fn assert_matches_vector(name: &str, bytes: &[u8]) {
 
 #[test]
 fn issued_certificates_match_vectors() {
-    let ca = Authority::create(
-        signer(1),
-        ClusterId([3; 32]),
-        &ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() },
-        START,
-        END,
-    )
-    .expect("cluster parameters are valid");
+    let mut spec = ClusterSpec::default();
+    spec.epsilon_ppm = 1_000;
+    let ca = Authority::create(signer(1), ClusterId([3; 32]), &spec, START, END)
+        .expect("cluster parameters are valid");
     assert_matches_vector("root.der", ca.root().der());
     let entries =
         [5, 1, 9].map(|id| RevocationEntry { id: MemberId([id; 32]), until: END }).to_vec();

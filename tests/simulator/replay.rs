@@ -253,16 +253,8 @@ fn queue_overflow_ends_trace_with_gap() {
 fn rejected_event_has_no_effect_and_is_not_recorded() {
     let world = World::new(Setup::new(1, 1));
     let root = world.pki().root().clone();
-    let config = Config {
-        has_packets: true,
-        is_draining: false,
-        drains_when_lossy: true,
-        root,
-        addrs: vec![],
-        tags: vec![],
-        seeds: Seeds::named(0),
-        verifier: world.pki().verifier(),
-    };
+    let mut config = Config::new(root);
+    config.verifier = world.pki().verifier();
     let signer = world.pki().signer(&world.scalar(0));
     let me = LocalIdentity { certificate: world.certificate(0).to_vec(), signer };
     let now = world.clocks(0);

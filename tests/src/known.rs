@@ -42,16 +42,9 @@ pub fn fields(pki: &Pki, id: MemberId) -> NoteFields {
 /// Creates member 0 from the given saved records.
 pub fn member(pki: &Pki, verifier: Arc<dyn Verifier>, records: Vec<u8>, seeds: u16) -> Protocol {
     let me = pki.enrol(0);
-    let config = Config {
-        has_packets: true,
-        is_draining: false,
-        drains_when_lossy: true,
-        root: pki.root().clone(),
-        addrs: Vec::new(),
-        tags: Vec::new(),
-        seeds: Seeds::named(seeds),
-        verifier,
-    };
+    let mut config = Config::new(pki.root().clone());
+    config.seeds = Seeds::named(seeds);
+    config.verifier = verifier;
     let identity = LocalIdentity { certificate: me.certificate, signer: pki.signer(&me.scalar) };
     let stored = PersistedState { epoch_ceiling: 0, records };
     Protocol::new(config, identity, stored, RngSeed([3; 32]), now(0))

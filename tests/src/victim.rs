@@ -77,16 +77,9 @@ impl Victim {
         let ca = Authority::create(key, ClusterId([3; 32]), &ClusterSpec::default(), START, END)
             .expect("cluster parameters are valid");
         let me = peer(&ca, 0);
-        let config = Config {
-            has_packets: true,
-            is_draining: false,
-            drains_when_lossy: true,
-            root: ca.root().clone(),
-            addrs: Vec::new(),
-            tags: Vec::new(),
-            seeds: Seeds::named(seeds),
-            verifier: Arc::new(RingVerifier),
-        };
+        let mut config = Config::new(ca.root().clone());
+        config.seeds = Seeds::named(seeds);
+        config.verifier = Arc::new(RingVerifier);
         let identity = LocalIdentity { certificate: me.certificate, signer: Box::new(me.signer) };
         let now = Now { mono: Mono::ORIGIN, wall: START };
         let member =

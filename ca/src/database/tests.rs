@@ -107,7 +107,8 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
     fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("file is writable");
     let error = Ca::open(dir.path()).expect_err("database is corrupt");
     assert!(error.to_string().contains("restore it from a backup"), "{error}");
-    let spec = ClusterSpec { rings: Some(4), ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.rings = Some(4);
     let other = tempfile::tempdir().expect("temp dir is created");
     assert!(matches!(
         Ca::init(other.path(), &spec, NOW),

@@ -103,15 +103,13 @@ pub(crate) fn run(args: &PlanArgs, out: Out) -> anyhow::Result<()> {
 
 impl Plan {
     fn new(args: &PlanArgs) -> anyhow::Result<Self> {
-        let spec = ClusterSpec {
-            members: args.members,
-            byzantine_ppm: args.byzantine.0,
-            epsilon_ppm: args.epsilon.0,
-            preset: args.preset.into(),
-            patience: args.patience,
-            values_rate: args.values_rate,
-            ..ClusterSpec::default()
-        };
+        let mut spec = ClusterSpec::default();
+        spec.members = args.members;
+        spec.byzantine_ppm = args.byzantine.0;
+        spec.epsilon_ppm = args.epsilon.0;
+        spec.preset = args.preset.into();
+        spec.patience = args.patience;
+        spec.values_rate = args.values_rate;
         let cluster = ClusterParams::new(ClusterId([0; 32]), &spec)
             .map_err(|error| bad_input(error.to_string()))?;
         let params = Params::derive(&cluster);

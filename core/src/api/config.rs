@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// The cluster and this member's settings.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Config {
     /// The cluster's root certificate, including the previous root after a rotation.
     pub root: Root,
@@ -40,6 +41,7 @@ pub struct Config {
 
 /// Bootstrap information that the driver obtained from the CA or the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Seeds {
     /// Number of seeds that the driver can dial by index; at most
     /// [`SEEDS_MAX`](crate::limits::SEEDS_MAX).
@@ -77,7 +79,10 @@ impl Config {
     /// ```
     /// # use ifrit_core::{Config, Seeds, certificate::Root};
     /// # fn configure(root: Root, addr: std::net::SocketAddr) -> Config {
-    /// Config { addrs: vec![addr], seeds: Seeds::named(1), ..Config::new(root) }
+    /// let mut config = Config::new(root);
+    /// config.addrs = vec![addr];
+    /// config.seeds = Seeds::named(1);
+    /// # config
     /// # }
     /// ```
     pub fn new(root: Root) -> Self {

@@ -275,6 +275,7 @@ pub enum Command {
 
 /// An update to a single value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct SetValue {
     /// The key; at most [`VALUE_KEY_MAX`](crate::limits::VALUE_KEY_MAX) bytes.
     pub key: String,
@@ -290,6 +291,13 @@ pub struct SetValue {
     /// such as "healthy". If the rate limit is delaying other changes when you remove the key,
     /// peers see an empty value until those changes arrive.
     pub is_withdrawable: bool,
+}
+
+impl SetValue {
+    /// Sets `key` to `value`, without a lifetime, or removes the key if `value` is `None`.
+    pub fn new(key: impl Into<String>, value: Option<Vec<u8>>) -> Self {
+        Self { key: key.into(), value, lifetime: None, is_withdrawable: false }
+    }
 }
 
 /// The reason an input was rejected. The member's state is unchanged.

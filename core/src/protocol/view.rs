@@ -165,6 +165,7 @@ impl View<'_> {
 
     /// Returns `true` if the local member may start a cluster alone, because the CA or the operator
     /// has stated that there are no other members (R9).
+    #[doc(hidden)]
     pub fn may_join_alone(&self) -> bool {
         self.0.bootstrap.is_only_member()
     }
@@ -187,6 +188,7 @@ impl View<'_> {
 
     /// Returns the local time at which the digest last changed. In an idle cluster, this is the
     /// time of the last note renewal.
+    #[doc(hidden)]
     pub fn digest_since(&self) -> Mono {
         self.0.dissemination.reconciler().digest_since()
     }
@@ -201,11 +203,13 @@ impl View<'_> {
     /// Returns `true` if the rings skip the member, because it has left or has not rebutted an
     /// accusation in time (R2). This follows from the records alone, and does not mean that the
     /// member is down.
+    #[doc(hidden)]
     pub fn is_skippable(&self, id: &MemberId) -> bool {
         self.0.membership.ix(id).is_some_and(|ix| self.0.membership.is_skippable(ix))
     }
 
     /// Returns the number of members that are [skippable](Self::is_skippable).
+    #[doc(hidden)]
     pub fn skippable(&self) -> usize {
         self.known() - self.0.membership.non_skippable()
     }
@@ -217,6 +221,7 @@ impl View<'_> {
 
     /// Returns the number of other members that may be running: those that are known, and whose
     /// note does not say that they have left or died.
+    #[doc(hidden)]
     pub fn remaining_peers(&self) -> usize {
         let members = &self.0.membership;
         let is_remaining = !members.peer(self.0.local.ix()).note.leaving();
@@ -276,6 +281,7 @@ impl View<'_> {
     ///
     /// If the member restarted but stayed live, that time is one patience after the restart was
     /// reported. Otherwise, it is in the past.
+    #[doc(hidden)]
     pub fn carried_over_values(
         &self,
         id: &MemberId,
@@ -295,6 +301,7 @@ impl View<'_> {
 
     /// Returns the time until the budget allows the local member to publish its pending value
     /// changes (R29), or zero if nothing is delayed.
+    #[doc(hidden)]
     pub fn values_delay(&self) -> Duration {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
@@ -339,12 +346,14 @@ impl View<'_> {
 
     /// Returns `true` if a member has named a newer set of values than the stored set, and that set
     /// has been missing for the detection bound (R31). [`View::values`] is then out of date.
+    #[doc(hidden)]
     pub fn has_overdue_values(&self, id: &MemberId) -> bool {
         self.0.values.is_overdue(id)
     }
 
     /// Returns the sequence number of a member's latest value set, or 0 if there is none. It
     /// increases with every change.
+    #[doc(hidden)]
     pub fn values_number(&self, id: &MemberId) -> u64 {
         self.0.values.number(id)
     }
@@ -474,6 +483,7 @@ impl View<'_> {
 
     /// Returns the members that have [blocked dials](Reachability::blocked_dials). Takes time in
     /// proportion to the members that were dialled in the last two minutes.
+    #[doc(hidden)]
     pub fn blocked(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.0.dialer.all_blocked()
     }
@@ -514,6 +524,7 @@ impl View<'_> {
     }
 
     /// Returns all members with accusations against them, valid or not.
+    #[doc(hidden)]
     pub fn suspicions(&self) -> impl Iterator<Item = Suspicion> + '_ {
         self.0.membership.with_accusations().map(|ix| self.suspicion_of(ix))
     }
@@ -546,6 +557,7 @@ impl View<'_> {
     /// They are accepted unless the peer has left, has expired or was revoked. The peer may still
     /// be down or unknown in this view, because it cannot know when the local member will report it
     /// up.
+    #[doc(hidden)]
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
         let Protocol { membership, links, now, .. } = self.0;
         messages::accepts_from(id, self.state_of(id), membership, links, now.mono)
@@ -556,6 +568,7 @@ impl View<'_> {
     ///
     /// After [`Input::NeedLink`](crate::Input::NeedLink), the link either stops being stale or is
     /// closed.
+    #[doc(hidden)]
     pub fn is_link_stale(&self, id: &MemberId) -> bool {
         self.0.is_link_stale(id)
     }
@@ -568,6 +581,7 @@ impl View<'_> {
 
     /// Captures the records that [`View::snapshot`] would append, so that they can be written
     /// later.
+    #[doc(hidden)]
     pub fn saved(&self) -> ViewSnapshot {
         let Protocol { membership, bootstrap, local, .. } = self.0;
         let has_left_peers =

@@ -104,11 +104,9 @@ impl EventLoop {
         )?;
         let saved = store.node_config(clock.now().wall)?;
 
-        let config = Config {
-            addrs: vec![addr],
-            seeds: Seeds::named(seeds.len().try_into()?),
-            ..Config::new(saved.identity.root.clone())
-        };
+        let mut config = Config::new(saved.identity.root.clone());
+        config.addrs = vec![addr];
+        config.seeds = Seeds::named(seeds.len().try_into()?);
         let identity = saved.identity.local();
         let protocol = Protocol::new(config, identity, saved.stored, saved.seed, clock.now())?;
 

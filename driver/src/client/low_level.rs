@@ -1,6 +1,6 @@
-//! The layers below the [`Client`](super::Client), for [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), manual enrolment
-//! and other runtimes. Most applications need none of this.
+//! The arguments of [`Diagnostics::query`](super::diagnostics::Diagnostics::query) and
+//! [`Diagnostics::wait_for`](super::diagnostics::Diagnostics::wait_for). For more of the lower layers, depend on
+//! `ifrit-core`, `ifrit-node` or `ifrit-driver`.
 
-pub use crate::{clock::Clock, driver, enrol, store};
-pub use ifrit_core::{self, view::View};
-pub use ifrit_node::{self, Node};
+pub use ifrit_core::view::View;
+pub use ifrit_node::Node;

@@ -48,7 +48,10 @@ pub use ifrit_node::{
 
 /// Certificates, what they attest, and signatures.
 pub mod identity {
-    pub use ifrit_core::{certificate::Grant, crypto::Signature};
+    pub use ifrit_core::{
+        certificate::Grant,
+        crypto::{P256Signer, Signature},
+    };
     pub use ifrit_node::{
         SignatureStatus,
         pki::{Identity, PlatformToken},

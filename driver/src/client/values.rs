@@ -106,7 +106,9 @@ impl ValueUpdate {
     }
 
     fn push(&mut self, key: String, value: Option<Vec<u8>>, lifetime: Option<Duration>) {
-        self.0.push(SetValue { key, value, lifetime, is_withdrawable: false });
+        let mut change = SetValue::new(key, value);
+        change.lifetime = lifetime;
+        self.0.push(change);
     }
 }
 

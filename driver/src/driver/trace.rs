@@ -252,16 +252,8 @@ mod tests {
     fn recorded_member(waiting_max: usize) -> (Protocol, Recorder) {
         let me = testing::identity();
         let verifier = Arc::new(RingVerifier);
-        let config = Config {
-            has_packets: true,
-            is_draining: false,
-            drains_when_lossy: true,
-            root: me.root.clone(),
-            addrs: vec![],
-            tags: vec![],
-            seeds: Seeds::named(0),
-            verifier,
-        };
+        let mut config = Config::new(me.root.clone());
+        config.verifier = verifier;
         let started = Recorder::start(
             config,
             me.local(),

@@ -69,6 +69,7 @@ impl Advertised {
 
 impl Node {
     /// Returns the local addresses at which packets of live members on other hosts have arrived within the last minute.
+    #[doc(hidden)]
     pub fn addrs_in_use(&self) -> Vec<IpAddr> {
         self.used.iter(self.now.mono).collect()
     }
@@ -77,6 +78,7 @@ impl Node {
     ///
     /// A probe or a handshake from a live member within the last minute shows that they can. Otherwise the CA's probe at
     /// the last check-in decides.
+    #[doc(hidden)]
     pub fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
         let is_reached = self.reached.iter(self.now.mono).any(|reached| reached == ip);
         if is_reached { Some(true) } else { self.ca.is_reachable_at(ip) }

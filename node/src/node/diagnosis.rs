@@ -12,6 +12,7 @@ impl Node {
 
     /// Returns the number of events of each [kind](Event::kind) that did not come from the core.
     /// Kinds that have not occurred are omitted.
+    #[doc(hidden)]
     pub fn diagnosis_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.diagnoses.iter().map(|(kind, count)| (*kind, *count))
     }

@@ -187,6 +187,7 @@ impl Node {
     }
 
     /// Combines [`Node::recorded`] and [`Node::with_provider`].
+    #[doc(hidden)]
     pub fn recorded_with_provider(
         config: NodeConfig,
         origin: Instant,
@@ -262,16 +263,13 @@ impl Node {
         transport.set_batching(config.batches_packets);
 
         let seeds = Seeds::new(config.seeds, contacts, ca.has_ca(), now.mono);
-        let core = Config {
-            has_packets: true,
-            is_draining: config.is_draining,
-            drains_when_lossy: config.drains_when_lossy,
-            root: config.identity.root.clone(),
-            addrs: config.addrs,
-            tags: config.tags,
-            seeds: seeds.count(),
-            verifier: Arc::new(RingVerifier),
-        };
+        let mut core = Config::new(config.identity.root.clone());
+        core.is_draining = config.is_draining;
+        core.drains_when_lossy = config.drains_when_lossy;
+        core.addrs = config.addrs;
+        core.tags = config.tags;
+        core.seeds = seeds.count();
+        core.verifier = Arc::new(RingVerifier);
         let (protocol, recorder) =
             new_protocol(core, config.identity.local(), config.stored, config.seed.child("core"))?;
 
@@ -645,6 +643,7 @@ impl Node {
 
     /// Replaces the contacts provided by the CA. This is useful while this member has not joined,
     /// is [unconfirmed](View::unconfirmed), or does not know one of the contacts.
+    #[doc(hidden)]
     pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
         self.seeds.set_contacts(contacts, now.mono);
         self.on_seeds_changed(now);
@@ -716,6 +715,7 @@ impl Node {
 
     /// Returns a peer that has recently refused a link as a duplicate, unless this member has joined. Either a copy
     /// of this member is running, or that peer is Byzantine.
+    #[doc(hidden)]
     pub fn refused_as_duplicate_by(&self) -> Option<MemberId> {
         self.problems.refused_as_duplicate_by().filter(|_| !self.view().joined())
     }

@@ -188,11 +188,12 @@ impl Seeds {
 
     /// Returns the seed counts to report to the core.
     pub(super) fn count(&self) -> CoreSeeds {
-        let count = self.list.len() as u16;
-        match &self.contacts {
-            Some(contacts) => CoreSeeds { count, others: contacts.others, has_ca: self.has_ca },
-            None => CoreSeeds::named(count),
+        let mut seeds = CoreSeeds::named(self.list.len() as u16);
+        if let Some(contacts) = &self.contacts {
+            seeds.others = contacts.others;
+            seeds.has_ca = self.has_ca;
         }
+        seeds
     }
 
     pub(super) fn name(&self, seed: u16) -> &str {

@@ -429,19 +429,17 @@ impl Scenario {
     #[doc(hidden)]
     pub fn cluster_spec(&self) -> ClusterSpec {
         let params = &self.cluster_params;
-        let default = ClusterSpec::default();
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
 
-        ClusterSpec {
-            members: params.members.unwrap_or(default.members),
-            byzantine_ppm: ppm(params.p_byz, default.byzantine_ppm),
-            epsilon_ppm: ppm(params.epsilon, default.epsilon_ppm),
-            rings: params.rings,
-            preset: self.preset,
-            patience: params.patience,
-            lease: params.lease,
-            values_rate: default.values_rate,
-        }
+        let mut spec = ClusterSpec::default();
+        spec.members = params.members.unwrap_or(spec.members);
+        spec.byzantine_ppm = ppm(params.p_byz, spec.byzantine_ppm);
+        spec.epsilon_ppm = ppm(params.epsilon, spec.epsilon_ppm);
+        spec.rings = params.rings;
+        spec.preset = self.preset;
+        spec.patience = params.patience;
+        spec.lease = params.lease;
+        spec
     }
 
     /// Returns the scenario's cluster parameters, with a placeholder cluster id.

@@ -100,18 +100,16 @@ impl World {
     ) -> ProcessInit {
         let Process { credentials, seeds, clock, .. } = &self.processes[node];
         let life = u64::from(self.schedule.generation(node));
+
+        let mut config = Config::new(self.pki.root().clone());
+        config.has_packets = self.setup.has_packets;
+        config.addrs = self.advertised_addrs(node);
+        config.seeds = Seeds::named(u16::try_from(seeds.len()).expect("seed count fits in u16"));
+        config.verifier = self.pki.verifier();
+
         ProcessInit {
             index: node,
-            config: Config {
-                has_packets: self.setup.has_packets,
-                is_draining: false,
-                drains_when_lossy: true,
-                root: self.pki.root().clone(),
-                addrs: self.advertised_addrs(node),
-                tags: Vec::new(),
-                seeds: Seeds::named(u16::try_from(seeds.len()).expect("seed count fits in u16")),
-                verifier: self.pki.verifier(),
-            },
+            config,
             identity: LocalIdentity {
                 certificate: credentials.certificate.clone(),
                 signer: self.pki.signer(&credentials.scalar),
@@ -385,12 +383,7 @@ impl World {
     /// # Panics
     /// Panics if the member rejects the value.
     pub fn publish(&mut self, node: usize, key: &str, value: Option<&[u8]>) {
-        let change = SetValue {
-            key: key.into(),
-            value: value.map(<[u8]>::to_vec),
-            lifetime: None,
-            is_withdrawable: false,
-        };
+        let change = SetValue::new(key, value.map(<[u8]>::to_vec));
         self.command(node, Command::SetValues(vec![change]))
             .expect("member is running and value is small enough");
     }

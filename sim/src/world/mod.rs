@@ -118,7 +118,9 @@ use std::{
 /// Returns the parameters of a world that is set up in code. Its accepted risk is 10⁻³, which gives fewer rings,
 /// because fewer rings favour attackers and are faster to simulate. Scenarios use the CA's default of 10⁻⁶.
 pub fn default_spec() -> ClusterSpec {
-    ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() }
+    let mut spec = ClusterSpec::default();
+    spec.epsilon_ppm = 1_000;
+    spec
 }
 
 /// Configuration of a world.
@@ -172,13 +174,16 @@ impl Setup {
     /// one-way latency of 0.5 to 5 ms that reorders packets, no loss, and ideal signatures.
     pub fn new(members: usize, seed: u64) -> Self {
         let expected = u32::try_from(members).expect("at most 2³² members");
+        let mut spec = default_spec();
+        spec.members = expected;
+
         Self {
             members,
             newcomers: 0,
             contacts: Vec::new(),
             groups: Groups::new(),
             seed,
-            spec: ClusterSpec { members: expected, ..default_spec() },
+            spec,
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
             is_ordered: false,
             loss_ppm: 0,

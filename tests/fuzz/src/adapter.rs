@@ -36,12 +36,10 @@ impl Member {
     fn new() -> Self {
         let me = &WORLD.members[0];
         let now = Now { mono: Mono::ORIGIN, wall: START };
-        let config = Config {
-            addrs: vec![SocketAddr::from(([10, 0, 0, 1], 8301))],
-            seeds: Seeds::named(1),
-            verifier: Arc::new(FakeVerifier),
-            ..Config::new(WORLD.ca.root().clone())
-        };
+        let mut config = Config::new(WORLD.ca.root().clone());
+        config.addrs = vec![SocketAddr::from(([10, 0, 0, 1], 8301))];
+        config.seeds = Seeds::named(1);
+        config.verifier = Arc::new(FakeVerifier);
         let identity = LocalIdentity {
             certificate: me.certificate.clone(),
             signer: Box::new(FakeSigner(me.public)),

@@ -100,16 +100,9 @@ fn start(
     recorded: bool,
 ) -> (Protocol, Option<Recorder>) {
     let me = &WORLD.members[0];
-    let config = Config {
-        has_packets: true,
-        is_draining: false,
-        drains_when_lossy: true,
-        root: WORLD.ca.root().clone(),
-        addrs: Vec::new(),
-        tags: Vec::new(),
-        seeds: Seeds::named(seeds),
-        verifier: Arc::new(FakeVerifier),
-    };
+    let mut config = Config::new(WORLD.ca.root().clone());
+    config.seeds = Seeds::named(seeds);
+    config.verifier = Arc::new(FakeVerifier);
     let signer =
         Box::new(CheckingSigner { signer: FakeSigner(me.public), notes: Arc::clone(notes) });
     let identity = LocalIdentity { certificate: me.certificate.clone(), signer };

@@ -107,16 +107,9 @@ fn check_broadcast(bytes: &[u8]) {
 fn check_saved_view(bytes: &[u8]) {
     let start = |records: &[u8]| {
         let me = &WORLD.members[0];
-        let config = Config {
-            has_packets: true,
-            is_draining: false,
-            drains_when_lossy: true,
-            root: WORLD.ca.root().clone(),
-            addrs: Vec::new(),
-            tags: Vec::new(),
-            seeds: Seeds::named(1),
-            verifier: Arc::new(FakeVerifier),
-        };
+        let mut config = Config::new(WORLD.ca.root().clone());
+        config.seeds = Seeds::named(1);
+        config.verifier = Arc::new(FakeVerifier);
         let identity = LocalIdentity {
             certificate: me.certificate.clone(),
             signer: Box::new(FakeSigner(me.public)),

@@ -38,7 +38,9 @@ impl World {
 }
 
 pub(crate) static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let spec = ClusterSpec { members: MEMBERS as u32, rings: Some(5), ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.members = MEMBERS as u32;
+    spec.rings = Some(5);
     let cluster = ClusterId([3; 32]);
     let ca = Authority::create(key(200), cluster, &spec, START, START + 10 * YEAR)
         .expect("cluster parameters are valid");

@@ -1,10 +1,10 @@
 //! The individual checks, each with a distinct exit code.
 
-use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
+use alloc::{boxed::Box, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     Action, ClusterId, Config, Input, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
-    RngSeed, Seeds,
+    RngSeed,
     certificate::{Certificate, Root},
     crypto::{P256Signer, P256Verifier, Signed, Signer},
     params::{ClusterParams, ClusterSpec},
@@ -76,16 +76,8 @@ fn members(signer: P256Signer) -> Proof {
     check(certificate.verify(&root, &P256Verifier), 23)?;
     check(certificate.key() == signer.public_key(), 24)?;
     let now = Now { mono: Mono::ORIGIN, wall: certificate.not_before + Duration::from_secs(3600) };
-    let config = Config {
-        root,
-        addrs: vec![],
-        has_packets: false,
-        is_draining: false,
-        drains_when_lossy: true,
-        tags: vec![],
-        seeds: Seeds::named(0),
-        verifier: Arc::new(P256Verifier),
-    };
+    let mut config = Config::new(root);
+    config.has_packets = false;
     let me = LocalIdentity { certificate: MEMBER.to_vec(), signer: Box::new(signer) };
     let mut member = Protocol::new(config, me, PersistedState::default(), RngSeed([5; 32]), now)
         .map_err(|_| 25)?;

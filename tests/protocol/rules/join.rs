@@ -525,7 +525,9 @@ fn r9_known_contacts_count_even_if_named_in_redirect() {
 /// Assigns `contacts` out of `others` members, as the CA does when it issues a certificate.
 fn assign_contacts(world: &mut World, member: usize, contacts: &[usize], others: u32) {
     world.set_seeds(member, contacts.to_vec());
-    let seeds = Seeds { count: contacts.len() as u16, others: Some(others), has_ca: true };
+    let mut seeds = Seeds::named(contacts.len() as u16);
+    seeds.others = Some(others);
+    seeds.has_ca = true;
     world.command(member, Command::SetSeeds(seeds)).expect("command is accepted");
 }
 

@@ -244,8 +244,9 @@ fn graceful_leave_is_not_reported_as_crash() {
 
 /// Returns a setup whose lease is short enough to expire during a test.
 fn short_lease(members: usize, seed: u64) -> Setup {
-    let setup = Setup::new(members, seed).rings(7);
-    Setup { spec: ClusterSpec { lease: Some(s(120)), ..setup.spec }, ..setup }
+    let mut setup = Setup::new(members, seed).rings(7);
+    setup.spec.lease = Some(s(120));
+    setup
 }
 
 #[test]

@@ -124,16 +124,8 @@ pub(crate) fn start_again(
     stored: PersistedState,
 ) -> Result<Protocol, ConfigError> {
     let pki = world.pki();
-    let config = ifrit_core::Config {
-        has_packets: true,
-        is_draining: false,
-        drains_when_lossy: true,
-        root: pki.root().clone(),
-        addrs: Vec::new(),
-        tags: Vec::new(),
-        seeds: ifrit_core::Seeds::named(0),
-        verifier: pki.verifier(),
-    };
+    let mut config = ifrit_core::Config::new(pki.root().clone());
+    config.verifier = pki.verifier();
 
     let signer = pki.signer(&world.scalar(node));
     let certificate = world.certificate(node).to_vec();

@@ -169,11 +169,9 @@ fn r18_new_root_overrides_configuration_after_restart() {
 fn rogue_ca(world: &World) -> Authority {
     let rogue_key = P256Signer::from_scalar(&[9; 32]).unwrap();
     let params = world.pki().params();
-    let spec = ClusterSpec {
-        rings: Some(params.rings),
-        members: params.members,
-        ..ifrit_sim::world::default_spec()
-    };
+    let mut spec = ifrit_sim::world::default_spec();
+    spec.rings = Some(params.rings);
+    spec.members = params.members;
 
     let from = world.pki().root().not_before;
     let to = after(world, YEAR);

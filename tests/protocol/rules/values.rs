@@ -33,6 +33,12 @@ fn received(world: &World, node: usize) -> u64 {
     world.member(node).counters().received.values
 }
 
+fn withdrawable(key: &str, value: Option<Vec<u8>>) -> SetValue {
+    let mut change = SetValue::new(key, value);
+    change.is_withdrawable = true;
+    change
+}
+
 #[test]
 fn r28_change_reaches_all_members_as_delta() {
     let mut world = converged(60, 9, 1);
@@ -259,7 +265,7 @@ fn r29_withdrawals_are_never_delayed_and_carry_no_other_changes() {
 
     let claim = |world: &mut World, key: &str, is_healthy: bool| {
         let value = is_healthy.then(|| vec![1]);
-        let change = SetValue { key: key.into(), value, lifetime: None, is_withdrawable: true };
+        let change = withdrawable(key, value);
         world.command(owner, Command::SetValues(vec![change])).expect("change is valid");
     };
     let seen_by = |world: &World, key: &str| {
@@ -297,8 +303,7 @@ fn r29_withdrawals_are_never_delayed_and_carry_no_other_changes() {
 fn r33_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
     let mut world = converged(30, 7, 1);
     let owner = 7;
-    let claim =
-        |value| SetValue { key: "healthy".into(), value, lifetime: None, is_withdrawable: true };
+    let claim = |value| withdrawable("healthy", value);
     world.command(owner, Command::SetValues(vec![claim(Some(vec![1]))])).expect("change is valid");
     world.publish(owner, "large", Some(&[1; 16_000]));
     spread(&mut world, owner, s(60));

@@ -93,16 +93,15 @@ pub(crate) struct InitArgs {
 }
 
 pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
-    let spec = ClusterSpec {
-        members: args.members,
-        byzantine_ppm: args.byzantine.0,
-        epsilon_ppm: args.epsilon.0,
-        rings: args.rings,
-        preset: args.preset.into(),
-        patience: args.patience,
-        lease: args.lease,
-        values_rate: args.values_rate,
-    };
+    let mut spec = ClusterSpec::default();
+    spec.members = args.members;
+    spec.byzantine_ppm = args.byzantine.0;
+    spec.epsilon_ppm = args.epsilon.0;
+    spec.rings = args.rings;
+    spec.preset = args.preset.into();
+    spec.patience = args.patience;
+    spec.lease = args.lease;
+    spec.values_rate = args.values_rate;
 
     check_root_version(&args.dir)?;
     if args.if_missing {

@@ -47,7 +47,9 @@ impl DemoCluster {
     /// Creates the CA and starts its service.
     pub(super) async fn start_ca(&mut self) -> anyhow::Result<Vec<String>> {
         let members = u32::try_from(self.size)?;
-        let spec = ClusterSpec { members, preset: Preset::Local, ..ClusterSpec::default() };
+        let mut spec = ClusterSpec::default();
+        spec.members = members;
+        spec.preset = Preset::Local;
 
         let server = ifrit_ca::builder(self.dir.join("ca")).cluster(spec).start().await?;
         self.invite = server.invite_many(members, INVITE_LIFETIME).await?;

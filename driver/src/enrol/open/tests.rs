@@ -131,16 +131,8 @@ fn r18_open_cluster_rejects_revocations() {
 
     let (root, pem) = cluster();
     let [me, victim] = [(); 2].map(|()| join_open_cluster(pem.as_bytes()).expect("join"));
-    let config = Config {
-        has_packets: true,
-        is_draining: false,
-        drains_when_lossy: true,
-        root: me.root.clone(),
-        addrs: Vec::new(),
-        tags: Vec::new(),
-        seeds: Seeds::named(0),
-        verifier: std::sync::Arc::new(RingVerifier),
-    };
+    let mut config = Config::new(me.root.clone());
+    config.verifier = std::sync::Arc::new(RingVerifier);
     let now = Now { mono: Mono::ORIGIN, wall: NOW };
     let member =
         Protocol::new(config, me.local(), PersistedState::default(), RngSeed([1; 32]), now);

@@ -33,7 +33,8 @@ impl Pair {
     fn new() -> Self {
         let mut world = World::new();
         let key = P256Signer::from_scalar(&[1; 32]).unwrap();
-        let spec = ClusterSpec { rings: Some(1), ..ClusterSpec::default() };
+        let mut spec = ClusterSpec::default();
+        spec.rings = Some(1);
         world.authority = Authority::create(
             key,
             ClusterId([0; 32]),

@@ -14,7 +14,8 @@ fn signer(seed: u8) -> P256Signer {
 }
 
 fn authority(seed: u8) -> Authority {
-    let spec = ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.epsilon_ppm = 1_000;
     Authority::create(signer(seed), ClusterId([seed; 32]), &spec, START, END).expect("valid spec")
 }
 
@@ -42,7 +43,8 @@ fn issuance_is_deterministic_and_accepted_by_core() {
 /// with the version of rcgen.
 #[test]
 fn certificate_encoding_is_stable() {
-    let spec = ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.epsilon_ppm = 1_000;
     let ca =
         Authority::create(signer(1), ClusterId([1; 32]), &spec, START, END).expect("valid spec");
     let key = signer(2).public_key();

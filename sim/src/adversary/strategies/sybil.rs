@@ -56,11 +56,9 @@ impl Sybil {
     fn create_identities(&mut self, ctx: &AdversaryCtx<'_>) -> Option<Vec<Bundle>> {
         let from = Wall::from_unix_millis(ctx.now.wall.as_unix_millis() - 3_600_000);
         let until = ctx.now.wall + VALIDITY;
-        let spec = ClusterSpec {
-            members: ctx.params.members,
-            rings: Some(ctx.params.rings),
-            ..crate::world::default_spec()
-        };
+        let mut spec = crate::world::default_spec();
+        spec.members = ctx.params.members;
+        spec.rings = Some(ctx.params.rings);
         let ca = Authority::create(self.key()?, ctx.params.id, &spec, from, until).ok()?;
 
         let count = self.count;

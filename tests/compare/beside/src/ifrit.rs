@@ -3,20 +3,10 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit::{
-    Client, Member, MemberId, builder,
-    identity::Identity,
-    low_level::{
-        ifrit_node::{
-            ifrit_core::{
-                ClusterId, Wall, crypto::Signer, params::ClusterSpec, records::AccusationFields,
-            },
-            pki::{Authority, generate_key},
-        },
-        store::{load_identity, save_identity},
-    },
-    values::ValueChange,
-};
+use ifrit::{Client, Member, MemberId, builder, identity::Identity, values::ValueChange};
+use ifrit_core::{ClusterId, Wall, crypto::Signer, params::ClusterSpec, records::AccusationFields};
+use ifrit_driver::store::{load_identity, save_identity};
+use ifrit_node::pki::{Authority, generate_key};
 use std::{
     env,
     path::Path,
@@ -38,7 +28,8 @@ pub fn enrol(count: usize, extension: f64, dir: &Path) -> Result<()> {
     let now = Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let cluster = ClusterId(generate_key().scalar());
     let patience = Some(Duration::try_from_secs_f64(PATIENCE + extension)?);
-    let spec = ClusterSpec { patience, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.patience = patience;
     let ca = Authority::create(generate_key(), cluster, &spec, now, now + DAY)?;
 
     for member in 0..count {

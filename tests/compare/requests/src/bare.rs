@@ -7,9 +7,7 @@ use crate::{
 };
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit::low_level::ifrit_node::internals::{
-    LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX,
-};
+use ifrit_node::internals::{LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX};
 use quinn::{
     ClientConfig, Connection, Endpoint, RecvStream, SendStream, ServerConfig, TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},

@@ -9,15 +9,13 @@ use bytes::Bytes;
 use ifrit::{
     Builder, Client, Context, Failure, Handlers, MemberId, MessageStream, builder,
     identity::Identity,
-    low_level::ifrit_node::{
-        ifrit_core::{
-            ClusterId, Wall,
-            crypto::{P256Signer, Signer},
-            params::{ClusterSpec, Preset},
-        },
-        pki::{Authority, generate_key},
-    },
 };
+use ifrit_core::{
+    ClusterId, Wall,
+    crypto::{P256Signer, Signer},
+    params::{ClusterSpec, Preset},
+};
+use ifrit_node::pki::{Authority, generate_key};
 use std::{net::SocketAddr, time::Duration};
 
 /// The name of the stack whose handler has a concurrency limit.
@@ -33,8 +31,10 @@ pub struct Ours(Client);
 fn member(id: MemberId, bind: SocketAddr, name: &str) -> Result<Builder> {
     // Both processes derive the same CA.
     let key = P256Signer::from_scalar(&[1; 32]).expect("the scalar is in range");
-    let spec =
-        ClusterSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.members = 8;
+    spec.rings = Some(3);
+    spec.preset = Preset::Lan;
     let begin = Wall::from_unix_millis(1_767_225_600_000);
     let ca = Authority::create(key, ClusterId([1; 32]), &spec, begin, begin + VALIDITY)?;
 

@@ -9,9 +9,9 @@ use std::{collections::BTreeSet, net::SocketAddr};
 pub(super) const MS: u64 = 1_000_000;
 
 pub(super) fn cluster() -> ClusterParams {
-    let patience = Some(Duration::from_millis(1470)); // a gossip time of 0.8 s
-    ClusterParams::new(ClusterId([9; 32]), &ClusterSpec { patience, ..ClusterSpec::default() })
-        .expect("cluster parameters should be valid")
+    let mut spec = ClusterSpec::default();
+    spec.patience = Some(Duration::from_millis(1470)); // a gossip time of 0.8 s
+    ClusterParams::new(ClusterId([9; 32]), &spec).expect("cluster parameters should be valid")
 }
 
 /// Creates a fake signature from the first byte of the author's id and the last byte of the body.

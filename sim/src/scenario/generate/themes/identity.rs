@@ -165,8 +165,8 @@ impl<'a> History<'a> {
         let (lease, lifetime) = scale.periods.unzip();
         draft.members = INITIAL_MEMBERS;
         draft.preset = Preset::Lan;
-        draft.spec =
-            ClusterSpec { lease: lease.map(Duration::from_secs), ..ClusterSpec::default() };
+        draft.spec = ClusterSpec::default();
+        draft.spec.lease = lease.map(Duration::from_secs);
 
         line(&mut draft.keys, format_args!("stack = \"client\""));
         line(

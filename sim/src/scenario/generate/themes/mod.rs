@@ -149,7 +149,8 @@ impl Draft {
     }
 
     fn cluster(&self) -> ClusterParams {
-        let spec = ClusterSpec { preset: self.preset, ..self.spec };
+        let mut spec = self.spec;
+        spec.preset = self.preset;
         ClusterParams::new(ClusterId([0; 32]), &spec).expect("default cluster spec is valid")
     }
 

@@ -13,7 +13,8 @@ const SITE: &str = "{ group = \"site\" }";
 pub(super) fn sites(draft: &mut Draft) {
     draft.size(5, 16);
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Wan]);
-    draft.spec = ClusterSpec { members: draft.rng.pick(&[50, 1000]), ..ClusterSpec::default() };
+    draft.spec = ClusterSpec::default();
+    draft.spec.members = draft.rng.pick(&[50, 1000]);
     line(&mut draft.keys, format_args!("stack = \"client\""));
 
     if draft.rng.below(5) == 0 {
