@@ -1,16 +1,14 @@
 //! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
 
+#[cfg(feature = "tokens")]
+mod signature;
+
 use super::names::{ANY, Names, name_owners};
 use ifrit_core::{
     Wall,
     certificate::{Grant, GrantError},
 };
 use ifrit_driver::{enrol::protocol::workload_digest as digest, internals::ROUTES_ROLE};
-use jsonwebtoken::{
-    Algorithm, DecodingKey, Validation, crypto,
-    dangerous::insecure_decode,
-    jwk::{Jwk, JwkSet},
-};
 use serde::Deserialize;
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
@@ -61,10 +59,13 @@ pub struct TrustRule {
 
 /// The rules by which a [`HttpApi`](super::HttpApi) admits workloads, and their issuers' keys. The first
 /// matching rule applies.
+///
+/// Setting the keys requires the feature `tokens`. Without it, every token is refused.
 #[derive(Clone, Debug, Default)]
 pub struct Trust {
     rules: Vec<TrustRule>,
-    keys: BTreeMap<String, JwkSet>,
+    #[cfg(feature = "tokens")]
+    keys: BTreeMap<String, jsonwebtoken::jwk::JwkSet>,
 }
 
 /// Error returned for an invalid [`TrustRule`].
@@ -150,20 +151,6 @@ impl Trust {
         Ok(())
     }
 
-    /// Replaces an issuer's keys with a JWK set (RFC 7517).
-    ///
-    /// # Errors
-    /// Fails without a change if `json` is not a JWK set.
-    pub fn set_keys(&mut self, issuer: &str, json: &[u8]) -> serde_json::Result<()> {
-        // The library has no default if the application enables its other provider too.
-        if crypto::CryptoProvider::try_get_default().is_none() {
-            _ = crypto::rust_crypto::DEFAULT_PROVIDER.install_default();
-        }
-
-        self.keys.insert(issuer.into(), serde_json::from_slice(json)?);
-        Ok(())
-    }
-
     /// Verifies a token, and applies the first rule that matches it.
     pub(super) fn verify(&self, token: &str, now: Wall) -> Result<Workload, TokenError> {
         let claims = self.verify_signature(token)?;
@@ -224,37 +211,9 @@ impl Trust {
         self.rules.iter().any(|rule| rule.id.eq_ignore_ascii_case(id))
     }
 
-    /// Returns the claims if the issuer that they name has signed them. Keys in the header are ignored.
-    fn verify_signature(&self, token: &str) -> Result<Value, TokenError> {
-        let unverified = insecure_decode::<Value>(token)
-            .ok()
-            .filter(|decoded| matches!(decoded.header.alg, Algorithm::RS256 | Algorithm::ES256))
-            .ok_or(TokenError::Malformed)?;
-
-        // An issuer's URL may be discovered only together with its keys.
-        let is_complete = self.rules.iter().all(|rule| self.keys.contains_key(&rule.issuer));
-        let rule = self
-            .rules
-            .iter()
-            .find(|rule| unverified.claims["iss"] == rule.issuer)
-            .ok_or(if is_complete { TokenError::Issuer } else { TokenError::UnknownKey })?;
-
-        let is_named = |key: &&Jwk| key.common.key_id == unverified.header.kid;
-        let key = self
-            .keys
-            .get(&rule.issuer)
-            .and_then(|set| set.keys.iter().find(is_named))
-            .ok_or(TokenError::UnknownKey)?;
-
-        // The caller checks the claims, because the library would read the system clock.
-        let mut validation = Validation::new(unverified.header.alg);
-        validation.required_spec_claims.clear();
-        validation.validate_exp = false;
-        validation.validate_aud = false;
-
-        let verified = DecodingKey::from_jwk(key)
-            .and_then(|key| jsonwebtoken::decode(token, &key, &validation));
-        Ok(verified.map_err(|_| TokenError::Signature)?.claims)
+    #[cfg(not(feature = "tokens"))]
+    fn verify_signature(&self, _token: &str) -> Result<Value, TokenError> {
+        Err(TokenError::Issuer)
     }
 }
 

@@ -81,6 +81,7 @@ fn default_features_link_no_database_or_metrics() {
             assert!(!links(package, "", name), "{package} links {name}");
         }
     }
+    assert!(!links("ifrit", "ca", "rsa") && links("ifrit", "tokens", "rsa"));
     // The simulator is only a dependency of tests, and runs the real CA.
     assert!(!links("ifrit-sim", "", "prometheus-client"));
     assert!(!links("ifrit-driver", "driver", "redb"), "the driver must not link the CA");

@@ -1,3 +1,4 @@
+#[cfg(feature = "tokens")]
 mod tokens;
 
 use super::BURST;

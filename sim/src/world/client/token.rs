@@ -25,15 +25,26 @@ pub(in crate::world) fn trust(roles: &[String], is_ephemeral: bool) -> Trust {
         "workload": "/uid", "namespace": "/namespace", "name": "{/pod}",
         "roles": roles, "ephemeral": is_ephemeral,
     });
-    let point = key().public_key().0;
-    let [x, y] = [1, 33].map(|at| BASE64URL_NOPAD.encode(&point[at..][..32]));
-    let keys = json!({ "keys": [{ "kty": "EC", "crv": "P-256", "x": x, "y": y }] });
 
     let mut trust = Trust::default();
     let rule = serde_json::from_value(rule).expect("the rule has all fields");
     trust.set_rules(vec![rule]).expect("the roles have been validated");
+    with_key(trust)
+}
+
+#[cfg(feature = "tokens")]
+fn with_key(mut trust: Trust) -> Trust {
+    let point = key().public_key().0;
+    let [x, y] = [1, 33].map(|at| BASE64URL_NOPAD.encode(&point[at..][..32]));
+    let keys = json!({ "keys": [{ "kty": "EC", "crv": "P-256", "x": x, "y": y }] });
+
     trust.set_keys(ISSUER, keys.to_string().as_bytes()).expect("the key is valid");
     trust
+}
+
+#[cfg(not(feature = "tokens"))]
+fn with_key(_: Trust) -> Trust {
+    panic!("admission by tokens requires the feature `tokens` of ifrit-sim")
 }
 
 /// Returns a member's token, as a JWT.
