@@ -6,7 +6,7 @@ use crate::{
     streams::{hold_open, open},
 };
 use futures_util::{StreamExt, future::BoxFuture};
-use ifrit_driver::{Client, Event, Handlers, Notice};
+use ifrit_driver::{Client, Event, Handlers, Notice, Problem};
 use std::{process::Command, sync::mpsc, thread, time::Duration};
 
 /// Starts a member on a runtime whose only thread then blocks, and checks that it stays live while
@@ -40,6 +40,49 @@ fn blocked_runtime_stays_live<D: Driver>(
         }
         cluster.stop::<Peers>().await;
         drop(release);
+        application.join().expect("application thread does not panic");
+    });
+}
+
+#[test]
+fn runtime_that_starts_no_handlers_is_reported_until_it_runs() {
+    OnTokio::run(async {
+        let mut cluster = Cluster::joined::<OnTokio>(1).await;
+        let index = cluster.enrol();
+        let handlers = Handlers::new().on_request(|_, _| async { Ok("") });
+        let builder = cluster.builder::<OnTokio>(index).handlers(handlers);
+
+        let (started, has_started) = async_channel::bounded::<Client>(1);
+        let (unblock, unblocked) = mpsc::sync_channel::<()>(0);
+        let application = thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.expect("runtime is created").block_on(async {
+                let me = builder.start().await.expect("member starts");
+                _ = started.try_send(me.clone());
+                _ = unblocked.recv();
+                me.closed().await;
+            });
+        });
+
+        let blocked = has_started.recv().await.expect("member starts");
+        let mut events = blocked.events();
+        cluster.members.push(blocked.clone());
+        cluster.converge::<OnTokio>().await;
+
+        let request = cluster.members[0].request(blocked.id(), "").timeout(Duration::from_secs(60));
+        let request = tokio::spawn(request);
+        let reported =
+            async { while events.next().await != Some(Problem::RuntimeBlocked.into()) {} };
+        OnTokio::within("the problem", reported).await;
+        assert!(!blocked.snapshot().me().is_draining);
+
+        drop(unblock);
+        assert!(request.await.is_ok_and(|response| response.is_ok()));
+        let end = Event::Resolved { problem: Problem::RuntimeBlocked.kind(), member: None };
+        OnTokio::within("its end", async { while events.next().await.as_ref() != Some(&end) {} })
+            .await;
+
+        cluster.stop::<OnTokio>().await;
         application.join().expect("application thread does not panic");
     });
 }

@@ -83,6 +83,7 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
     assert_eq!(text, "invalid digit found in string");
     assert_eq!(one.request(id, "wait").timeout(second).await, Err(CallError::Timeout));
     assert_eq!(one.ping(id).timeout(second).await, Ok(()));
+    assert_eq!(one.request_addr(one.local_addr(), "who").await.map(|(from, _)| from), Ok(id));
     cluster.stop::<D>().await;
 }
 

@@ -7,7 +7,7 @@ use futures_util::{
     future::{join, join_all},
     stream,
 };
-use ifrit_core::{MESSAGE_MAX, MemberId, params::ClusterSpec};
+use ifrit_core::{MESSAGE_MAX, MemberId};
 use ifrit_driver::{Bytes, Client, Handlers, error::CallError};
 
 /// Registers a message handler that blocks until the test has taken the previous message.

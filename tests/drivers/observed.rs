@@ -92,6 +92,10 @@ pub(crate) async fn log_lines_identify_member<D: Driver>() {
         [1, 1],
         "{log}"
     );
-    assert_eq!([count(one, "one", "a handler"), count(two, "two", "a handler")], [0, 1], "{log}");
+
+    // A line lists its spans from the root, which must not be the member's endless one.
+    let (from, member) = (one.id().short(), two.id().short());
+    let root = format!("INFO handler{{kind=\"request\" topic=\"\" from={from} member={member}}}: ");
+    assert!(log.lines().any(|line| line.contains(&root) && line.contains("a handler")), "{log}");
     cluster.stop::<D>().await;
 }

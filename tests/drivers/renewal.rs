@@ -6,7 +6,7 @@ use crate::{
 };
 use ifrit_ca as ca;
 use ifrit_ca::{Server, wall};
-use ifrit_core::{Refused, certificate::Certificate, params::ClusterSpec, view::State};
+use ifrit_core::{Refused, certificate::Certificate, view::State};
 use ifrit_driver::{Client, Event, Handlers, MessageStream, Notice, Problem, error::ClientError};
 use std::time::Duration;
 use tempfile::TempDir;

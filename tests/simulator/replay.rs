@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
-    Action, Command, Config, Input, LocalIdentity, PersistedState, RngSeed, Seeds, TAGS_MAX,
+    Action, Command, Config, Input, LocalIdentity, PersistedState, RngSeed, TAGS_MAX,
     crypto::{P256Verifier, PublicKey, Signature, Verifier},
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
 };

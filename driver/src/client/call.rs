@@ -38,6 +38,9 @@ impl<T> PendingCall<T> {
     ///
     /// The timeout includes the time that the call waits for a connection and for capacity. This method has no
     /// effect once the call has started.
+    ///
+    /// The recipient also stops a request's handler after its own
+    /// [`Limits::handler_timeout`](super::Limits::handler_timeout), which is 30 s by default.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.0.timeout = timeout;
         self

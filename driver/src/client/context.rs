@@ -8,11 +8,12 @@ use crate::driver::{
 use async_channel::WeakSender;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Mono, certificate::Grant};
-use ifrit_node::{Code, Failure, Node};
+use ifrit_node::{Code, Failure, Node, Topic};
 use std::{
     fmt,
     sync::{Arc, OnceLock, Weak},
 };
+use tracing::Span;
 
 /// A [`Client`] that does not keep its member running. Created by [`Client::downgrade`].
 #[derive(Clone)]
@@ -147,12 +148,12 @@ impl Context {
 
 /// A slot for the client, filled at startup. Needed because handlers are created before the client.
 #[derive(Clone, Default)]
-pub(super) struct ClientSlot(Arc<OnceLock<WeakClient>>);
+pub(super) struct ClientSlot(Arc<OnceLock<(MemberId, WeakClient)>>);
 
 impl ClientSlot {
     /// Fills the slot. Called once, before the event loop invokes any handler.
     pub(super) fn set(&self, client: &Client) {
-        self.0.get_or_init(|| client.downgrade());
+        self.0.get_or_init(|| (client.id(), client.downgrade()));
     }
 
     /// Returns the client, or one that cannot be upgraded if the slot is empty.
@@ -162,7 +163,19 @@ impl ClientSlot {
             calls: async_channel::bounded(1).0.downgrade(),
             stopping: signal().1,
         };
-        self.0.get().cloned().unwrap_or_else(dangling)
+        self.0.get().map_or_else(dangling, |(_, client)| client.clone())
+    }
+
+    /// Returns the span of one call to a handler. It has no parent, so each call is a trace of its own.
+    pub(super) fn span(&self, kind: &'static str, topic: &Topic, from: Option<MemberId>) -> Span {
+        tracing::info_span!(
+            parent: None,
+            "handler",
+            kind,
+            topic = topic.as_str(),
+            from = from.map(|id| display(id.short())),
+            member = self.0.get().map(|(id, _)| display(id.short())),
+        )
     }
 
     pub(super) fn context(&self, from: Peer) -> Context {

@@ -1,11 +1,14 @@
 //! Application handlers, and the topics to which they are bound.
 
 use super::{Broadcast, Bytes, Client, Context, MessageStream, WeakClient, context::ClientSlot};
-use crate::driver::inbox::{AsyncFn, Call, HandlerError, HandlerResult, Message, Registration};
+use crate::driver::inbox::{
+    AsyncFn, Call, HandlerError, HandlerResult, Message, Peer, Registration,
+};
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use ifrit_node::{Code, Failure, Topic, TopicTooLong};
 use std::{fmt, future::Future, sync::Arc};
+use tracing::{Instrument, Span, instrument::Instrumented};
 
 /// The async functions that handle what other members send to this member.
 ///
@@ -97,7 +100,11 @@ impl Handlers {
         Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
         Reply: Into<Bytes> + 'static,
     {
-        self.list.push(Registration::Request(self.topic(), self.responding(handler), None));
+        self.list.push(Registration::Request(
+            self.topic(),
+            self.responding("request", handler),
+            None,
+        ));
         self
     }
 
@@ -155,8 +162,10 @@ impl Handlers {
         Fut: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         let client = self.client.clone();
-        let handler = move |(from, halves)| {
-            handler(client.context(from), MessageStream::new(halves))
+        let topic = self.topic();
+        let handler = move |(from, halves): (Peer, _)| {
+            let span = client.span("stream", &topic, Some(from.id));
+            traced(span, || handler(client.context(from), MessageStream::new(halves)))
                 .map(|result| result.map_err(handler_failure))
                 .boxed()
         };
@@ -175,7 +184,15 @@ impl Handlers {
         Fut: Future<Output = ()> + Send + 'static,
     {
         let client = self.client.clone();
-        let handler = move |broadcast| handler(client.client(), broadcast).boxed();
+        let topic = self.topic();
+        let handler = move |broadcast| {
+            let author = match broadcast {
+                Broadcast::Message { author, .. } => Some(author),
+                _ => None,
+            };
+            let span = client.span("broadcast", &topic, author);
+            traced(span, || handler(client.client(), broadcast)).boxed()
+        };
         self.list.push(Registration::Broadcast(self.topic(), Arc::new(handler)));
         self
     }
@@ -198,7 +215,10 @@ impl Handlers {
         Fut: Future<Output = ()> + Send + 'static,
     {
         let client = self.client.clone();
-        let handler = move |(from, body)| handler(client.context(from), body).boxed();
+        let handler = move |(from, body): Message| {
+            let span = client.span("message", &Topic::default(), Some(from.id));
+            traced(span, || handler(client.context(from), body)).boxed()
+        };
         self.list.push(Registration::Message(Arc::new(handler)));
         self
     }
@@ -214,7 +234,7 @@ impl Handlers {
         Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
         Reply: Into<Bytes> + 'static,
     {
-        self.list.push(Registration::Gossip(self.responding(handler)));
+        self.list.push(Registration::Gossip(self.responding("gossip", handler)));
         self
     }
 
@@ -228,7 +248,7 @@ impl Handlers {
         Fut: Future<Output = ()> + Send + 'static,
     {
         let handler = move |context, body| handler(context, body).map(|()| Ok(Bytes::new()));
-        self.list.push(Registration::GossipReply(self.responding(handler)));
+        self.list.push(Registration::GossipReply(self.responding("gossip-reply", handler)));
         self
     }
 
@@ -238,15 +258,20 @@ impl Handlers {
     }
 
     /// Adapts a handler that returns a reply to the form that the event loop calls.
-    fn responding<F, Fut, Reply>(&self, handler: F) -> AsyncFn<Message, HandlerResult>
+    fn responding<F, Fut, Reply>(
+        &self,
+        kind: &'static str,
+        handler: F,
+    ) -> AsyncFn<Message, HandlerResult>
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
         Reply: Into<Bytes> + 'static,
     {
-        let client = self.client.clone();
+        let (client, topic) = (self.client.clone(), self.topic());
         Arc::new(move |(from, body)| {
-            handler(client.context(from), body)
+            let span = client.span(kind, &topic, Some(from.id));
+            traced(span, || handler(client.context(from), body))
                 .map(|result| result.map(Into::into).map_err(handler_failure))
                 .boxed()
         })
@@ -293,6 +318,11 @@ impl fmt::Debug for Handlers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handlers").field("topic", &self.topic).finish_non_exhaustive()
     }
+}
+
+/// Calls a handler within `span`, and returns its future, which also runs within `span`.
+fn traced<Fut: Future>(span: Span, call: impl FnOnce() -> Fut) -> Instrumented<Fut> {
+    span.in_scope(call).instrument(span)
 }
 
 /// Replaces the codes that tell a caller that no handler ran. A handler can return such a code by accident, when it

@@ -62,7 +62,12 @@ impl TopicClient {
         addr: SocketAddr,
         body: impl Into<Bytes>,
     ) -> PendingCall<Result<(MemberId, Bytes), CallError>> {
-        self.send_request(Target::Addr(dialable(addr)), body.into(), |reply| reply)
+        let addr = dialable(addr);
+        let is_own = addr == dialable(self.client.local_addr())
+            || self.client.snapshot().me().addrs.contains(&addr);
+        let to = if is_own { Target::Member(self.client.id()) } else { Target::Addr(addr) };
+
+        self.send_request(to, body.into(), |reply| reply)
     }
 
     /// Sends a request. `output` converts the responder's id and its response.

@@ -151,7 +151,7 @@ impl HandlerPool {
                 select_biased! {
                     () = cancelled => None,
                     response = handling => Some(response.unwrap_or_else(panicked)),
-                    () = timeout => Some(Err(Failure::new(Code::Timeout, "the handler timed out"))),
+                    () = timeout => Some(Err(Failure::new(Code::Timeout, format!("the handler ran for longer than {limit:?}: raise `Limits::handler_timeout` on its member")))),
                 }
             };
             report.replace(TaskResult::Responded { id, response });

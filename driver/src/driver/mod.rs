@@ -31,6 +31,7 @@ mod send_failures;
 pub(crate) mod sequencer;
 pub(crate) mod signal;
 pub(crate) mod socket;
+mod starts;
 mod streams;
 pub(crate) mod tasks;
 #[cfg(test)]
@@ -64,6 +65,7 @@ use self::{
     run_queue::RunQueue,
     signal::Trigger,
     socket::{BufferedSocket, Path},
+    starts::StartMonitor,
     streams::StreamMux,
     tasks::{Lookups, Spawner, Tasks},
     trace::TraceWriter,
@@ -150,6 +152,7 @@ pub(crate) struct Driver<R: Runtime> {
     lookups: Lookups,
     registry: Registry,
     handlers: HandlerPool,
+    starts: StartMonitor,
     /// Number of gossip replies so far, which identifies their handlers.
     gossip_replies: u64,
     mux: StreamMux,
@@ -249,6 +252,7 @@ impl<R: Runtime> Driver<R> {
             gossip_replies: 0,
             lookups: Lookups::default(),
             handlers: HandlerPool::new(config.limits),
+            starts: StartMonitor::default(),
             mux,
             trace: config.trace,
             timer: LoopTimer::default(),
@@ -486,6 +490,11 @@ impl<R: Runtime> Driver<R> {
             Some(failure) => self.node.report(failure.clone()),
             None => self.node.resolve(ProblemKind::SendFailed),
         }
+        match self.starts.poll(&self.tasks.starts, now.mono) {
+            Some(true) => self.node.report(Problem::RuntimeBlocked),
+            Some(false) => self.node.resolve(ProblemKind::RuntimeBlocked),
+            None => {}
+        }
 
         let cluster = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
@@ -717,6 +726,11 @@ impl<R: Runtime> Driver<R> {
                 }
             }
             TaskResult::RuntimeGone => {
+                if !self.is_shutting_down() {
+                    tracing::warn!(
+                        "the runtime that started this member has shut down, so the member stops without leaving"
+                    );
+                }
                 self.begin_shutdown(now, ShutdownMode::Abort, Duration::ZERO)
             }
         }
@@ -913,6 +927,7 @@ impl<R: Runtime> Driver<R> {
             self.pending_broadcasts.deadline(),
             self.messages.deadline(),
             self.log.deadline(),
+            self.starts.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -3,6 +3,7 @@
 use super::{
     inbox::TaskResult,
     runtime::{Runtime, Task},
+    starts::StartCounter,
 };
 use crate::internals::dialable;
 use async_channel::{Receiver, Sender};
@@ -49,6 +50,7 @@ pub(crate) struct Tasks<R> {
     /// Spawns on the application's runtime, if the event loop has its own thread.
     spawner: Option<Spawner>,
     me: MemberId,
+    pub(super) starts: StartCounter,
 }
 
 pub(crate) type Spawner = Box<dyn Fn(Task) + Send + Sync>;
@@ -60,7 +62,7 @@ impl<R: Runtime> Tasks<R> {
         me: MemberId,
     ) -> (Self, Receiver<TaskResult>) {
         let (results, receiver) = async_channel::unbounded();
-        (Self { runtime, results, spawner, me }, receiver)
+        (Self { runtime, results, spawner, me, starts: StartCounter::default() }, receiver)
     }
 
     /// Runs `task` in the background, in the current span so that its log lines identify the
@@ -69,10 +71,14 @@ impl<R: Runtime> Tasks<R> {
         self.runtime.spawn(task.in_current_span());
     }
 
-    /// Runs application code in the background, on the application's runtime.
+    /// Runs application code in the background, on the application's runtime. It runs outside the
+    /// member's span, which would make all calls one endless trace.
     pub(super) fn spawn_handler(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let me = self.me;
+        let (me, starts) = (self.me, self.starts.clone());
+        starts.on_spawned();
+
         let task = async move {
+            starts.on_started();
             let mut task = pin!(task);
             poll_fn(|cx| {
                 let _previous = Polling(POLLED.replace(Some(me)));
@@ -82,8 +88,8 @@ impl<R: Runtime> Tasks<R> {
         };
 
         match &self.spawner {
-            Some(spawn) => spawn(Box::pin(task.in_current_span())),
-            None => self.spawn(task),
+            Some(spawn) => spawn(Box::pin(task)),
+            None => self.runtime.spawn(task),
         }
     }
 

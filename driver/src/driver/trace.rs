@@ -221,7 +221,7 @@ mod tests {
     use super::*;
     use crate::driver::testing;
     use ifrit_core::{
-        Action, Command, Config, Input, Mono, Now, PersistedState, Protocol, RngSeed, Seeds,
+        Action, Command, Config, Input, Mono, Now, PersistedState, Protocol, RngSeed,
         recorder::{Ended, replay},
     };
     use ifrit_node::pki::RingVerifier;

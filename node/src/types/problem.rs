@@ -81,6 +81,11 @@ pub enum Problem {
         /// The error.
         reason: String,
     },
+    /// The application's runtime has started none of the waiting handlers for five seconds. The member stays live, and
+    /// keeps its keys.
+    ///
+    /// Ends when a handler starts.
+    RuntimeBlocked,
     /// The paths from this member to all monitored members lose most packets, so it has set its draining flag.
     ///
     /// Ends when one of these members has answered 14 probes in a row, which takes 6 s by default.
@@ -233,6 +238,7 @@ impl Problem {
             | Self::Overloaded { .. }
             | Self::Congested { .. }
             | Self::SaveFailed { .. }
+            | Self::RuntimeBlocked
             | Self::SelfDrained
             | Self::OutgoingTimeouts { .. }
             | Self::IncomingTimeouts { .. }
@@ -268,6 +274,10 @@ impl fmt::Display for Problem {
                 "this member, {}, loses pings to several peers, {loss_percent} % to one of them: check this \
                  host's network for packet loss; {FULL_LINK_ADVICE}",
                 name(member)
+            ),
+            Self::RuntimeBlocked => f.write_str(
+                "handlers cannot start, because the application's runtime is blocked or not running: move blocking work to \
+                 `spawn_blocking`, and keep the runtime running between calls",
             ),
             Self::SelfDrained => f.write_str(
                 "this member loses most packets to all of its peers, and takes no work until that ends: check this host's network",
@@ -420,6 +430,7 @@ impl ProblemKind {
             Self::Overloaded => "this member is no longer short of CPU time",
             Self::Congested => "this member no longer slows down for congestion",
             Self::SaveFailed => "state saved after earlier failures",
+            Self::RuntimeBlocked => "the application's runtime starts handlers again",
             Self::SelfDrained => "this member no longer drains itself for packet loss",
             Self::OutgoingTimeouts => "this member's requests no longer mostly time out",
             Self::IncomingTimeouts => "requests to this member no longer mostly time out",

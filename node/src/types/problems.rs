@@ -249,6 +249,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         // Whoever has reported these also resolves them.
         ProblemKind::SendFailed
         | ProblemKind::SaveFailed
+        | ProblemKind::RuntimeBlocked
         | ProblemKind::OutgoingTimeouts
         | ProblemKind::IncomingTimeouts
         | ProblemKind::CaUnreachable

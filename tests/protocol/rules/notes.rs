@@ -8,10 +8,7 @@ use super::{
     revoked::start_again,
     s, without_audits,
 };
-use ifrit_core::{
-    ConfigError, Mono, Notification, PersistedState, params::ClusterSpec, records::Note,
-    view::State,
-};
+use ifrit_core::{ConfigError, Mono, Notification, PersistedState, records::Note, view::State};
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
 
 #[test]

@@ -4,7 +4,6 @@ use super::{converged, s};
 use ifrit_core::{
     Command, Lane, Misbehaviour, Mono, Notification, Refused, Wall,
     crypto::{P256Signer, Signer},
-    params::ClusterSpec,
     records::{RevocationFields, Revocations},
 };
 use ifrit_node::pki::Authority;

@@ -312,15 +312,14 @@ impl<R: Runtime> Builder<R> {
     /// Sets whether the member's event loop runs on the caller's runtime. Disabled by default.
     ///
     /// **By default, the event loop has its own thread**, and only handlers run on the caller's runtime. The member
-    /// stays live however busy or blocked the application is. A live member can therefore have an application that
-    /// hangs; to detect that, send the member a request.
+    /// stays live however busy or blocked the application is. If its handlers cannot start, it reports
+    /// [`Problem::RuntimeBlocked`](super::Problem::RuntimeBlocked).
     ///
     /// Three things can still stall an event loop that has its own thread. The member reports a stall as
     /// [`Notice::Stalled`](super::Notice::Stalled).
     ///
     /// - A CPU quota on the whole process.
-    /// - A slow closure that runs on the event loop; see [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), [`Diagnostics::wait_for`](crate::client::diagnostics::Diagnostics::wait_for) and
-    ///   [`Client::among`].
+    /// - A slow closure that runs on the event loop; see [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query) and [`Diagnostics::wait_for`](crate::client::diagnostics::Diagnostics::wait_for).
     /// - A `tracing` subscriber that blocks.
     ///
     /// Enable this option for tests with paused time, or to run many members in one process. Any task that blocks

@@ -56,7 +56,7 @@ const START_RETRY: Duration = Duration::from_secs(3);
 const REFUSAL_RETRY: Duration = Duration::from_secs(15);
 
 impl<R: Runtime> Builder<R> {
-    /// Starts the member. All log output from the member and its handlers is emitted within `span`.
+    /// Starts the member. All log output from the member is emitted within `span`.
     pub(super) async fn launch(self, span: Span) -> Result<Client, StartError> {
         let runtime = self.runtime.clone();
         if !runtime.is_running() {

@@ -125,7 +125,7 @@ fn certificate_with_modified_fields_is_rejected() {
 #[test]
 fn r18_open_cluster_rejects_revocations() {
     use ifrit_core::{
-        Command, Config, Input, Mono, Now, PersistedState, Protocol, Refused, RngSeed, Seeds,
+        Command, Config, Input, Mono, Now, PersistedState, Protocol, Refused, RngSeed,
         records::{RevocationEntry, RevocationFields},
     };
 

@@ -14,7 +14,6 @@ use core::time::Duration;
 use ifrit_core::{
     MemberId, Wall,
     crypto::{P256Signer, Signer},
-    params::ClusterSpec,
     records::{Mask, NoteFields},
 };
 use ifrit_node::pki::Authority;
