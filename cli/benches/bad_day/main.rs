@@ -1,4 +1,4 @@
-//! The tutorial's cache lives through a bad day: `cargo test --bench bad_day`, as root.
+//! The example `cache` lives through a bad day: `cargo test --bench bad_day`, as root.
 //!
 //! ```text
 //!   day ──faults──► deployment (real or simulated) ◄──calls── client ──► history ──► judge, table, chart

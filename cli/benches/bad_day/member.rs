@@ -1,4 +1,4 @@
-//! The program of each member: the tutorial's cache, with an interface for the outside client.
+//! The program of each member: the example `cache`, with an interface for the outside client.
 
 use crate::{
     accuser,

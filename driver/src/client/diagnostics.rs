@@ -33,9 +33,6 @@ pub struct Diagnostics<'a>(pub(super) &'a Client);
 impl<'a> Diagnostics<'a> {
     /// Explains a member's state, including any signed evidence. Returns `None` if the member has
     /// never been seen.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn explain(self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
         let inspect = move |node: &Node| {
             let view = node.view();
@@ -52,18 +49,12 @@ impl<'a> Diagnostics<'a> {
     /// Returns the open problems: the faults that this member has diagnosed, and that have not ended.
     ///
     /// [`Event::Problem`] reports the start of each problem, and [`Event::Resolved`] reports its end.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn problems(self) -> Result<Vec<OpenProblem>, Stopped> {
         self.query(|node| node.problems().iter().cloned().collect()).await
     }
 
     /// Returns the most recent events about all members, oldest first. By default, the history holds up to 4096
     /// events.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn history(self) -> Result<Vec<PastEvent>, Stopped> {
         self.query(|node| past_events(node, None)).await
     }
@@ -91,11 +82,8 @@ impl<'a> Diagnostics<'a> {
     /// Waits until `condition` returns `true`.
     ///
     /// The condition is evaluated immediately, after every
-    /// [`Notification`](ifrit_core::Notification), and every 100 ms. It runs on the event loop, so
+    /// [`Notification`], and every 100 ms. It runs on the event loop, so
     /// it must be fast. To limit the wait, use your runtime's timeout.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn wait_for(
         self,
         mut condition: impl FnMut(View<'_>) -> bool + Send + 'static,

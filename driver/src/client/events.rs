@@ -29,9 +29,6 @@ pub struct Broadcasts(pub(super) Subscription<Broadcast>);
 impl Events {
     /// Waits for the next event. Returns `None` once the member has stopped and all events have
     /// been read.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<Event> {
         self.0.next().await
     }
@@ -45,9 +42,6 @@ impl Events {
 impl Broadcasts {
     /// Waits for the next broadcast. Returns `None` once the member has stopped and all broadcasts
     /// have been read.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<Broadcast> {
         self.0.next().await
     }

@@ -343,9 +343,6 @@ impl Client {
     ///
     /// # Errors
     /// Fails without adding any handler if the member already has a handler of the same kind and topic.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the handlers are added either all or not at all.
     pub async fn register(&self, handlers: Handlers) -> Result<(), HandlerError> {
         let (list, slot) = handlers.into_parts()?;
         slot.set(self);

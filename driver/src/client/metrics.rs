@@ -52,9 +52,6 @@ impl Diagnostics<'_> {
     /// }
     /// # assert_eq!(scrape(&Registry::default()), "# EOF\n");
     /// ```
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn metrics(self) -> Result<Box<dyn Collector>, Stopped> {
         let latest = Latest { sample: Arc::new(self.sample().await?), is_scraped: true };
         let latest = Arc::new(Mutex::new(latest));
@@ -71,9 +68,6 @@ impl Diagnostics<'_> {
 
     /// Returns a snapshot of all of this member's metrics. Runs in O(members). Requires the
     /// `metrics` feature.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn sample(self) -> Result<MetricsSample, Stopped> {
         let now = self.now().mono;
         self.query(move |node| MetricsSample::of(node, now)).await

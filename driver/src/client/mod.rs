@@ -1,7 +1,7 @@
 //! The application API: [`Builder`] starts a member, and [`Client`] is a handle to it.
 //!
 //! The member itself runs in the [`driver`](crate::driver) event loop. A client sends commands to
-//! the loop through a bounded queue and never accesses the member's state directly, so it can be
+//! the loop through a bounded queue, and reads the snapshots that the loop publishes, so it can be
 //! cloned and used from any task.
 
 mod address;
@@ -115,8 +115,12 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 /// | shut down | [`leave`](Self::leave), [`stop`](Self::stop) |
 ///
 /// On this page, *this member* is the member that the client belongs to. Its *view* is everything that it knows
-/// about all members. Methods that read the membership use that local view, and send nothing. A read sees all
-/// writes that this member has completed. Each async method documents its cancel safety.
+/// about all members. Methods that read the membership use that local view, and send nothing.
+///
+/// # Cancel safety
+/// This holds for the client and for the types that it returns, unless a method says otherwise. A cancelled read has
+/// no effect, and a cancelled `next` loses no item. A cancelled change is made either completely or not at all, and is
+/// safe to repeat.
 ///
 /// # Dropping the client
 /// When the last clone is dropped, the member stops in the background, as if [`Client::stop`] had been called. Its
@@ -172,9 +176,6 @@ impl Client {
 
     /// Lets a member that was [started unannounced](Builder::start_unannounced) join the cluster. Does nothing
     /// for any other member.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn announce(&self) -> Result<(), Stopped> {
         self.call(Call::Announce).await?;
         self.shared.member.is_announced.store(true, Ordering::Relaxed);
@@ -201,9 +202,6 @@ impl Client {
     ///
     /// Returns [`JoinError::RefusedAsDuplicate`] instead if the likely cause is another process that uses this
     /// member's key. See [`JoinError`] for the other errors.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn joined(&self) -> Result<(), JoinError> {
         if self.snapshot().is_ready() {
             return Ok(());
@@ -329,9 +327,6 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::request`].
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub fn ping(&self, to: MemberId) -> PendingCall<Result<(), CallError>> {
         self.default_topic().send_request(Target::Echo(to), Bytes::new(), drop)
     }
@@ -512,9 +507,6 @@ impl Client {
     /// Verifies that the application on member `id` signed `bytes`. `id` may be this member's own
     /// id. If the signer's certificate is unknown, returns [`SignatureStatus::Unknown`] rather than
     /// [`SignatureStatus::Invalid`].
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn verify(
         &self,
         id: MemberId,
@@ -526,9 +518,6 @@ impl Client {
     }
 
     /// Like [`Client::verify`], but waits up to `timeout` for the signer to become known.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn verify_within(
         &self,
         id: MemberId,
@@ -562,9 +551,6 @@ impl Client {
     /// The member uses the certificate for new links, and distributes it to the other members. It also stores the
     /// certificate in its data directory, if it has one. You do not need this method with automatic renewal; see
     /// [`Builder::ca`](self::Builder::ca).
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_certificate(
         &self,
         certificate: impl Into<Vec<u8>>,
@@ -578,9 +564,6 @@ impl Client {
     /// This member immediately removes the revoked members and forwards the list. A list that is
     /// not newer than the current list is ignored. Not needed if the member polls the CA; see
     /// [`Builder::ca`](self::Builder::ca).
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_revocations(&self, list: impl Into<Vec<u8>>) -> Result<(), ClientError> {
         self.command(CoreCommand::SetRevocations(list.into())).await
     }
@@ -595,18 +578,12 @@ impl Client {
     ///
     /// Recipients reply from [`Handlers::on_gossip`], and this member receives the replies in
     /// [`Handlers::on_gossip_reply`].
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_gossip(&self, content: Option<Bytes>) -> Result<(), ClientError> {
         self.retry(move |node, now| Ok(node.set_gossip(now, content.clone())?)).await
     }
 
     /// Replaces the seeds, which are the addresses (`host:port`) of members to join through. Seeds in excess of
     /// [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) are ignored.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_seeds(&self, seeds: Vec<String>) -> Result<(), Stopped> {
         let address = self.shared.member.address.clone();
         self.apply(move |node, now| {

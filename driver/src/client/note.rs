@@ -20,9 +20,6 @@ impl Client {
     /// # Errors
     /// Fails without making any change if the name or a tag is invalid, or if their combined size
     /// is too large; see [`Tags`].
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_tags(&self, tags: impl Into<Tags>) -> Result<(), ClientError> {
         self.command(CoreCommand::SetTags(tags.into().encode()?)).await
     }
@@ -36,9 +33,6 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::set_tags`].
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_tag(
         &self,
         key: impl Into<String>,
@@ -53,9 +47,6 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the member has stopped.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn remove_tag(&self, key: impl Into<String>) -> Result<(), ClientError> {
         let key = key.into();
         self.update_tags(move |tags| _ = tags.tags.remove(&key)).await
@@ -80,9 +71,6 @@ impl Client {
     /// Replaces and publishes this member's advertised addresses, of which there can be at most
     /// [`ADDRS_MAX`](ifrit_core::ADDRS_MAX). Port 0 is replaced with the listening port. An
     /// empty list restores automatic address detection.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_addrs(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
         let is_automatic = addrs.is_empty() && self.local_addr().ip().is_unspecified();
         let address = self.shared.member.address.clone();

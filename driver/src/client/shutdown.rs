@@ -24,7 +24,7 @@ use std::{
 impl Client {
     /// Sets whether this member is [draining](super::Member::is_draining), and waits until the other members know.
     ///
-    /// A draining member stays live and keeps serving, but owns no keys, and [`Snapshot::peers`] omits it. Use this to
+    /// A draining member stays live and keeps serving, but owns no keys, and [`Snapshot::peers`](super::Snapshot::peers) omits it. Use this to
     /// hand over a shard before the member leaves, for as long as that takes:
     ///
     /// ```
@@ -49,9 +49,6 @@ impl Client {
     ///
     /// `false` withdraws only your own reason: a member also drains while it leaves, until it has rejoined after
     /// leaving, and while it is [lossy](super::Builder::drain_when_lossy).
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_draining(&self, is_draining: bool) -> Result<(), Stopped> {
         // This command fails only if the member has stopped, has left or is revoked.
         self.command(Command::SetDraining(is_draining)).await.map_err(|_| Stopped)?;
@@ -77,10 +74,10 @@ impl Client {
     ///    member holds data, do so, and hand the data over before you call this method.**
     /// 2. The member finishes its work, as in [`Client::stop`]. It also waits until its neighbours have its last
     ///    [values](Client::values).
-    /// 3. The member tells all members that it has left, and stops. By then, [`Snapshot::owner`] returns `None` on
+    /// 3. The member tells all members that it has left, and stops. By then, [`Snapshot::owner`](super::Snapshot::owner) returns `None` on
     ///    this member.
     ///
-    /// A request that is routed with [`Snapshot::owner`] or [`Client::watch`] therefore does not fail, provided that
+    /// A request that is routed with [`Snapshot::owner`](super::Snapshot::owner) or [`Client::watch`] therefore does not fail, provided that
     /// it reaches the member before the first step ends. A later request, such as one that has waited for
     /// [capacity](Client#isolation), fails with
     /// `Refused` or `Unreachable`, and can safely be sent to the new owner.

@@ -120,9 +120,6 @@ impl MessageStream {
     }
 
     /// See [`StreamReceiver::recv`].
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, StreamError> {
         self.receiver.recv().await
     }
@@ -255,9 +252,6 @@ impl StreamReceiver {
     /// Fails if the peer reset the stream, possibly in the middle of a message
     /// ([`StreamError::Truncated`]), if it sent an oversized message, or if the link was lost.
     /// Unread messages may then be lost, unless the peer had finished the stream.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, StreamError> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }

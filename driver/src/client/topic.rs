@@ -111,9 +111,6 @@ impl TopicClient {
     ///
     /// # Panics
     /// Panics if `limit` is 0.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the limit may still be set.
     pub async fn set_concurrency(&self, limit: usize) -> Result<(), Stopped> {
         assert!(limit > 0, "the concurrency limit must be at least 1");
         let topic = self.topic.clone();

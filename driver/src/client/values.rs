@@ -120,9 +120,6 @@ impl Values<'_> {
     /// Fails without making any change if the key is longer than
     /// [`VALUE_KEY_MAX`](ifrit_core::VALUE_KEY_MAX), or if this member's values would
     /// exceed [`VALUES_MAX`](ifrit_core::VALUES_MAX) bytes in total.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set(
         self,
         key: impl Into<String>,
@@ -137,9 +134,6 @@ impl Values<'_> {
     ///
     /// # Errors
     /// Same as [`Values::set`].
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_with_ttl(
         self,
         key: impl Into<String>,
@@ -153,9 +147,6 @@ impl Values<'_> {
     ///
     /// # Errors
     /// Fails if the member has stopped.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn remove(self, key: impl Into<String>) -> Result<Scheduled, ClientError> {
         self.update(|own| own.remove(key)).await
     }
@@ -171,9 +162,6 @@ impl Values<'_> {
     ///
     /// # Errors
     /// Same as [`Values::set`].
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn update(
         self,
         change: impl FnOnce(&mut ValueUpdate),
@@ -190,9 +178,6 @@ impl Values<'_> {
 
     /// Returns the values of all live members, including this member, whose keys start with
     /// `prefix`, sorted by member and key.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn find(self, prefix: impl Into<String>) -> Result<Vec<Value>, Stopped> {
         let prefix = prefix.into();
         let collect = move |node: &Node| collect_values(node, node.view().live_members(), &prefix);
@@ -206,9 +191,6 @@ impl Values<'_> {
     }
 
     /// Returns the last known values of `member`, whether or not it is live.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn of(self, member: MemberId) -> Result<BTreeMap<String, Bytes>, Stopped> {
         self.0.query(move |node| pairs_of(node, &member, "")).await
     }
@@ -220,9 +202,6 @@ impl Values<'_> {
     /// a LAN).
     ///
     /// Returns immediately if this member has joined and sees no other live member.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn complete(self) -> Result<(), Stopped> {
         self.0.diagnostics().wait_for(|view| view.has_all_values()).await
     }
@@ -246,9 +225,6 @@ impl Values<'_> {
     ///     Ok(())
     /// }
     /// ```
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn watch(self, prefix: impl Into<String>) -> Result<ValueWatch, Stopped> {
         let state = Arc::<Mutex<Watched>>::default();
         let feed = Feed { state: Arc::downgrade(&state), prefix: prefix.into() };
@@ -381,9 +357,6 @@ impl Drop for Feed {
 
 impl ValueWatch {
     /// Waits for the next change. Returns `None` once the member has stopped.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<ValueChange> {
         poll_fn(|cx| self.poll(cx)).await
     }

@@ -29,7 +29,7 @@ const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
 pub enum Completeness {
     /// Any instance may be missing from the catalog.
     ///
-    /// The member is not [ready](crate::Client::readiness), or does not have
+    /// The member is not [ready](crate::Snapshot::is_ready), or does not have
     /// [all values](crate::values::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry).
     #[default]
     Incomplete,

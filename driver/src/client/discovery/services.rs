@@ -80,9 +80,6 @@ impl Services<'_> {
     /// # Errors
     /// Fails without any change if the definition is invalid, this member's roles do not permit
     /// it, or its values would exceed their size limit.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn register(
         self,
         service: &ServiceDefinition,
@@ -96,9 +93,6 @@ impl Services<'_> {
     ///
     /// # Errors
     /// Fails if the member has stopped.
-    ///
-    /// # Cancel safety
-    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn deregister(
         self,
         name: impl Into<String>,
@@ -129,9 +123,6 @@ impl Services<'_> {
     ///
     /// # Errors
     /// Returns [`LookupError::Incomplete`] instead of a list that may lack instances.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: it changes nothing.
     pub async fn lookup(self, name: &str) -> Result<Vec<Instance>, LookupError> {
         let clock = self.0.shared.member.clock.clone();
         let read_live_members = move |node: &Node| {
@@ -341,9 +332,6 @@ impl ServiceWatch {
     }
 
     /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe: if it is cancelled, no change is lost.
     pub async fn next(&mut self) -> Option<Catalog> {
         loop {
             if self.stale.is_none() {
