@@ -51,7 +51,7 @@ const ATTEMPTS: usize = 50;
 /// Time for which a read waits for other members' entries. It must be shorter than the read's own timeout of 10 s.
 const PEEK_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time that entries may take to reach their new owners after a change of membership.
-pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const SETTLING_TIME: Duration = Duration::from_secs(60);
 
 pub(crate) const NOT_FOUND: u32 = 404;
 const WRONG_OWNER: u32 = 421;
@@ -76,7 +76,10 @@ async fn main() -> Result<(), Error> {
             Err(error) => println!("{}: {error}", key_of(&line)),
         }
     }
-    cache.leave().await?;
+    tokio::select! {
+        result = cache.leave() => result?,
+        () = shutdown_signal()? => eprintln!("the hand-over was interrupted"),
+    }
 
     // Returning would wait until tokio's `stdin` has read another line.
     std::process::exit(0)
@@ -172,9 +175,7 @@ impl Cache {
             if current != owners {
                 (owners, changed_at) = (current, Instant::now());
             }
-            self.shard
-                .is_settled
-                .store(changed_at.elapsed() > HAND_OVER_TIMEOUT, Ordering::Relaxed);
+            self.shard.is_settled.store(changed_at.elapsed() > SETTLING_TIME, Ordering::Relaxed);
 
             // Entries can also arrive just after a change, so look again from time to time.
             let has_moved = self.rebalance(snapshot).await?;
@@ -427,7 +428,7 @@ mod tests {
         }
 
         // The narrow uplink keeps the entries from moving at once.
-        net.run_for(HAND_OVER_TIMEOUT * 2);
+        net.run_for(SETTLING_TIME * 2);
         net.set_member_bandwidth(0, Some(50_000));
         let newcomers = net.start_with(4, &Default::default(), cache);
 

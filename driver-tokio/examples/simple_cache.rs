@@ -13,11 +13,15 @@ use std::{
     collections::BTreeMap,
     future::ready,
     io,
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
-    signal::unix::{SignalKind, signal},
+    signal::{
+        ctrl_c,
+        unix::{SignalKind, signal},
+    },
     sync::mpsc,
     time::sleep,
 };
@@ -26,8 +30,9 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// The entries that this member stores.
 type Shard = Arc<Mutex<BTreeMap<String, String>>>;
 
-/// Maximum number of entries in a shard. Peers are untrusted, so everything needs a limit.
+// Peers are untrusted, so a shard's memory needs limits.
 const ENTRIES_MAX: usize = 100_000;
+const COMMAND_MAX: usize = 4096;
 /// The code with which a member refuses a key that it does not own.
 const WRONG_OWNER: u32 = 421;
 
@@ -56,13 +61,20 @@ async fn main() -> Result<(), Error> {
     let dir = std::env::args().nth(1).ok_or("usage: simple_cache DIR")?;
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut shutdown = pin!(async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = ctrl_c() => {}
+        }
+    });
 
-    let me = start(ifrit::builder().data_dir(dir).invite(invite)).await?;
+    let me = tokio::select! {
+        started = start(ifrit::builder().data_dir(dir).invite(invite)) => started?,
+        () = &mut shutdown => return Ok(()),
+    };
     tokio::select! {
         Err(error) = serve_input(&me) => return Err(error),
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        () = shutdown => {}
     }
     Ok(me.leave().await?)
 }
@@ -82,6 +94,10 @@ async fn start<R: Runtime>(builder: Builder<R>) -> Result<Client, Error> {
 
 /// Runs a command on the key's owner. Responds with the value that the key had.
 fn handle(shard: &Shard, context: &Context, body: &[u8]) -> Result<Vec<u8>, Failure> {
+    if body.len() > COMMAND_MAX {
+        return Err(Failure::new(413, "the command is too large"));
+    }
+
     let command: Command = postcard::from_bytes(body)?;
     let mut entries = shard.lock().expect("no task panics with the lock");
     if !context.client()?.snapshot().owns(command.key()) {
@@ -109,13 +125,15 @@ async fn evict(shard: Shard, mut watch: Watch) {
 async fn call(me: &Client, command: &Command) -> Result<Option<String>, Error> {
     let body = postcard::to_allocvec(command)?;
     for _ in 0..50 {
-        let owner = me.snapshot().owner(command.key()).ok_or("this member is not ready")?.id;
-        match me.request(owner, body.clone()).await {
-            Ok(response) => return Ok(postcard::from_bytes(&response)?),
-            // The key is changing owners, and the command has had no effect.
-            Err(CallError::Remote(failure)) if failure.code == WRONG_OWNER => {}
-            Err(CallError::Refused | CallError::Unreachable(_)) => {}
-            Err(error) => return Err(error.into()),
+        // A key has no owner until this member has joined.
+        if let Some(owner) = me.snapshot().owner(command.key()) {
+            match me.request(owner.id, body.clone()).await {
+                Ok(response) => return Ok(postcard::from_bytes(&response)?),
+                // The key is changing owners, and the command has had no effect.
+                Err(CallError::Remote(failure)) if failure.code == WRONG_OWNER => {}
+                Err(CallError::Refused | CallError::Unreachable(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         sleep(Duration::from_millis(100)).await;
     }

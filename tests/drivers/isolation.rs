@@ -49,17 +49,21 @@ fn runtime_that_starts_no_handlers_is_reported_until_it_runs() {
     OnTokio::run(async {
         let mut cluster = Cluster::joined::<OnTokio>(1).await;
         let index = cluster.enrol();
-        let handlers = Handlers::new().on_request(|_, _| async { Ok("") });
+
+        // The only permit belongs to the call that blocks the runtime's only thread.
+        let (unblock, unblocked) = async_channel::bounded::<()>(1);
+        let handlers = Handlers::new().concurrency(1).on_request(move |_, _| {
+            _ = unblocked.recv_blocking();
+            async { Ok("") }
+        });
         let builder = cluster.builder::<OnTokio>(index).handlers(handlers);
 
         let (started, has_started) = async_channel::bounded::<Client>(1);
-        let (unblock, unblocked) = mpsc::sync_channel::<()>(0);
         let application = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("runtime is created").block_on(async {
                 let me = builder.start().await.expect("member starts");
                 _ = started.try_send(me.clone());
-                _ = unblocked.recv();
                 me.closed().await;
             });
         });

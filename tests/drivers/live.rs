@@ -2,7 +2,7 @@
 //! requests.
 
 use crate::{cluster::Cluster, driver::Driver};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, future::join};
 use ifrit_driver::{
     Bytes, Change, Client, Context, Event, Failure, Handlers, Member, error::CallError,
 };
@@ -40,7 +40,7 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
         {}
     };
     D::within("tag update", tagged).await;
-    cluster.members.remove(1).leave().await.expect("member is running");
+    let leaver = cluster.members.remove(1);
     let left = async {
         loop {
             let live = watch.next().await.expect("member is running");
@@ -49,7 +49,8 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
             }
         }
     };
-    assert_eq!(D::within("member removal", left).await, (1, two.id(), true));
+    let outcome = D::within("member removal", join(left, leaver.leave())).await;
+    assert_eq!(outcome, ((1, two.id(), true), Ok(())));
     let id = two.id();
     let has_left = one
         .diagnostics()

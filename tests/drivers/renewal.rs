@@ -196,7 +196,8 @@ pub(crate) async fn r18_revocation_propagates_and_persists<D: Driver>() {
     let stopped = cluster.members.remove(1);
     stopped.stop().await.expect("member was running");
     let restarted = cluster.builder::<D>(1).start().await.expect("data directory is unlocked");
-    let stored = restarted.snapshot().member(id).cloned().map(|view| view.state);
+    let stored = restarted.diagnostics().query(move |node| node.view().state_of(&id));
+    let stored = stored.await.expect("member is running");
     assert_eq!(
         stored,
         Some(State::Revoked),

@@ -411,7 +411,7 @@ pub(crate) async fn close_mid_message_is_reported_as_truncation<D: Driver>() {
         D::within("send", sender.send_raw(broken.to_vec())).await.expect("send succeeds");
         D::within("finish", sender.finish()).await.expect("peer received all data");
         let report = D::within("message", receiver.recv()).await;
-        assert_eq!(report, Ok(Some(format!("Err({})", StreamError::Truncated).into())));
+        assert_eq!(report, Ok(Some(format!("Err({:?})", StreamError::Truncated).into())));
     }
     cluster.stop::<D>().await;
 }

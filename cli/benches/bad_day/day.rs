@@ -1,7 +1,7 @@
 //! The events of the day, which are the same in each deployment.
 
 use crate::{
-    cache::HAND_OVER_TIMEOUT,
+    cache::SETTLING_TIME,
     client::{CAPACITY, Client, READS_PER_SECOND},
     deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, MEMBERS, THIRD_SITE},
     history::{History, Kind, Phase},
@@ -100,7 +100,7 @@ impl<D: Deployment> Day<D> {
             self.expect("a gateway is idle", RECOVERY, |client| !client.has_pending_calls(member));
 
             self.client.deployment.send(member, Input::Leave { hands_over: self.hands_over });
-            self.expect("a member leaves", HAND_OVER_TIMEOUT, |client| client.has_left(member));
+            self.expect("a member leaves", SETTLING_TIME, |client| client.has_left(member));
 
             self.client.kill(member);
             self.client.deployment.start(member);

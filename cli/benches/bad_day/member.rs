@@ -2,7 +2,7 @@
 
 use crate::{
     accuser,
-    cache::{Cache, Error, HAND_OVER_TIMEOUT, NOT_FOUND},
+    cache::{Cache, Error, NOT_FOUND, SETTLING_TIME},
 };
 use ifrit::{Client, Event, MemberId, error::CallError};
 use ifrit_core::params::Params;
@@ -93,7 +93,7 @@ pub(crate) async fn serve(
                     cache.shard.entries().clear();
                 }
 
-                let left = timeout(HAND_OVER_TIMEOUT, cache.leave()).await;
+                let left = timeout(SETTLING_TIME, cache.leave()).await;
                 let left = left.unwrap_or_else(|_| Err("the hand-over timed out".into()));
                 return output(Output::Left(left.map_err(|error| error.to_string())));
             }

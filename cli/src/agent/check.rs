@@ -101,7 +101,6 @@ pub(super) async fn validate(probe: &HealthProbe, client: &Client) -> anyhow::Re
     Ok(())
 }
 
-/// Returns the agent's addresses, which are none once it has stopped.
 fn advertised(client: &Client) -> Vec<SocketAddr> {
     client.snapshot().me().addrs.clone()
 }

@@ -11,7 +11,8 @@ pub use ifrit_node::{
 };
 
 use crate::enrol::OpenError;
-use ifrit_core::Refused;
+use ifrit_core::{ConfigError, Refused};
+use ifrit_node::NodeError;
 use std::{error::Error, fmt, io, net::SocketAddr, path::Path};
 
 /// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or
@@ -133,6 +134,14 @@ pub enum StartError {
         "{0} is already in use: stop the process or member that uses it, or bind to another port (0 picks a free port)"
     )]
     PortInUse(SocketAddr),
+    /// The socket could not be created for another reason.
+    #[error("failed to bind {addr}: {cause}")]
+    Bind {
+        /// The address that could not be bound.
+        addr: SocketAddr,
+        /// The underlying I/O error.
+        cause: io::Error,
+    },
     /// The data directory contains no identity and no invite was given, a file is corrupt, or the
     /// certificate has expired.
     #[error(transparent)]
@@ -146,8 +155,7 @@ pub enum StartError {
     /// The builder's settings, such as its tags, handlers or identity, are missing or invalid.
     #[error(transparent)]
     Config(Box<dyn Error + Send + Sync>),
-    /// The operating system or the runtime has failed to provide the socket, a thread, a file or
-    /// random bytes.
+    /// The operating system or the runtime has failed to provide a thread, a file or random bytes.
     #[error(transparent)]
     System(io::Error),
 }
@@ -198,6 +206,16 @@ impl StartError {
         Self::System(io::Error::other(message))
     }
 
+    pub(super) fn node(error: NodeError) -> Self {
+        match error {
+            // The clock has jumped since the identity's dates were checked.
+            NodeError::Config(ConfigError::Expired { .. } | ConfigError::NotYetValid { .. }) => {
+                Self::System(io::Error::other(error))
+            }
+            error => Self::config(error),
+        }
+    }
+
     pub(super) fn open(error: OpenError) -> Self {
         match error {
             OpenError::Store(error) => Self::Store(error),
@@ -205,11 +223,11 @@ impl StartError {
         }
     }
 
-    pub(super) fn bind(addr: SocketAddr, cause: &io::Error) -> Self {
+    pub(super) fn bind(addr: SocketAddr, cause: io::Error) -> Self {
         if cause.kind() == io::ErrorKind::AddrInUse {
             return Self::PortInUse(addr);
         }
-        Self::system(format_args!("bind {addr}"), cause)
+        Self::Bind { addr, cause }
     }
 
     pub(super) fn record(path: &Path, cause: &io::Error) -> Self {

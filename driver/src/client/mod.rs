@@ -185,7 +185,8 @@ impl Client {
     /// Waits up to 30 s for this member to join the cluster.
     ///
     /// Once the member has joined, its view matches the cluster's. In particular, it does not mistake members that
-    /// crashed earlier for live members.
+    /// crashed earlier for live members. If many members are absent, the join takes a few seconds, and may be
+    /// [unconfirmed](Event::Joined).
     ///
     /// ```no_run
     /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -304,7 +305,8 @@ impl Client {
     /// ```no_run
     /// # use futures_util::StreamExt;
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let databases = me.snapshot().peers().filter(|peer| peer.tag("role") == Some("db"));
+    /// let snapshot = me.snapshot();
+    /// let databases = snapshot.peers().filter(|peer| peer.tag("role") == Some("db"));
     /// let mut responses = me.request_each(databases.map(|peer| peer.id), "version");
     /// while let Some((member, response)) = responses.next().await {
     ///     println!("{member}: {response:?}");

@@ -64,7 +64,8 @@ impl Client {
         self.wait(is_known).await
     }
 
-    /// Leaves the cluster without losing work.
+    /// Leaves the cluster without losing the work that the member has accepted. Its own new calls soon fail with
+    /// `Stopped`, so let your callers finish first.
     ///
     /// Leaving has three steps. The first and the last step each take half the cluster's gossip time (0.45 s on a
     /// LAN), so that all members learn of them.

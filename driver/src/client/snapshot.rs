@@ -62,7 +62,8 @@ impl Client {
 /// The live members at one moment, as one member saw them. It is cheap to clone, and never changes.
 ///
 /// Until that member is [ready](Self::is_ready), the snapshot may lack members, and names no
-/// [owner](Self::owner). Once it has stopped, the snapshot has no members.
+/// [owner](Self::owner). Once it has stopped, the snapshot has no members. A peer's
+/// [`epoch`](Member::epoch) is that of its latest event.
 ///
 /// For a member that is down or has left, see [`Client::events`] and
 /// [`Diagnostics::explain`](super::diagnostics::Diagnostics::explain).
@@ -125,6 +126,9 @@ impl Snapshot {
     /// Returns how the [peers](Self::peers) differ from those in the previous snapshot of the same
     /// [`Watch`], with at most one change for each. If there is no such snapshot, every peer has
     /// been added. Takes time linear in the number of members.
+    ///
+    /// A peer that went down and came back between the two snapshots is not listed. Use
+    /// [`Client::events`] to see every transition.
     pub fn changes(&self) -> Vec<Change> {
         let Some(previous) = &self.previous else {
             return self.peers().cloned().map(Change::Added).collect();
@@ -150,6 +154,9 @@ impl Snapshot {
 
     /// Returns a snapshot with only the members that match `filter`, and without earlier
     /// [changes](Self::changes). Use it if only some members serve the keys.
+    ///
+    /// A key has no owner while no member matches, even if the local member is ready. If all that match
+    /// are draining, they keep the keys.
     ///
     /// ```
     /// # fn example(me: &ifrit_driver::Client) {
@@ -209,7 +216,7 @@ impl fmt::Debug for Snapshot {
 pub enum Change {
     /// A member has become live, or has stopped draining.
     Added(Member),
-    /// A peer's state, addresses or tags have changed.
+    /// A peer's state, addresses, tags or any other field has changed.
     Updated(Member),
     /// A peer has restarted, so its sessions are gone. Its addresses and tags may have changed.
     Restarted(Member),

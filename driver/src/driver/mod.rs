@@ -268,7 +268,20 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Runs the event loop until a client stops it or the last client is dropped. Then fires `closed`.
-    pub(crate) async fn run(mut self, closed: Trigger) {
+    pub(crate) async fn run(self, closed: Trigger) {
+        // Even after a panic, the driver is dropped before `closed`.
+        let (outcome, waiters) = self.run_until_stopped().await;
+
+        closed.fire();
+        for done in waiters {
+            _ = done.send(outcome);
+        }
+    }
+
+    /// Returns the outcome of the shutdown, and the callers that wait for it.
+    async fn run_until_stopped(
+        mut self,
+    ) -> (ShutdownOutcome, Vec<oneshot::Sender<ShutdownOutcome>>) {
         self.on_handlers_added(self.now());
 
         let mut reason = WakeReason::Ready;
@@ -309,11 +322,7 @@ impl<R: Runtime> Driver<R> {
         if let Some(tail) = trace {
             tail.write(&runtime, STOP_TIMEOUT).await;
         }
-
-        closed.fire();
-        for done in shutdown_waiters {
-            _ = done.send(outcome);
-        }
+        (outcome, shutdown_waiters)
     }
 
     fn now(&self) -> Now {
@@ -490,11 +499,7 @@ impl<R: Runtime> Driver<R> {
             Some(failure) => self.node.report(failure.clone()),
             None => self.node.resolve(ProblemKind::SendFailed),
         }
-        match self.starts.poll(&self.tasks.starts, now.mono) {
-            Some(true) => self.node.report(Problem::RuntimeBlocked),
-            Some(false) => self.node.resolve(ProblemKind::RuntimeBlocked),
-            None => {}
-        }
+        self.check_runtime(now);
 
         let cluster = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
@@ -540,6 +545,21 @@ impl<R: Runtime> Driver<R> {
 
         self.node_state = NodeState::Busy;
         now
+    }
+
+    /// Reports an application whose runtime does not start handlers.
+    fn check_runtime(&mut self, now: Now) {
+        let is_handling = self.handlers.len() > 0;
+        match self.starts.poll(&self.tasks.starts, is_handling, now.mono) {
+            Some(true) => self.node.report(Problem::RuntimeBlocked),
+            Some(false) => self.node.resolve(ProblemKind::RuntimeBlocked),
+            None => return,
+        }
+
+        // If the blocked handlers hold all permits, no further one is spawned. An empty task stands in for it.
+        if is_handling && !self.tasks.starts.is_waiting() {
+            self.tasks.spawn_handler(async {});
+        }
     }
 
     /// Performs a request to the CA on a blocking thread.

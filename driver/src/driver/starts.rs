@@ -35,9 +35,14 @@ impl StartCounter {
     pub(super) fn on_started(&self) {
         self.0.started.fetch_add(1, Relaxed);
     }
+
+    /// Returns `true` if a task has not started yet.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.0.started.load(Relaxed) < self.0.spawned.load(Relaxed)
+    }
 }
 
-/// Checks the counts for as long as a task has not started.
+/// Checks the counts for as long as a task has not started, or a request is being handled.
 #[derive(Debug, Default)]
 pub(super) struct StartMonitor {
     next_check: Option<Mono>,
@@ -49,15 +54,20 @@ pub(super) struct StartMonitor {
 
 impl StartMonitor {
     /// Returns whether the runtime is blocked, if a check is due.
-    pub(super) fn poll(&mut self, counter: &StartCounter, now: Mono) -> Option<bool> {
+    pub(super) fn poll(
+        &mut self,
+        counter: &StartCounter,
+        is_handling: bool,
+        now: Mono,
+    ) -> Option<bool> {
         if self.next_check.is_some_and(|at| now < at) {
             return None;
         }
 
         let started = counter.0.started.load(Relaxed);
-        let is_waiting = started < counter.0.spawned.load(Relaxed);
+        let is_waiting = counter.is_waiting();
         let was_due = self.next_check.is_some();
-        self.next_check = is_waiting.then(|| now + CHECK_INTERVAL);
+        self.next_check = (is_waiting || is_handling).then(|| now + CHECK_INTERVAL);
 
         let is_stuck = was_due && is_waiting && started == self.started;
         self.idle_checks = if is_stuck { self.idle_checks.saturating_add(1) } else { 0 };
@@ -83,7 +93,7 @@ mod tests {
     ) -> Option<u32> {
         (0..20).find(|_| {
             before();
-            monitor.poll(counter, monitor.deadline().unwrap_or(Mono::ORIGIN)) == Some(true)
+            monitor.poll(counter, false, monitor.deadline().unwrap_or(Mono::ORIGIN)) == Some(true)
         })
     }
 
@@ -95,7 +105,7 @@ mod tests {
             assert_eq!(first_blocked(&mut monitor, &counter, || {}), Some(BLOCKED_CHECKS));
 
             counter.on_started();
-            assert_eq!(monitor.poll(&counter, monitor.deadline().unwrap()), Some(false));
+            assert_eq!(monitor.poll(&counter, false, monitor.deadline().unwrap()), Some(false));
             assert_eq!(monitor.deadline(), None);
         }
     }
@@ -106,6 +116,9 @@ mod tests {
         (0..100).for_each(|_| counter.on_spawned());
         assert_eq!(first_blocked(&mut monitor, &counter, || counter.on_started()), None);
 
-        assert_eq!(monitor.poll(&counter, Mono::ORIGIN + Duration::from_secs(600)), Some(false));
+        assert_eq!(
+            monitor.poll(&counter, false, Mono::ORIGIN + Duration::from_secs(600)),
+            Some(false)
+        );
     }
 }

@@ -29,7 +29,7 @@ pub struct Identity {
 #[non_exhaustive]
 pub enum IdentityError {
     /// No identity exists yet.
-    #[error("{} is missing: this directory was never enrolled; join with an invite (`ifrit agent --join`) \
+    #[error("{} is missing: this directory was never enrolled; join with an invite (`Builder::invite`, or `ifrit agent --join`) \
              or have the CA issue it (`ifrit ca issue`)", .0.display())]
     Missing(PathBuf),
     /// A file could not be read or written.

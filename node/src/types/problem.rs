@@ -81,10 +81,10 @@ pub enum Problem {
         /// The error.
         reason: String,
     },
-    /// The application's runtime has started none of the waiting handlers for five seconds. The member stays live, and
+    /// The application's runtime has been unable to start a handler for five seconds. The member stays live, and
     /// keeps its keys.
     ///
-    /// Ends when a handler starts.
+    /// Ends when the runtime starts a task again.
     RuntimeBlocked,
     /// The paths from this member to all monitored members lose most packets, so it has set its draining flag.
     ///

@@ -6,10 +6,7 @@ use crate::{
 };
 use ifrit::error::{EnrolErrorKind, IdentityError, StartError, StoreError};
 use ifrit_node::ProblemKind;
-use std::{
-    io::ErrorKind,
-    mem::{Discriminant, discriminant},
-};
+use std::io::ErrorKind;
 
 pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyhow::Error {
     let dir = settings.dir().display();
@@ -21,9 +18,9 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
         StartError::PortInUse(addr) => anyhow::anyhow!(
             "{addr} is already in use: stop the other process, or choose another port with --listen (0 picks a free port)"
         ),
-        StartError::System(error) if error.kind() == ErrorKind::AddrNotAvailable => {
-            anyhow::anyhow!("{error}: --listen must be an address of this machine")
-        }
+        StartError::Bind { addr, cause } => anyhow::Error::new(cause).context(format!(
+            "failed to listen on {addr}: --listen must be an address of this machine"
+        )),
         error if is_permission_denied(&error) => anyhow::anyhow!(
             "{error}: the agent runs as user {uid}, which must own its directory: run `chown -R {uid} {dir}`",
             uid = rustix::process::geteuid().as_raw()
@@ -104,10 +101,9 @@ pub(super) fn problem(error: &StartError) -> Option<ProblemKind> {
     }
 }
 
-/// Identifies the kind of an error, regardless of its details.
-pub(super) fn kind(error: &StartError) -> (Discriminant<StartError>, Option<EnrolErrorKind>) {
-    let cause = if let StartError::Enrol(cause) = error { Some(cause.kind()) } else { None };
-    (discriminant(error), cause)
+/// Returns an error's message without its numbers, which may be times that change with each attempt.
+pub(super) fn kind(error: &StartError) -> String {
+    error.to_string().replace(|c: char| c.is_ascii_digit() || c == '.', "")
 }
 
 /// Returns `true` if retrying the same command cannot succeed. I/O errors are excluded, since they

@@ -426,7 +426,6 @@ async fn start(
     let builder = builder.retry_start(move |error| {
         let reason = failure::transient_message(error);
 
-        // Compare kinds instead of messages, which may contain a time.
         let kind = Some(failure::kind(error));
         if logged_kind != kind {
             logged_kind = kind;

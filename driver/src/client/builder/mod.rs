@@ -123,13 +123,16 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the invite with which the member obtains a certificate from the CA. `ifrit ca invite` creates invites.
+    /// Sets the invite with which the member obtains a certificate from the CA. `ifrit ca invite` creates invites. An empty string is ignored.
     ///
     /// The member uses the invite only if [`Builder::data_dir`] holds no usable identity, or if the CA refuses to
     /// renew the certificate. It is safe to leave the invite in the configuration, because a revoked member never
     /// uses it. See [`obtain_identity`](crate::enrol::obtain_identity) for the details.
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
-        self.source.join_method = Some(JoinMethod::Invite(invite.into()));
+        let invite = invite.into();
+        if !invite.is_empty() {
+            self.source.join_method = Some(JoinMethod::Invite(invite));
+        }
         self
     }
 

@@ -138,7 +138,7 @@ impl<R: Runtime> Builder<R> {
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
         let mut node =
-            new_node(config, clock.origin(), clock.now(), provider).map_err(StartError::config)?;
+            new_node(config, clock.origin(), clock.now(), provider).map_err(StartError::node)?;
         let node_slot = runtime.inspect(&mut node);
         publish_values(&mut node, &clock, self.values.0)?;
         #[cfg(feature = "discovery")]
@@ -362,7 +362,7 @@ async fn bind_socket<R: Runtime>(
     let is_any_port = addr.port() == 0;
     let previous_port = previous_port.filter(|_| is_any_port);
 
-    let bind_error = |error| StartError::bind(addr, &error);
+    let bind_error = |error| StartError::bind(addr, error);
     let rebound =
         previous_port.and_then(|port| runtime.bind(SocketAddr::new(addr.ip(), port)).ok());
     let socket = match rebound {
