@@ -267,7 +267,9 @@ impl Node {
         let input = match event {
             LinkEvent::Up { member, certificate } => {
                 self.report_learned_root(now)?;
-                CoreInput::LinkUp { member: *member, certificate }
+                self.core(now, CoreInput::LinkUp { member: *member, certificate })?;
+                self.protect_retired_link(now, *member);
+                return Ok(());
             }
             LinkEvent::DialFailed { member, addr, error } => {
                 CoreInput::DialFailed { member: *member, addr: *addr, error: *error }
@@ -307,6 +309,18 @@ impl Node {
         };
 
         self.core(now, input)
+    }
+
+    /// Marks a new link as used if its retired predecessor still carries calls. The core could otherwise evict the new
+    /// link before the next review, and retiring it would close the old one.
+    fn protect_retired_link(&mut self, now: Now, member: MemberId) {
+        let is_used =
+            self.transport.retired_link(&member).is_some_and(|link| self.app.uses(&member, link));
+
+        // A peer whose link was refused must not be dialled. This input is never rejected.
+        if is_used && self.view().links().any(|peer| *peer == member) {
+            let _ = self.core(now, CoreInput::NeedLink { member });
+        }
     }
 
     /// Reports a root presented by a peer to the core, unless the core already has it.
